@@ -1,4 +1,4 @@
-"""The cluster of docs/mirrors.md: two hosts with a disk each, and qnetd, set up by the commands of the page.
+"""The clusters of docs/mirrors.md: two hosts with a disk each, and a third node or qnetd, set up by the commands of the page.
 
 The ring, qnetd and migrations use the switch RING, and the mirrors use STORAGE. The VM `web` begins on n1, and `db` on n2.
 """
@@ -36,6 +36,9 @@ ExecStart=dmsetup create disk --table '{WORKING}'
 WantedBy=sysinit.target
 """
 UNUSED = "rpcbind.service rpcbind.socket nfs-client.target open-iscsi.service iscsid.socket"
+OF_A_HOST = "libvirt0 qemu-system-common qemu-utils lvm2 drbd-utils corosync-qdevice"
+"""The rack's disk has these packages. The third node loses them, and all that depend on them."""
+NO_VMS = " --vms none"
 
 
 def _blank_disk(node: Computer) -> None:
@@ -62,17 +65,32 @@ def _load(node: Computer, table: str) -> None:
 
 
 class MirrorRecipe(Recipe):
-    """The hosts install `package`; without one, they run the checkout. `scribes` has the record of each VM."""
+    """The pair with qnetd. The hosts install `package`; without one, they run the checkout.
+
+    - `scribes`: the record of each VM.
+    - `third`: the node without VMs, if there is one.
+    """
 
     def __init__(self, package: Path | None = None, nodes: int = 2) -> None:
         super().__init__(package, nodes=nodes)
-        self._commands = manual.commands("mirrors", "Set it up")
+        self._commands = manual.commands("mirrors", "qnetd in place of the third node") + manual.commands(
+            "mirrors", "Set it up"
+        )
         self.scribes: dict[str, Scribe] = {}
+        self.third: Computer | None = None
+
+    @property
+    def pair(self) -> list[Computer]:
+        """Return the hosts that have the mirrors."""
+        return self.nodes[:2]
 
     def command(self, beginning: str) -> str:
-        """Return the page's command that begins so, with the rack's addresses, and sizes that it can resync and migrate."""
-        (command,) = (each for each in self._commands if each.startswith(beginning))
-        if command.startswith("corolistener init"):
+        """Return the first command that begins so, with the rack's addresses, and sizes that it can resync and migrate."""
+        return self.adapted(next(each for each in self._commands if each.startswith(beginning)))
+
+    def adapted(self, command: str) -> str:
+        """Return a command of the page as the rack types it."""
+        if command.startswith("corolistener init --yes"):
             command += f" --mirror-network {STORAGE.prefix}.0/24"
         for shown, used in (("192.0.2.9", qdevice.ADDRESS), (" 20G", " 16M"), ("--memory 1024", "--memory 8")):
             command = command.replace(shown, used)
@@ -84,15 +102,35 @@ class MirrorRecipe(Recipe):
         subprocess.run(["qemu-img", "convert", "-O", "qcow2", "scribe.img", "web.qcow2"], cwd=directory, check=True)
         if self._package:
             shutil.copy(self._package, directory)
-        self.qnetd = qdevice.Qnetd(self.lab, at_boot=False)
+        self._provide_tie_breaker()
         for node in self.nodes:
-            _blank_disk(node)
-            node.options += ["mem=2G", "lsm=apparmor", f"ubd1={node.directory}/data"]
+            if node is not self.third:
+                _blank_disk(node)
+                node.options += ["mem=2G", "lsm=apparmor", f"ubd1={node.directory}/data"]
             node.power_up()
         on_all(self.nodes, self._install)
 
+    def _provide_tie_breaker(self) -> None:
+        self.qnetd = qdevice.Qnetd(self.lab, at_boot=False)
+
     def _install(self, node: Computer) -> None:
         node.await_up()
+        if node is self.third:
+            self._install_third(node)
+        else:
+            self._install_host(node)
+
+    def _install_third(self, node: Computer) -> None:
+        """Leave the machine without the programs of a host, and without an address on the mirrors' network."""
+        node.sh(f"systemctl mask --no-reload {UNUSED}; ip address flush dev vec1")
+        if not self._package:
+            node.sh(INSTALL)
+        node.sh(f"DEBIAN_FRONTEND=noninteractive apt-get remove -y {OF_A_HOST}")
+        if self._package:
+            node.sh("cp /mnt/*.deb /root")
+            self.run(node, next(each for each in self._commands if each.endswith(".deb")), "y")
+
+    def _install_host(self, node: Computer) -> None:
         node.write("/etc/systemd/system/rack-disk.service", DISK_UNIT)
         node.sh(f"""
             cp /mnt/web.qcow2 /root
@@ -109,7 +147,7 @@ class MirrorRecipe(Recipe):
     def found(self) -> None:
         """Make the cluster, and start a VM on each host. Return when they write."""
         self.form()
-        for name, node in zip(VMS, self.nodes, strict=False):
+        for name, node in zip(VMS, self.pair, strict=True):
             self.add_vm(name, node)
         self.repair()
 
@@ -122,11 +160,25 @@ class MirrorRecipe(Recipe):
             self.run(node, re.sub(r"\bweb\b(?!\.)", name, command))
 
     def reinstall(self, node: Computer) -> None:
-        """Put a fresh machine in the place of a host that is off."""
+        """Put a fresh machine in the place of a node that is off."""
         (node.directory / "changes").unlink()
         _blank_disk(node)
         node.power_up()
         self._install(node)
+
+    def add_third(self) -> Computer:
+        """Boot a third machine, and install corolistener there. It has not joined yet."""
+        self.third = Computer(self.lab, "n3", self.nodes[-1].number + 1)
+        self.nodes.append(self.third)
+        self.third.power_up()
+        self._install(self.third)
+        return self.third
+
+    def join(self, node: Computer, token: str) -> str:
+        """Type the `join` of a host, or that of the third node. Return its output."""
+        if node is self.third:
+            return self.run(node, self.adapted(next(each for each in self._commands if each.endswith(NO_VMS))), token)
+        return super().join(node, token)
 
     def add_share(self, options: str) -> None:
         """Give the cluster a NAS beside its mirrors. `options` are those of the mount."""
@@ -134,14 +186,17 @@ class MirrorRecipe(Recipe):
         self.storage.start()
         self.storage.export(f"{RING.prefix}.0/24", self._export)
         entry = f"{self.storage.server.address()}:{SHARE} {SHARE} nfs {options}"
-        on_all(self.nodes, lambda node: node.sh(f"echo '{entry}' >>/etc/fstab; mkdir -p {SHARE}; mount {SHARE}"))
+        on_all(self.pair, lambda node: node.sh(f"echo '{entry}' >>/etc/fstab; mkdir -p {SHARE}; mount {SHARE}"))
         self.run(self.nodes[0], f"""corolistener settings set 'vms.shared_storage=["/dev/mirror", "{SHARE}"]'""")
         self.run(self.nodes[0], "corolistener settings restart")
 
     # -- observation
 
+    def with_vms(self) -> list[Computer]:
+        return self.pair
+
     def other(self, node: Computer) -> Computer:
-        return next(each for each in self.nodes if each is not node)
+        return next(each for each in self.pair if each is not node)
 
     def hosts(self, *without: Computer) -> dict[str, Computer]:
         """Return the host of each VM that the cluster calls running."""
@@ -174,7 +229,7 @@ class MirrorRecipe(Recipe):
         return int(node.sh(f"{sector} | od -An -tu4 -j12 -N4"))
 
     def repair(self) -> Computer:
-        """Give both hosts their power and their links, and wait until the mirrors are whole. Return the host of `web`."""
+        """Give all nodes their power and their links, and wait until the mirrors are whole. Return the host of `web`."""
         for node in self.nodes:
             node.heal()
             if not node.on:
@@ -183,3 +238,14 @@ class MirrorRecipe(Recipe):
         holder = self.settle()
         on_all(self.nodes, lambda node: node.sh("sync"))
         return holder
+
+
+class ThirdNodeRecipe(MirrorRecipe):
+    """The README's mirrored cluster: n3 is a node without VMs."""
+
+    def __init__(self, package: Path | None = None) -> None:
+        super().__init__(package, nodes=3)
+        self._commands = manual.commands("mirrors", "Set it up")
+
+    def _provide_tie_breaker(self) -> None:
+        self.third = self.nodes[2]

@@ -74,4 +74,4 @@ class Story:
         assert not scribe.ran_twice(self.at)
         assert scribe.reports(FAILED, self.at) == []
         acknowledged = scribe.reports(WROTE)[-1].count
-        assert all(self.rack.stored(node, name) >= acknowledged for node in self.rack.nodes)
+        assert all(self.rack.stored(node, name) >= acknowledged for node in self.rack.pair)

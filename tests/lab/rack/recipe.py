@@ -86,7 +86,11 @@ class Recipe(Rack):
             first.write("/usr/share/corolistener/conf/corosync.conf.example", example)
         _, token = invitation(self.typed(first, "corolistener init"))
         for node in others:
-            self.typed(node, "corolistener join", token.strip())
+            self.join(node, token.strip())
+
+    def join(self, node: Computer, token: str) -> str:
+        """Type `join`, and return its output."""
+        return self.typed(node, "corolistener join", token)
 
     def start_vm(self) -> None:
         """Start the VM, whose image must be on the share."""
@@ -95,12 +99,17 @@ class Recipe(Rack):
         on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()
 
+    def with_vms(self) -> list[Computer]:
+        """Return the nodes that can run VMs. Only they have a watchdog."""
+        return self.nodes
+
     def await_short_watchdogs(self) -> None:
-        """Wait until every node has verified that it can isolate, and a pair has its arbiter."""
+        """Wait until every host has verified that it can isolate, and a pair has its arbiter."""
+        names = {node.name for node in self.with_vms()}
 
         def ready() -> bool:
             status = self.ask("status")
-            timeouts = {node["watchdog_ms"] for node in status.get("nodes", [])}
+            timeouts = {node["watchdog_ms"] for node in status.get("nodes", []) if node["name"] in names}
             return timeouts == {self.short_watchdog_ms} and status.get("arbiter", {}).get("state", "ready") == "ready"
 
         self.wait_for(ready, "the watchdogs have the short timeout")

@@ -1,4 +1,4 @@
-"""What happens to two hosts with mirrored disks and a VM each. The tests share one rack; `-s` shows the stalls."""
+"""What happens to two hosts with mirrored disks and a VM each. Each recipe has one rack; `-s` shows the stalls."""
 
 import contextlib
 import time
@@ -7,7 +7,7 @@ import pytest
 
 from lab import manual
 from lab.rack.computer import RING, STORAGE
-from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.mirror_recipe import MirrorRecipe, ThirdNodeRecipe
 from lab.rack.mirror_story import LIMIT_S, Story
 from lab.rack.rack import on_all
 from lab.rack.test_hold import lose_daemon, regain_daemon
@@ -22,9 +22,9 @@ SLOW_MIGRATION = """
 """
 
 
-@pytest.fixture(scope="module")
-def founded(package):
-    with MirrorRecipe(package) as rack:
+@pytest.fixture(scope="module", params=[ThirdNodeRecipe, MirrorRecipe], ids=["third", "qnetd"])
+def founded(package, request):
+    with request.param(package) as rack:
         rack.found()
         yield rack
 
@@ -56,7 +56,7 @@ def migrating(story, command=""):
     story.host.sh(f"{SLOW_MIGRATION}\nsystemd-run {command}")
     try:
         story.rack.wait_for(lambda: story.host.succeeds("virsh domjobinfo web | grep Memory"), "web migrates", LIMIT_S)
-        assert all(story.copy("web", node, story.host)["primary"] for node in story.rack.nodes)
+        assert all(story.copy("web", node, story.host)["primary"] for node in story.rack.pair)
         yield
     finally:
         if story.host.on:
@@ -83,8 +83,8 @@ def test_a_planned_reboot_of_each_host(story):
         boots = node.boots()
         node.sh("systemd-run sh -c 'sleep 2; systemctl reboot'")
         rack.wait_for(lambda node=node, boots=boots: node.boots() > boots, "the host boots")
-        rack.wait_for(lambda: rack.members() == 2, "the host is a member")
-    story.end(hosts=rack.nodes)
+        rack.wait_for(lambda: rack.members() == len(rack.nodes), "the host is a member")
+    story.end(hosts=rack.pair)
 
 
 # -- cables
