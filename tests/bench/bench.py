@@ -262,6 +262,11 @@ PARTS = {
         lambda b: mirrors.figures(b.turns(mirrors.ROUNDS), b.progress),
         (rack.cannot,),
     ),
+    "storage/third-node": Part(
+        "a mirrored pair with a third node: the survivor's stall, and lost writes",
+        lambda b: mirrors.with_third_node(b.turns(mirrors.ROUNDS), b.progress),
+        (rack.cannot,),
+    ),
     "xapi": Part("xapi's query, and the time until a host is dead", lambda b: xapi.figures(b.rounds, b.quick, b.progress)),
     "install": Part("the installation on Debian hosts", lambda b: install.figures(b.turns(install.ROUNDS), b.progress)),
     "clients": Part("messages through ports, 1,200 clients", lambda b: clients.figures(b.rounds or 5, b.quick, b.progress)),

@@ -1,4 +1,7 @@
-"""A pair with qnetd, first without mirrors and then with them: the failover, the survivor's stall, and the cost at rest."""
+"""The failover of a mirrored pair, and the survivor's stall: with a third node, and with qnetd.
+
+The pair with qnetd also fails over without mirrors, and shows the cost at rest.
+"""
 
 import shlex
 import statistics
@@ -7,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from lab.rack.computer import Computer
-from lab.rack.mirror_recipe import FIRST_PORT, MirrorRecipe
+from lab.rack.mirror_recipe import FIRST_PORT, MirrorRecipe, ThirdNodeRecipe
 from lab.rack.recipe import SHARE
 from lab.rack.scribe import BOOTED, Scribe
 
@@ -15,6 +18,7 @@ from bench import storage
 from bench.figures import Figure
 
 ROUNDS = 3
+STALL_S = 6
 MANY = 50
 REST_S = 60
 CREATE_S = 1500
@@ -28,11 +32,15 @@ with Client("/run/corolistener/admin") as daemon:
 
 
 class Failover(NamedTuple):
-    """Seconds from the power loss to the proof, from there to QEMU's launch, and between two writes of the survivor's VM."""
+    """Seconds from the power loss to the proof, from there to QEMU's launch, and between two writes of the survivor's VM.
+
+    `lost_writes`: the acknowledged writes that the guests have not found again.
+    """
 
     proof: float
     launch: float
     stall: float
+    lost_writes: int
 
 
 def failover(rack: MirrorRecipe) -> Failover:
@@ -48,9 +56,23 @@ def failover(rack: MirrorRecipe) -> Failover:
     rack.writes()
     proven = storage.logged(new, "proven", lost)
     stall = rack.scribes["db"].stall_s(lost) if "db" in rack.scribes else 0
-    assert not any(each.lost(lost) for each in rack.scribes.values())
+    lost_writes = sum(each.lost(lost) for each in rack.scribes.values())
     old.power_up()
-    return Failover(proven - lost, storage.launched(new) - proven, stall)
+    return Failover(proven - lost, storage.launched(new) - proven, stall, lost_writes)
+
+
+def with_third_node(rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
+    """Measure the README's mirrored cluster. The hosts lose their power in turn."""
+    taken = []
+    with ThirdNodeRecipe() as rack:
+        rack.found()
+        for _ in range(rounds):
+            taken.append(failover(rack))
+            progress(str(taken[-1]))
+    yield Figure("the survivor's VM stalls for", "s", tuple(each.stall for each in taken), most=STALL_S)
+    yield Figure("acknowledged writes that are lost", "writes", tuple(each.lost_writes for each in taken), most=0)
+    yield Figure("power loss → proof", "s", tuple(each.proof for each in taken))
+    yield Figure("proof → QEMU's launch", "s", tuple(each.launch for each in taken))
 
 
 def without_mirrors(rack: MirrorRecipe, rounds: int) -> list[Failover]:
@@ -85,6 +107,7 @@ def figures(rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
             rack.add_vm(name, node)
         mirrored = [failover(rack) for _ in range(rounds)]
         progress(f"with mirrors: {mirrored}")
+        assert not any(each.lost_writes for each in plain + mirrored)
         yield from _compared(plain, mirrored)
         yield from at_rest(rack)
 
