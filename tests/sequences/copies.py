@@ -26,6 +26,10 @@ class Copies:
 
     def tick(self) -> None:
         self.wrong = self.wrong or self.checker.look({})
+        if self.room.has_qnetd:
+            self._follow_quorum()
+
+    def _follow_quorum(self) -> None:
         room = self.room
         together = all(room.has_daemon(host) and room.has_network(host) for host in set(room.hosts) - room.removed)
         if together:
@@ -47,7 +51,7 @@ class Copies:
         return any(each.frozen or each.pending for each in devices)
 
     def has_disk(self, host: int) -> bool:
-        return host not in self.mirrors.hardware.disks
+        return host in self.room.vm_hosts and host not in self.mirrors.hardware.disks
 
     def why_down(self, name: str, hosts: set[int]) -> str:
         """Return why the mirror lets none of these hosts run the VM, or ''. Two hosts must find their newer copy."""

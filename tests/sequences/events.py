@@ -9,12 +9,19 @@ from typing import NamedTuple
 PLAIN = {"pair": 2, "pair-agents": 2, "three": 3, "three-agents": 3}
 HOSTS = PLAIN | {"pair-isolating": 2, "three-isolating": 3}
 """The clusters, each with its number of hosts. `pair-isolating` is the README's. Up to 0.3.0, only the PLAIN ones exist."""
-MIRRORED = "pair-mirrored"
+WITH_QNETD = "pair-mirrored"
 """Two hosts with mirrored disks. In place of the NAS, a third machine runs qnetd."""
-CLUSTERS = HOSTS | {MIRRORED: 2}
+THIRD_IS_MASTER = "third-master"
+WITH_THIRD = ("third-mirrored", THIRD_IS_MASTER)
+"""Two hosts with mirrored disks, and THIRD as a node without VMs. The first cluster is the README's. They have no NAS."""
+THIRD = 3
+MIRRORED = (WITH_QNETD, *WITH_THIRD)
+CLUSTERS = HOSTS | {WITH_QNETD: 2} | dict.fromkeys(WITH_THIRD, 3)
 OF_A_HOST = ("shuts-down", "reboots", "dies", "cable-brief", "cable-long", "drained")
 """What can happen to a host that is on. A host that is off `boots`, or is `removed` together with all others that are off."""
-OF_THE_ROOM = ("switch-brief", "switch-long", "nas-brief", "nas-long")
+OF_THE_SWITCH = ("switch-brief", "switch-long")
+OF_THE_ROOM = (*OF_THE_SWITCH, "nas-brief", "nas-long")
+BY_OPERATOR = ("removed", "reinstalled")
 OF_A_DAEMON = ("daemon-dies", "daemon-hangs")
 """A dead daemon does not start at a boot either, as after a bad update. A hang ends with the host's power."""
 FAILURES = (*OF_A_DAEMON, "daemons-die")
@@ -58,6 +65,7 @@ class Intent:
 
     `dead`, `hung`: the hosts whose daemon has failed in that way, and has not returned.
     `broken`: the host whose disk for mirrors has failed, or 0.
+    `third`: True if THIRD is a node without VMs.
     """
 
     on: frozenset[int]
@@ -69,10 +77,12 @@ class Intent:
     hung: frozenset[int] = frozenset()
     mirrored: bool = False
     broken: int = 0
+    third: bool = False
 
     @staticmethod
     def of(cluster: str) -> "Intent":
-        return Intent(frozenset(range(1, CLUSTERS[cluster] + 1)), mirrored=cluster == MIRRORED)
+        hosts = frozenset(range(1, CLUSTERS[cluster] + 1))
+        return Intent(hosts, mirrored=cluster in MIRRORED, third=cluster in WITH_THIRD)
 
     @property
     def failed(self) -> frozenset[int]:
@@ -81,19 +91,28 @@ class Intent:
     def possible(self) -> list[Event]:
         """Return the events that can come next. Two slaves that no event has named yet are alike, so only n2 is taken."""
         members = self.on - self.removed
-        hosts = [host for host in sorted(members) if host < 3 or self.named & {2, 3}]
+        hosts = [host for host in sorted(members) if host < 3 or self.third or self.named & {2, 3}]
         undrainable = self.drained | self.failed
         found = [Event(what, host) for host in hosts for what in OF_A_HOST if what != "drained" or host not in undrainable]
         second = self.removed if self.on & self.removed and not members else ()  # the manual forbids that
         found += [Event("boots", host) for host in sorted(self.off) if host not in second]
         if members:
-            found += map(Event, OF_THE_ROOM)
-        if members and self.off - self.removed and not members & self.failed:
+            found += map(Event, OF_THE_SWITCH if self.third else OF_THE_ROOM)
+        if self.off - self.removed and self._may_remain(members):
             found.append(Event("removed"))
+        if self.third and {1, 2} <= members - self.failed:
+            found.append(Event("reinstalled", THIRD))
         return found + self._of_daemons(hosts) + self._of_mirrors(hosts)
+
+    def _may_remain(self, members: frozenset[int]) -> bool:
+        """With a third node, a single dead machine is replaced, because the two others would have no tie-breaker."""
+        if self.third and members not in ({1}, {2}):
+            return False
+        return bool(members) and not members & self.failed
 
     def _of_mirrors(self, hosts: list[int]) -> list[Event]:
         """A disk fails only beside another that works."""
+        hosts = [host for host in hosts if host != THIRD]
         if not self.mirrored or len(hosts) < 2:
             return []
         found = [Event("link-brief"), Event("link-long")]
@@ -123,6 +142,8 @@ class Intent:
                 return replace(then, hung=self.hung - host)
             case "boots":
                 return replace(then, on=self.on | host, off=self.off - host)
+            case "reinstalled":
+                return replace(then, on=self.on | host, off=self.off - host, dead=self.dead - host, hung=self.hung - host)
             case "removed":
                 return replace(then, removed=self.removed | self.off)
             case "drained":
@@ -178,12 +199,13 @@ def _orders(intent: Intent, length: int) -> Iterator[tuple[Event, ...]]:
 def _paced(events: tuple[Event, ...], bits: int) -> tuple[Event, ...]:
     """Make those events hasty whose bit is set, from the second on.
 
-    An operator removes hosts only in a quiet cluster, and switches them on again only then, as the manual demands.
+    An operator removes or reinstalls hosts only in a quiet cluster, and switches removed hosts on again only then, as the
+    manual demands.
     """
     paced = [events[0]]
     for place, event in enumerate(events[1:]):
         returns = event.what == "boots" and any(each.what == "removed" for each in paced)
-        by_operator = returns or "removed" in (event.what, paced[-1].what)
+        by_operator = returns or event.what in BY_OPERATOR or paced[-1].what in BY_OPERATOR
         paced.append(event._replace(hasty=bool(bits >> place & 1) and not by_operator))
     return tuple(paced)
 

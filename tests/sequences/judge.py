@@ -121,15 +121,15 @@ class Judge:
         if held not in hosts and name not in self.daemons.stalled:
             return False
         working = self.sides.working()
-        places = HOST_GIB[len(room.hosts)] // VM_GIB
-        free = sum(places - len(room.instances(host)) for host in working if host not in room.intent.drained)
+        places = HOST_GIB[len(room.vm_hosts)] // VM_GIB
+        free = sum(places - len(room.instances(host)) for host in working.intersection(room.vm_hosts) - room.intent.drained)
         unknown = any(room.world.daemons[host] not in self.daemons.met[held] for host in working)
         return free < len(room.instances(held)) or unknown
 
     def _has_room(self, host: int, name: str) -> bool:
         """A host keeps the VMs that it has. A drained host takes no other, nor does one whose mirror disk has failed."""
         instances = self.room.instances(host)
-        fits = (len(instances) + 1) * VM_GIB <= HOST_GIB[len(self.room.hosts)]
+        fits = (len(instances) + 1) * VM_GIB <= HOST_GIB[len(self.room.vm_hosts)]
         has_disk = self.copies is None or self.copies.has_disk(host)
         return name in instances or (fits and has_disk and host not in self.room.intent.drained)
 

@@ -50,7 +50,7 @@ class Memory:
         self.sides = sides
         self.daemons = daemons
         self.executions = room.world.vm_world.executions
-        self.instances = {f"v{host}": {} for host in room.hosts}
+        self.instances = {f"v{host}": {} for host in room.vm_hosts}
         self.running = set()
         self.ran = set()
         self.outdated = set()

@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Departure
 from corolistener.sim.faults.registry import ALL_FAULTS
 from corolistener.sim.runs.script import Teller
 
-from .events import CLUSTERS, MIRRORED, Event, Intent
+from .events import CLUSTERS, MIRRORED, THIRD, THIRD_IS_MASTER, WITH_QNETD, WITH_THIRD, Event, Intent
 
 TICK_MS = 250
 BRIEF_MS = 8000
@@ -28,7 +28,7 @@ VM_GIB = 4
 USED_MIB = 500
 """A migration of this memory takes 5 s, so that a hasty event meets it."""
 HOST_GIB = {2: 16, 3: 10}
-"""The memory of a host, by the number of hosts. One of three hosts has room for only two VMs."""
+"""The memory of a host, by the number of hosts with VMs. One of three hosts has room for only two VMs."""
 
 
 class Timers(NamedTuple):
@@ -53,6 +53,7 @@ class Begun(NamedTuple):
 class Room:
     """Carries out events. A host that the cluster has reset or switched off boots again.
 
+    - `vm_hosts`: the hosts that can run VMs. Each begins with one.
     - `outages`: how many events keep each thing away: the `switch`, the `nas`, the mirrors' `link`, or a host's cable.
     - `stopping`: the hosts that are shutting down, each with the time of the order.
     - `off_since`: the hosts that are off.
@@ -61,10 +62,12 @@ class Room:
 
     def __init__(self, cluster: str, timers: Timers, referee, timing: str = "", options: str = "") -> None:
         self.timers = timers
-        self.mirrored = cluster == MIRRORED
+        self.mirrored = cluster in MIRRORED
+        self.has_qnetd = cluster == WITH_QNETD
         self.isolates = cluster.endswith("isolating") or self.mirrored
         self.intent = Intent.of(cluster)
         self.hosts = sorted(self.intent.on)
+        self.vm_hosts = [host for host in self.hosts if host != THIRD or not self.intent.third]
         self.events = []
         self.outages = Counter()
         self.stopping = {}
@@ -75,11 +78,19 @@ class Room:
         self.teller.play(_set_up(cluster, timers, timing, options))
         self.world = self.teller.w
         self.world.checker = self.referee = referee(self)
+        if self.intent.third:
+            self._take_vms_from(THIRD)
         self.teller.play(["boot", "advance 5s"])
-        for host in self.hosts:
+        for host in self.vm_hosts:
             disk = self.make_disk(f"v{host}", host)
             self.teller.play([f"vm create v{host} on n{host} memory={VM_GIB}G needs=bridge:vmbr0 {disk}"])
             self.teller.play([f"fault guest-works n{host} v{host} {USED_MIB}"])
+
+    def _take_vms_from(self, host: int) -> None:
+        """After `join --vms none`, a node has no hypervisor, and opens no watchdog."""
+        vm_world = self.world.vm_world
+        vm_world.blind.add(host)
+        vm_world.nodes[host].watchdog.timeout_ms = 0
 
     def make_disk(self, name: str, host: int) -> str:
         """Create the VM's mirror if the cluster has mirrors. Return the word for `vm create`."""
@@ -153,6 +164,8 @@ class Room:
                 self.teller.play([f"order n{event.host} maintenance n{event.host} drain"])
             case ["removed"]:
                 self._remove()
+            case ["reinstalled"]:
+                self._reinstall(event.host)
             case ["daemon" | "daemons", _]:
                 for host in sorted(self.intent.struck_by(event)):
                     self._set_daemon(host)
@@ -173,6 +186,13 @@ class Room:
         if detached and host not in mirrors.hardware.disks:
             self.teller.play([f"mirror n{host} repair {name}" for name in detached])
             self.world.heap.after(TRY_MS, partial(self._repair, host))
+
+    def _reinstall(self, host: int) -> None:
+        """Switch the host off, and give it an empty state directory. It fetches corosync.conf when it boots."""
+        self.stopping.pop(host, None)
+        self.world.power_off(host)
+        machine = self.world.machines[host]
+        machine.memory = type(machine.memory)()
 
     def _set_daemon(self, host: int) -> None:
         if host in self.intent.dead:
@@ -214,6 +234,7 @@ class Room:
                 self._fault("storage-hangs", host, not self.has_storage(host), "writing", "notice=5000")
         if self.mirrored:
             self._fault("mirror-cut", 1, bool(self.outages["link"]))
+        if self.has_qnetd:
             self._fault("device-lost", 1, bool(self.outages["nas"]))
         self.world.changed()
 
@@ -249,11 +270,14 @@ class Room:
 def _set_up(cluster: str, timers: Timers, timing: str, options: str) -> list[str]:
     """Return the commands of a story that make the cluster as `init` and `join` do, with further words for each."""
     hosts = CLUSTERS[cluster]
-    if cluster == MIRRORED:
+    if cluster in MIRRORED:
+        nodes = "3" if cluster in WITH_THIRD else "2 device=1"
+        if cluster == THIRD_IS_MASTER:
+            nodes += " priority=40,30,50"
         storage = f"mirrors resync=5s storage-timeout={timers.storage}s"
         return [
-            f"nodes 2 device=1 no-cloud start_grace_ms={timers.start_grace * 1000} {timing}",
-            f"vms watchdog=10s isolation=10s boots=never progress memory={HOST_GIB[hosts]}G {storage} {options}",
+            f"nodes {nodes} no-cloud start_grace_ms={timers.start_grace * 1000} {timing}",
+            f"vms watchdog=10s isolation=10s boots=never progress memory={HOST_GIB[2]}G {storage} {options}",
         ]
     arbiter = "device=1 lease_ms=7130" if hosts == 2 else ""
     means = {"agents": "agents", "isolating": "isolation=10s"}.get(cluster.partition("-")[2], "")
