@@ -1,5 +1,6 @@
-"""docs/mirror-upkeep.md on the whole pair, under guests that count their writes. The tests share one rack."""
+"""docs/mirror-upkeep.md on the README's mirrored cluster, under guests that count their writes. The tests share one rack."""
 
+import contextlib
 import re
 import time
 
@@ -7,7 +8,7 @@ import pytest
 
 from lab import manual
 from lab.rack.kernels.pair import CARD, LARGE_FRAMES_LOST
-from lab.rack.mirror_recipe import HIDDEN, SECTORS, MirrorRecipe, fail_disk, mend_disk
+from lab.rack.mirror_recipe import HIDDEN, SECTORS, ThirdNodeRecipe, fail_disk, mend_disk
 from lab.rack.mirror_story import LIMIT_S
 from lab.rack.scribe import WROTE
 from lab.rack.test_mirror_checks import BAD, DEVICE, spoil
@@ -15,11 +16,24 @@ from lab.rack.test_mirror_life import as_on_the_page, play
 
 LARGE_WRITE = "systemd-run dd if=/dev/urandom of=/dev/mirror/web bs=8k seek=512 count=1 oflag=direct"
 """The guests write only single sectors."""
+HOLDERS = {
+    "dd": (
+        "systemd-run --collect --unit backup sh -c 'dd if=/dev/mirror/web iflag=direct | sleep 3600'",
+        'echo "process $(pgrep -x dd) (dd)"',
+        "systemctl stop backup",
+    ),
+    "kpartx": (
+        "dmsetup create web1 --readonly --table '0 8 linear /dev/mirror/web 0'",
+        "echo the device /dev/mapper/web1",
+        "dmsetup remove --retry web1",
+    ),
+}
+"""The commands that begin a holder, print its name, and end it."""
 
 
 @pytest.fixture(scope="module")
 def founded(package):
-    with MirrorRecipe(package) as rack:
+    with ThirdNodeRecipe(package) as rack:
         rack.found()
         yield rack
 
@@ -124,3 +138,36 @@ def test_a_restore_while_the_other_host_is_down(story):
     assert "are equal" in host.sh("corolistener mirror verify old")
     assert "c-min-rate" in host.sh("drbdsetup show mirror-old | grep -E 'c-min-rate\\s+0k'")
     host.sh("corolistener mirror remove old --yes; corolistener settings unset vms.resync_bandwidth_mib")
+
+
+@contextlib.contextmanager
+def held(story, kind):
+    """Yield the reason that a refusal must give."""
+    begin, name, end = HOLDERS[kind]
+    story.host.sh(begin)
+    try:
+        story.await_writes("web")
+        yield f"{story.host.sh(name).strip()} holds the mirror web open"
+    finally:
+        story.host.sh(end)
+
+
+def failure_of(node, command):
+    return node.sh(f"if {command} 2>&1; then exit 1; fi")
+
+
+@pytest.mark.parametrize("kind", HOLDERS)
+def test_the_guest_stays_until_the_holder_has_ended(story, kind):
+    host = story.host
+    ours = f"corolistener vm migrate web --to {story.peer.name}"
+    (users,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
+    with held(story, kind) as why:
+        for command in (ours, users.replace("192.0.2.1", story.peer.address()), "corolistener drain"):
+            assert why in failure_of(host, command)
+            story.rack.wait_for(story.rack.is_whole, "each mirror has one primary", LIMIT_S)
+            story.await_writes("web")
+        host.sh(f"corolistener maintenance {host.name} off")
+        assert story.rack.holder() is host
+    host.sh(ours)
+    assert story.rack.holder() is story.peer
+    story.end()
