@@ -117,7 +117,7 @@ def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, 
         return line
     follower.progress.tell(waiting.Seen(line, 0))
     follower.progress.end()
-    install = f"virt-install --disk {mirror['path']},cache=none,driver.type=qcow2"
+    install = f"virt-install --disk {mirror['path']},cache=none,driver.type=qcow2,bus=virtio"
     return f"name it as qcow2: `{install}`, or `virsh attach-disk --subdriver qcow2`"
 
 

@@ -30,7 +30,7 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "
         return
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
     if operation == "start" and marks:
-        formats.refuse_raw(domain, libvirt, marks)
+        formats.refuse_harmful(domain, libvirt, marks)
     dynamic = libvirt_conf.changes_owners(f"{libvirt}/qemu.conf")
     if operation == "start" and not dynamic:
         give_devices(domain, libvirt)

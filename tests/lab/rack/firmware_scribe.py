@@ -19,8 +19,6 @@ CODE = bytes.fromhex(
     "baf803 ee c3"  #                      4c  say: out 0x3f8, al; ret
     "b001 bb007e b90200 ba8000 cd13 c3"  # 51  the order in ah, for sector 1 and 0x7e00; ret
 )
-VIRTIO = "--xml ./devices/disk/target/@bus=virtio"
-"""For virt-install. The disk keeps its name."""
 
 
 def image() -> bytes:

@@ -51,9 +51,11 @@ def prepare(rack):
 def create(rack, typist):
     """Return the guest's counts before and after its snapshot."""
     typist.type(step(SNAPSHOTS, "corolistener mirror create"))
-    option = f"{rack.scribes['web'].option} {firmware_scribe.VIRTIO}"
-    assert "web holds a qcow2 image" in typist.type(f"{rack.command('virt-install')} {option}", code=1)
-    typist.type(f"{step(SNAPSHOTS, 'virt-install').command} {option}")
+    option = rack.scribes["web"].option
+    install = f"{step(SNAPSHOTS, 'virt-install').command} {option}"
+    assert "destroy as a raw disk" in typist.type(f"{rack.command('virt-install')} {option}", code=1)
+    assert "IDE can lose a write" in typist.type(install.replace(",bus=virtio", ""), code=1)
+    typist.type(install)
     rack.settle()
     before = count(rack)
     typist.type(step(SNAPSHOTS, "virsh snapshot-create-as"))
@@ -80,10 +82,10 @@ def fill_and_grow(rack, typist):
     rack.writes()
     assert scribe.lost(since) == 0
     assert scribe.reports(BOOTED, since) + scribe.reports(FAILED, since) == []
-    assert f" {16 << 20}" in n1.sh("virsh domblkinfo web hda | grep Capacity")
+    assert f" {16 << 20}" in n1.sh("virsh domblkinfo web vda | grep Capacity")
     for each in manual.steps("backups", FULL)[2:]:
         typist.type(each)
-    assert f" {28 << 20}" in n1.sh("virsh domblkinfo web hda | grep Capacity")
+    assert f" {28 << 20}" in n1.sh("virsh domblkinfo web vda | grep Capacity")
 
 
 def back_up_and_restore(rack, typist):
@@ -93,10 +95,10 @@ def back_up_and_restore(rack, typist):
     rack.writes()
     before = count(rack)
     typist.type(f"backup-changes web {TUESDAY}")
-    assert int(n1.sh(f"stat -c %s /srv/backup/web/{TUESDAY}/hda.qcow2")) < 1 << 20
+    assert int(n1.sh(f"stat -c %s /srv/backup/web/{TUESDAY}/vda.qcow2")) < 1 << 20
     restore = step(CHANGES, "corolistener mirror create").command
     typist.type(restore.replace("$(date +%F)", TUESDAY))
-    assert count_in(n1, f"/srv/backup/web/{MONDAY}/hda.qcow2") < before <= count_in(n1, "/dev/mirror/web2")
+    assert count_in(n1, f"/srv/backup/web/{MONDAY}/vda.qcow2") < before <= count_in(n1, "/dev/mirror/web2")
     n1.sh("qemu-io -r -f qcow2 /dev/mirror/web2 -c 'read -P 7 2M 64k' -c 'read -P 0 3M 64k' -c 'read -P 0xcd 4M 1M'")
     assert "persistent bitmaps" in typist.type("corolistener vm migrate web --to n2", code=1)
 
@@ -112,7 +114,7 @@ def fail_over(rack, typist):
     assert rack.scribes["web"].lost() == 0
     assert n2.sh("virsh checkpoint-list web --name") == TUESDAY
     typist.type(f"backup-changes web {WEDNESDAY}", on=n2)
-    assert "backing" not in n2.sh(f"qemu-img info /srv/backup/web/{WEDNESDAY}/hda.qcow2")
+    assert "backing" not in n2.sh(f"qemu-img info /srv/backup/web/{WEDNESDAY}/vda.qcow2")
     typist.type(step(CHANGES, "for each in"), on=n2)
 
 
