@@ -24,7 +24,7 @@ def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     if breaks.until is not None and now >= breaks.until:
         breaks.until = None
     if f.copy.good and f.copy.connected and f.copy.peer_disk in ATTACHED and not f.copy.peer_good:
-        _note_feeding(breaks, bool(f.copy.percent), now)
+        _note_feeding(breaks, f.copy.left_s is not None, now)
         return
     if breaks.fed_since is not None and f.copy.link is Link.WAITING and not f.other_owns:
         breaks.count += 1
