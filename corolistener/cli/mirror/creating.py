@@ -108,6 +108,9 @@ def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, 
         follower.ask("filled", mirror["id"])
         follower.stored(lambda found: found["stage"] != "filling")
         _await_device(follower, mirror["id"])
+    elif begun_here and args.snapshots and follower.has_older_member:
+        remedy = f"run `corolistener mirror remove {follower.name}`, and upgrade all nodes"
+        raise RequestRefused("failed", f"an older master has finished {follower.name} without its image; {remedy}")
     ready = f"{mirror['path']} is ready on {follower.called(follower.me)}"
     if untouched:
         line = f"{ready}: it existed already, and nothing was written"
