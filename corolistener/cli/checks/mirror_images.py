@@ -47,7 +47,7 @@ def formats(found: Found) -> Iterator[Finding]:
     from corolistener.effects.vm import disk_users
 
     with contextlib.suppress(EffectError):  # another check reports that libvirt does not answer
-        for vm, path in disk_users.raw_users(uri, paths):
-            text = f"{vm} calls this qcow2 image raw, so it would destroy it, and does not start"
-            mend = f"stop {vm}, and set the driver's type='qcow2' in `virsh edit`"
+        for vm, path, harm in disk_users.harmful_users(uri, paths):
+            text = f"{vm} does not start again, because this holds a qcow2 image, {harm}"
+            mend = f"stop {vm}, and set the driver's type='qcow2' and the target's bus='virtio' in `virsh edit`"
             yield Finding(ERROR, TOPIC, f"{text}: {mend}", path, code=codes.DISK_UNUSABLE, vm=vm)

@@ -10,6 +10,7 @@ import libvirt
 from corolistener.effects.vm.connections import Connection, Domain
 from corolistener.effects.vm.inspection import texts_of
 from corolistener.errors import EffectError
+from corolistener.host.hypervisor import image_use
 
 
 def users(uri: str, paths: set[str]) -> list[str]:
@@ -23,16 +24,16 @@ def users(uri: str, paths: set[str]) -> list[str]:
     return sorted(found)
 
 
-def raw_users(uri: str, paths: set[str]) -> list[tuple[str, str]]:
-    """Return each VM with each of the paths that its instance or definition names, but not as qcow2."""
+def harmful_users(uri: str, paths: set[str]) -> list[tuple[str, str, str]]:
+    """Return each VM whose instance or definition would harm a qcow2 image at one of the paths, with that path and the harm."""
     found = set()
     with _domains(uri, 0, "cannot list its VMs") as domains:
         for domain in domains:
-            for text in texts_of(domain):
-                disks = ElementTree.fromstring(text).iterfind("devices/disk")
-                raw = (disk for disk in disks if disk.find("driver[@type='qcow2']") is None)
-                for source in (each for disk in raw for each in disk.iterfind("source")):
-                    found |= {(domain.name(), path) for path in paths if _names(domain, source, {path})}
+            disks = (disk for text in texts_of(domain) for disk in ElementTree.fromstring(text).iterfind("devices/disk"))
+            for disk in disks:
+                source = disk.find("source")
+                if source is not None and (harm := image_use.harm(disk)):
+                    found |= {(domain.name(), path, harm) for path in paths if _names(domain, source, {path})}
     return sorted(found)
 
 

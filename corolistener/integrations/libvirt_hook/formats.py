@@ -4,12 +4,15 @@ The daemon marks these mirrors before it makes their links. The disk is not read
 guest can write any header to its raw disk.
 """
 
+import contextlib
 import glob
 import os
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
+from corolistener.host.hypervisor import image_use
 from corolistener.integrations.libvirt_hook.sources import paths_of
 
 REFUSED = 3
@@ -18,13 +21,12 @@ REFUSED = 3
 
 def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
     """Exit if the VM would harm the image of a marked mirror. Each mark in the directory `marks` has a mirror's path."""
-    links = [Path(each).read_text() for each in glob.glob(f"{glob.escape(marks)}/*.qcow2")]
-    images = {os.path.realpath(link): link for link in links}
+    images = {os.path.realpath(link): link for link in _marked(marks)}
     if not images:
         return
     for disk in domain.iterfind("devices/disk"):
         source = disk.find("source")
-        harm = _harm(disk)
+        harm = image_use.harm(disk)
         if source is None or not harm:
             continue
         for path in paths_of(source, libvirt):
@@ -35,10 +37,7 @@ def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
                 sys.exit(REFUSED)
 
 
-def _harm(disk: Element) -> str:
-    """QEMU ends an IDE write without DMA before it pauses the guest, even if that write has found no room."""
-    if disk.find("driver[@type='qcow2']") is None:
-        return "which the guest would destroy as a raw disk"
-    if disk.find("target[@bus='ide']") is not None and disk.find("readonly") is None:
-        return "and IDE can lose a write when that is full, unlike virtio, SCSI or SATA"
-    return ""
+def _marked(marks: str) -> Iterator[str]:
+    for each in glob.glob(f"{glob.escape(marks)}/*.qcow2"):
+        with contextlib.suppress(FileNotFoundError):  # that mirror has just left this host
+            yield Path(each).read_text()

@@ -5,7 +5,7 @@ import contextlib
 import libvirt
 import pytest
 
-from corolistener.effects.vm.disk_users import grown, raw_users, users, written, written_by
+from corolistener.effects.vm.disk_users import grown, harmful_users, users, written, written_by
 from corolistener.errors import EffectError
 
 URI = "test:///default"
@@ -61,9 +61,9 @@ def test_only_a_raw_disk_counts_as_raw_and_grows_with_its_mirror(monkeypatch):
         stack.callback(domain.undefine)
         domain.create()
         stack.callback(domain.destroy)
-        assert raw_users(URI, paths) == []
+        assert harmful_users(URI, paths) == []
         connection.defineXML(text("raw"))
-        assert raw_users(URI, paths) == [("user", "/dev/mirror/web")]
+        assert harmful_users(URI, paths) == [("user", "/dev/mirror/web", "which the guest would destroy as a raw disk")]
         grown(URI, paths, 8 << 20)
         assert resized == []
         domain.destroy()
