@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from corolistener.diagnosis.problems import problems
 from lab import manual
 from lab.rack.kernels.pair import CARD, LARGE_FRAMES_LOST
 from lab.rack.mirror_recipe import HIDDEN, SECTORS, ThirdNodeRecipe, fail_disk, mend_disk
@@ -51,7 +52,8 @@ def problem(story, code):
     """Wait for a problem, and return it with its remedy."""
 
     def found():
-        return [each for each in story.host.ask("status").get("problems", []) if each["code"] == code]
+        status = story.host.ask("status")
+        return [each for each in problems(status) if each["code"] == code] if status else []
 
     story.rack.wait_for(found, code, LIMIT_S, 3)
     (each,) = found()
