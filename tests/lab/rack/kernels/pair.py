@@ -32,12 +32,13 @@ UNUSED_OFFSET = 128 << 10
 """A block between two of the guests'."""
 CARD = "vec1"
 LARGE_FRAMES_LOST = f"""
-    tc qdisc add dev {CARD} root handle 1: htb
+    tc qdisc add dev {CARD} root handle 1: htb direct_qlen 1000
     tc class add dev {CARD} parent 1: classid 1:1 htb rate 1gbit
     tc qdisc add dev {CARD} parent 1:1 pfifo limit 0
-    tc filter add dev {CARD} parent 1: prio 1 u32 match u16 0x0400 0x0400 at 2 flowid 1:1
+    tc filter add dev {CARD} parent 1: protocol ip prio 1 u32 match u16 0 0xfc00 at 2 flowid 1:0
+    tc filter add dev {CARD} parent 1: protocol ip prio 2 u32 match u32 0 0 flowid 1:1
 """
-"""Packets of 1024 to 2047 bytes go to a queue without room."""
+"""Packets of 1024 bytes and more go to a queue without room."""
 HOLD = "for each in /dev/mirror/*; do (exec sleep 9999 <$each) >/dev/null 2>&1 & echo $!; done >/run/holders"
 CRASH = re.compile(r"^.*(?:BUG:|Oops|Kernel panic|Kernel mode fault).*", re.MULTILINE)
 
