@@ -80,7 +80,6 @@ def test_a_scrub_finds_a_difference_and_a_bad_sector(story):
 
 def test_a_bad_sector_in_the_only_current_copy(story):
     host = story.host
-    story.rack.run(host, "corolistener vm migrate db --to n1")
     fail_disk(story.peer)
     problem(story, "mirror-disk-failed")
     story.await_writes()
@@ -96,8 +95,6 @@ def test_a_bad_sector_in_the_only_current_copy(story):
 
 
 def test_a_slow_disk_is_named_and_taken_offline(story):
-    story.rack.run(story.host, "corolistener vm migrate db --to n1")
-    story.at = time.time()
     table = f"0 {SECTORS} delay /dev/ubdb {HIDDEN} 0 /dev/ubdb {HIDDEN} 3000"
     story.peer.sh(f"modprobe dm-delay; dmsetup load disk --table '{table}'; dmsetup resume --nolockfs --noflush disk")
     assert "on n2 is slow: a write takes 3" in problem(story, "mirror-disk-slow")

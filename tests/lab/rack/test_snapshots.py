@@ -143,6 +143,7 @@ def import_live_and_back_up(rack, typist):
     assert scribe.lost() == 0
     acknowledged = scribe.reports(WROTE)[-1].count
     assert rack.stored(rack.nodes[1], "db") >= acknowledged
+    n1.sh("mount --bind /srv/backup /srv/backup")  # it has booted since
     typist.type("backup-mirrored db")
     assert int(n1.sh("stat -c %s /srv/backup/db/*/hda.qcow2")) < 1 << 20
     assert count_in(n1, "$(echo /srv/backup/db/*/hda.qcow2)") >= acknowledged
