@@ -18,26 +18,50 @@ STEADY_MS = 60_000
 def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Count the breaks, and begin or end a pause."""
     retries = knowledge.upkeep_of(s, f.row).retries
-    if not f.holds or f.copy.peer_good or retries != tending.breaks.retries:
+    if retries != tending.breaks.retries or f.row.excludes(f.me):
         tending.breaks = Breaks(retries)
     breaks = tending.breaks
     if breaks.until is not None and now >= breaks.until:
         breaks.until = None
-    if f.copy.good and f.copy.connected and f.copy.peer_disk in ATTACHED and not f.copy.peer_good:
-        _note_feeding(breaks, f.copy.left_s is not None, now)
+    if breaks.until is None and (f.copy.peer_good or not f.holds):
+        breaks.count = 0
+    if f.copy.good and f.copy.connected and f.copy.peer_disk in ATTACHED:
+        _note_connection(breaks, f, now)
         return
-    if breaks.fed_since is not None and f.copy.link is Link.WAITING and not f.other_owns:
-        breaks.count += 1
-        if pause := pause_ms(breaks.count):
-            breaks.until = Instant(now + pause)
-            s.out.note(NoteCode.MIRROR_PAUSED, mirror=f.row.name, pause_s=pause // 1000)
+    if f.copy.link is Link.WAITING and not f.other_owns and _count(s, breaks, now) and (pause := pause_ms(breaks.count)):
+        breaks.until = Instant(now + pause)
+        s.out.note(NoteCode.MIRROR_PAUSED, mirror=f.row.name, pause_s=pause // 1000)
     breaks.fed_since = None
+    breaks.was_whole = False
 
 
-def _note_feeding(breaks: Breaks, has_progressed: bool, now: Instant) -> None:
-    if breaks.fed_since is None:
+def _count(s: MirrorsScope, breaks: Breaks, now: Instant) -> bool:
+    """Count the loss of the connection, and return whether it was a break.
+
+    If DRBD connects again before the permit comes, it repeats the write without a resync, and stalls again. An outage of the
+    ring also parts the copies without a resync, but brings a new view.
+    """
+    if breaks.fed_since is not None:
+        breaks.count += 1
+        return True
+    if not breaks.was_whole:
+        return False
+    before = breaks.parted_at
+    breaks.parted_at = now
+    if before is None or now >= before + STEADY_MS or s.mirrors.formed_at >= before:
+        return False
+    breaks.count = BREAKS_LEAST
+    return True
+
+
+def _note_connection(breaks: Breaks, f: Facts, now: Instant) -> None:
+    breaks.was_whole = f.copy.peer_good
+    if f.copy.peer_good:
+        breaks.fed_since = None
+    elif breaks.fed_since is None:
         breaks.fed_since = now
-    elif has_progressed and now >= breaks.fed_since + STEADY_MS:
+        breaks.parted_at = None
+    elif f.copy.left_s is not None and now >= breaks.fed_since + STEADY_MS:
         breaks.count = 0
 
 

@@ -24,12 +24,15 @@ class Breaks:
     """How many resyncs from this host have broken in a row, since the upkeep has had these `retries`.
 
     `fed_since`: when the present resync has begun. `until`: the end of the present pause.
+    `parted_at`: when two current copies have last lost their connection, unless a resync has followed.
     """
 
     retries: int = 0
     count: int = 0
     fed_since: Instant | None = None
     until: Instant | None = None
+    was_whole: bool = False
+    parted_at: Instant | None = None
 
 
 @dataclass(slots=True)

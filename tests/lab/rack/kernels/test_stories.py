@@ -10,6 +10,7 @@ ONLY_SIMULATED = {
     "successor": "it needs a third kernel",
     "cut-at-end-of-resync": "it cuts the link between two packets",
     "link-drops-large-frames": "its pauses begin when DRBD gives up, and that varies",
+    "link-stalls-without-a-resync": "likewise",
 }
 STORIES = [path for path in sorted(TESTS.glob("scenarios/mirrors/*.txt")) if path.stem not in ONLY_SIMULATED]
 LOOKS = 100
