@@ -27,13 +27,7 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
     """Return the last line. Raises RequestRefused."""
     own_id = secrets.token_hex(8)
     before = follower.find()
-    wanted = {"size": args.size + args.snapshots, "source": args.source or ""}
-    if args.peer is not None:
-        wanted["peer"] = session.node_id(args.config, args.peer)
-    if args.snapshots:
-        wanted["snapshots"] = args.snapshots
-    if args.degraded:
-        wanted["degraded"] = True
+    wanted = _wanted(args)
     follower.ask("create", own_id, dry_run=True, **wanted)
     if args.snapshots and follower.has_older_member:  # an older daemon ignores the argument
         raise RequestRefused("refused", "--snapshots needs this release on all nodes: upgrade them, and restart their daemons")
@@ -53,6 +47,18 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
         if not args.wait:
             return f"{mirror['path']} will be ready on {follower.called(follower.me)}"
         return _finish(args, follower, mirror, mirror["id"] == own_id, lock)
+
+
+def _wanted(args: argparse.Namespace) -> dict[str, object]:
+    """Return the arguments of the request."""
+    wanted: dict[str, object] = {"size": args.size + args.snapshots, "source": args.source or ""}
+    if args.peer is not None:
+        wanted["peer"] = session.node_id(args.config, args.peer)
+    if args.snapshots:
+        wanted["snapshots"] = args.snapshots
+    if args.degraded:
+        wanted["degraded"] = True
+    return wanted
 
 
 def objection(args: argparse.Namespace) -> str:
