@@ -26,7 +26,7 @@ NAMED = {
     "settings/shared.py": {"settings"},
 }
 """The verbs that a text only names, and does not advise."""
-SAMPLES = ("1", "192.0.2.1", "1.0", "service")
+SAMPLES = ("1", "192.0.2.1", "1.0", "service", "20G")
 
 
 def texts(path: Path) -> Iterator[tuple[int, str]]:

@@ -134,7 +134,9 @@ EXAMPLES = {
     "mirror-unreadable": mirror({"unreadable": [{"first": 24000, "count": 8}]}, {"state": "missing"}, sole=2),
     "mirror-disk-slow": mirror({}, {"write_ms": 3000}),
     "mirror-differs": mirror({}, {}, scrub={"differing": 4096, "differs": True}),
-    "mirror-kept-apart": mirror({}, {"state": "behind", "apart": "breaking", "pause_s": 60}, sole=2),
+    "mirror-kept-apart": mirror(
+        {"device": "eth1", "mtu": 9000}, {"state": "behind", "apart": "breaking", "pause_s": 60}, sole=2
+    ),
     "mirror-apart": mirror({"connected": False}, {"connected": False}),
     "mirror-behind": mirror({}, {"state": "behind", "percent": 43, "left_s": 240}, sole=2),
     "mirror-missing": mirror({}, {"state": "missing"}),

@@ -42,7 +42,7 @@ def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upk
         raise Refusal("refused", f"{other} has no current copy of {row.name} to go on with; see `corolistener status`")
     if node in knowledge.owners(s, row):
         user = knowledge.user_of(s, row)
-        remedy = f"repeat its `corolistener mirror create` on {other}" if user is None else f"move {user.vm.name} to {other}"
+        remedy = f"repeat the command that has created it on {other}" if user is None else f"move {user.vm.name} to {other}"
         raise Refusal("refused", f"{row.name} is in use on {name}; {remedy} first")
     if knowledge.state_of(s, row, node).primary:
         raise Refusal("refused", f"{row.name} is still open on {name}; `corolistener status` names the program")

@@ -82,7 +82,7 @@ def parse(text: str) -> dict[str, Options]:
     """Read `drbdsetup show --show-defaults`. Return the options of each resource that has a disk."""
     found = {}
     for name, body in re.findall(r'^resource "?([^\s"]+)"? \{(.*?)^\}', text, re.MULTILINE | re.DOTALL):
-        values = {key.replace("-", "_"): int(value) for key, value in re.findall(r"([\w-]+)\s+(\d+)[ks]?;", body)}
+        values = {key.replace("-", "_"): int(value) for key, value in re.findall(r"(?<![\w-])([\w-]+)\s+(\d+)[ks]?;", body)}
         if values.keys() >= set(Rates._fields):
             found[name] = Options(Rates(*(values[key] for key in Rates._fields)), values.get("max_buffers", 0))
     return found

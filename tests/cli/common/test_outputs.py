@@ -51,6 +51,7 @@ REPAIR = ("hear", "advance 15s")
 LOSS = ("push n2 token=5000", "advance 3s", "agent n3 fails", "kill n3", "advance 8s")
 PROOF = ("fence --confirm n3 at n2", "advance 10s", "panic n2 smoke", "advance 2s")
 WITNESS = ("nodes 3", "vms agents lvm witness=30s", "boot", "vm create a on n3", "settle", "echo a", "kill n3", "advance 6s")
+UNREADABLE = ("fault mirror-disk-fails n2", "fault mirror-bad-sector n1", "advance 4s", "mirror n1 repair web", "advance 4s")
 MIRRORED = ("mirror n1 create web", "settle", "vm create a on n1 mirrors=web", "settle")
 COUNTDOWN = ("nodes 3", "vms watchdog=600s", "boot", "vm create a on n3", "settle", "kill n3", "advance 6s")
 STORY = "# Two nodes.\n\nnodes 2\nboot\nsettle\nat 0ms power-off n2\nadvance 1s\n"
@@ -210,6 +211,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("status", "mirror list", "plan --lose n2"))
         scene.play("kill n2", "advance 8s")
         found |= asked(typed, ("vm show a",))
+    with simulated(str(root / "run"), "nodes 2", "vms mirrors", "boot", "settle", *MIRRORED, *UNREADABLE):
+        found |= asked(typed, ("status", "mirror list"))
     found |= of_absent_nodes(typed, root)
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith(ELSEWHERE)}

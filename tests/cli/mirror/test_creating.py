@@ -39,8 +39,8 @@ def test_an_empty_disk(pair, said):
     assert said("list --json") == "[]\n"
     assert said("create web 4M --with n2").endswith(READY)
     assert said("list /dev/mirror/web").splitlines() == [
-        "mirror  size  stage  vm  primary  copies",
-        "web     4M    ready  -   n1       n1 current; n2 current",
+        "mirror  size  stage  vm  primary  copies                  verified",
+        "web     4M    ready  -   n1       n1 current; n2 current  never",
     ]
     assert "did you mean 'web'" in said("list wb", 1)
 

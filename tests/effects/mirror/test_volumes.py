@@ -152,7 +152,7 @@ def test_a_copy_grows_by_zeros_and_never_shrinks(machine):
 
 def test_a_removal_leaves_nothing_for_a_successor(machine, places):
     machine.do("permit")
-    run_files.publish(WEB)
+    run_files.publish(WEB, qcow2=True)
     for path in (names.failed_source("web"), run_files.path("web", "release"), places / "drbd-minor-7400.lkbd"):
         path.touch()
     run_files.path("web", "feeding").touch()
