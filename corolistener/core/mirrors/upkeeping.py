@@ -76,6 +76,8 @@ def _obstacle(s: MirrorsScope, row: Mirror) -> str:
 
 def _scheduled(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
     """The first scrub comes a whole period later. A day in the future is that of a wrong clock."""
+    if s.group.level < UPKEEP_SINCE:
+        return None
     day = today(s, row)
     if s.config.vms.verify_days and day and row.stage is MirrorStage.READY and not 0 < found.day <= day:
         return replace(found, day=day)

@@ -1,6 +1,5 @@
 """Scrubs, bad sectors and slow disks on two real kernels."""
 
-import time
 from dataclasses import replace
 
 from corolistener.core.model.mirrors import Disk, MirrorStage
@@ -94,7 +93,7 @@ def test_a_slow_disk_is_seen_only_on_its_host(pair, web):
     b.until(web, lambda copy: copy.write_ms)
     assert (a.copy(web).write_ms, b.copy(web).write_ms >= 1000) == (0, True)
     a.sh("pkill timeout || true")
-    time.sleep(2)
+    assert poll(lambda: not a.computer.succeeds("pgrep -x dd"), 30, 0.5)
 
 
 def test_a_mirror_begins_alone_and_the_other_copy_follows(pair):
