@@ -9,6 +9,7 @@ from corolistener.core.model.mirrors import CopyState, Disk
 
 FAILED_SOURCE = "it has failed during a resync, and may lack the last writes; `corolistener mirror repair NAME` accepts that"
 NOT_UNDER_GUEST = "the waiting guest could lose a write; migrate the other VMs off this host, and reset it"
+DISK_TEST_MS = 1000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,3 +71,8 @@ def is_paired(copy: CopyState, before: bool) -> bool:
     if copy.permit:
         return before and copy.peer_good  # the handler may have let this host write alone since the listing
     return copy.peer_good
+
+
+def needs_disk_test(copy: CopyState) -> bool:
+    """Return whether DRBD would notice a dead disk only at the thaw, which acknowledges the waiting writes all the same."""
+    return copy.primary and copy.awaits_handler and copy.good and not copy.connected and not copy.permit

@@ -74,6 +74,10 @@ class Watch:
     def resource(self, name: str) -> Resource:
         return self.resources.get(names.resource(name)) or Resource()
 
+    def device(self, record: Record) -> CopyState:
+        """Return DRBD's state in the last listing, with the present permit."""
+        return self._with_device(CopyState(record.id, permit=names.permit(record.name).exists()), record)
+
     async def listed(self) -> None:
         """Wait until a listing that begins after this call is posted. Raises EffectError."""
         done: asyncio.Future[str] = asyncio.get_running_loop().create_future()

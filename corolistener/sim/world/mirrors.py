@@ -86,6 +86,7 @@ class Mirrors:
         if self.hypervisors:
             world.heap.after(TICK_MS, self._tick)
             world.heap.after(PROBE_MS, self._probe)
+            world.heap.after(trust.DISK_TEST_MS, self._find_dead_disks)
 
     def named(self, name: str) -> Resource | None:
         """Return the newest mirror of this name."""
@@ -197,6 +198,14 @@ class Mirrors:
             if found != path.local:
                 path.local = found
                 path.tell(path.report())
+
+    def _find_dead_disks(self) -> None:
+        self.world.heap.after(trust.DISK_TEST_MS, self._find_dead_disks)
+        attended = {node for node, daemon in self.world.daemons.items() if self._runs(node) and not daemon.paused}
+        for key, resource in self.resources.items():
+            for node, device in resource.devices.items():
+                if node in attended and trust.needs_disk_test(self._state(key, device)) and not device.uses_disk():
+                    device.fenced = False
 
     # Guests
 

@@ -118,15 +118,39 @@ def test_a_source_that_fails_under_a_write_needs_a_reset_and_a_repair(pair, web)
     assert stored(a) == stored(b) == "newer"
 
 
+def freeze_under_a_write(host, web):
+    host.computer.cut(STORAGE)
+    without_flush = "dd of=/dev/mirror/web bs=4096 conv=sync,nocreat oflag=direct"
+    host.sh(f"(echo waiting | {without_flush} && touch /run/acknowledged) >/dev/null 2>&1 &")
+    host.until(web, lambda copy: copy.frozen)
+    assert stored(host) == "waiting"
+
+
+@pytest.mark.parametrize("steps", ["forbid", "permit forbid"])
+def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_write(pair, web, steps):
+    a, b = pair.hosts
+    freeze_under_a_write(a, web)
+    time.sleep(METADATA_S)
+    fail(a)
+    a.until(web, lambda copy: has_parted(copy) and not copy.awaits_handler)
+    a.do(web, steps)
+    assert not acknowledged(a, 3)
+    a.computer.heal()
+    b.do(web, "permit")
+    a.do(web, "connect")
+    assert acknowledged(a)
+    assert stored(b) == "waiting"
+    mend(a)
+    a.do(web, "attach")
+    reunite(pair, web)
+
+
 def test_a_disk_dies_in_the_freeze_of_two_primaries(pair, web):
+    """The data can still be read, so only the thaw finds the failure."""
     a, b = pair.hosts
     b.do(web, "promote")
-    a.computer.cut(STORAGE)
-    without_flush = "dd of=/dev/mirror/web bs=4096 conv=sync,nocreat oflag=direct"
-    a.sh(f"(echo waiting | {without_flush} && touch /run/acknowledged) >/dev/null 2>&1 &")
-    a.until(web, lambda copy: copy.frozen)
-    assert stored(a) == "waiting"
-    fail(a)
+    freeze_under_a_write(a, web)
+    fail(a, f"{DATA}.meta")
     a.do(web, "permit")
     assert acknowledged(a)
     on_all(pair.hosts, lambda host: host.boot())
