@@ -155,6 +155,8 @@ MIRROR_STATES = {
     "disk-failed": ("disk-fails", "1s"),
     "other-disk-failed": ("other-disk-fails", "1s"),
     "offline": ("other-offline", "3s"),
+    "pausing": ("frames-dropped", "46s"),
+    "scrubbing": ("scrub-begun", "1s"),
     "source-unreadable": ("link-cut", "6s", "source-spoiled", "3s"),
 }
 """The further states of a host with mirrors."""

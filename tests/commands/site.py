@@ -347,6 +347,17 @@ class Site:
         self.say("mirror n1 offline web of=n1")
         self.repairs.append(self._repair_mirror_last)
 
+    def do_frames_dropped(self) -> None:
+        self.say("fault mirror-drops-frames n1")
+        self.repairs.append(self.vms.mirrors.hardware.lossy.clear)
+        self.repairs.append(self._repair_mirror_last)
+
+    def do_scrub_begun(self) -> None:
+        for host in self.room.vm_hosts:
+            self.say(f"hang n{host} mirror-verify")
+            self.repairs.append(partial(self.say, f"works n{host} mirror-verify"))
+        self.say("mirror n1 verify web")
+
     def do_source_spoiled(self) -> None:
         self.say(f"fault mirror-bad-sector n{self.home}")
         self.say("mirror n1 discard web of=n1")
