@@ -49,5 +49,6 @@ def formats(found: Found) -> Iterator[Finding]:
     with contextlib.suppress(EffectError):  # another check reports that libvirt does not answer
         for vm, path, harm in disk_users.harmful_users(uri, paths):
             text = f"{vm} does not start again, because this holds a qcow2 image, {harm}"
-            mend = f"stop {vm}, and set the driver's type='qcow2' and the target's bus='virtio' in `virsh edit`"
+            on_ide = "on IDE, also set the target's bus='virtio' and a dev such as vda, and delete the disk's <address>"
+            mend = f"stop {vm}, and set the driver's type='qcow2' in `virsh edit`; {on_ide}"
             yield Finding(ERROR, TOPIC, f"{text}: {mend}", path, code=codes.DISK_UNUSABLE, vm=vm)
