@@ -41,7 +41,7 @@ NAMES: dict[type, str] = {
     layout.Layout: "hosts takers vms frozen absent leaving",
     CopyState: (
         "id serial volume_size device_size disk link primary peer_disk peer_primary frozen permit published resyncing "
-        "percent left_s route awaits_handler? verifying? differing? read_percent? read_left_s? unreadable? write_ms?"
+        "percent left_s route awaits_handler? verifying? differing? read_percent? read_left_s? unreadable? write_ms? failing?"
     ),
     MirrorHost: "group address free taken why sector fingerprint? device? mtu? day? fragile?",
     mirrors.CopyReport: "state stand number promoting used done failed why source? scrub? pause_s?",

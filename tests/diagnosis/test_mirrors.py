@@ -60,11 +60,18 @@ def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
     assert list(group.lines()).count("- a failover is not certain [failover-blocked]") == 1
 
 
-def test_a_disk_that_fails_in_a_freeze_needs_a_reset():
-    failure = ("fault power-off n2", "advance 4s", "fault mirror-disk-fails n1", "advance 1s")
+@pytest.mark.parametrize(("delay", "code"), [("1s", "mirror-unusable"), ("4s", "mirror-disk-failed"), ("4s", "mirror-frozen")])
+def test_a_disk_that_fails_in_a_freeze_needs_a_reset(delay, code):
+    """DRBD notices only the earlier failure, when it freezes."""
+    failure = ("fault power-off n2", f"advance {delay}", "fault mirror-disk-fails n1", "advance 4s")
     reboot = ("fault-ends power-off n2", "advance 10s")
     remedies = {each["code"]: each["remedy"] for each in diagnosis_of(after(*failure, *reboot).w.daemons[1])["problems"]}
-    assert "off n1, and reset it" in remedies["mirror-unusable"]
+    assert "off n1, and reset it" in remedies[code]
+
+
+def test_a_guest_without_a_disk_gets_the_test_for_large_frames():
+    found = problems(answers() | mirror({"state": "failed", "frozen": True}, {}))
+    assert "ping -M do" in next(each["remedy"] for each in found if each["code"] == "mirror-frozen")
 
 
 def test_a_guest_that_waits_for_its_only_disk_has_each_way_out():

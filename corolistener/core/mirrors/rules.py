@@ -96,7 +96,7 @@ def stand(f: Facts) -> Stand:
     """Return what this host tells the master and its peer."""
     if f.holds:
         return Stand.NONE if may_return(f) else Stand.HOLDS
-    if f.row.excludes(f.me):
+    if f.row.excludes(f.me) or f.copy.failing:
         return Stand.NONE
     if needs_row(f):
         return Stand.TAKES
@@ -143,7 +143,7 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
 
 def must_stay_frozen(copy: CopyState) -> bool:
     """Return whether a disk has failed during a freeze. DRBD would acknowledge the waiting writes, which no disk has."""
-    return copy.awaits_handler and copy.disk not in ATTACHED
+    return copy.awaits_handler and (copy.failing or copy.disk not in ATTACHED)
 
 
 def must_stay_apart(f: Facts) -> bool:

@@ -9,7 +9,6 @@ from corolistener.core.model.mirrors import CopyState, Disk
 
 FAILED_SOURCE = "it has failed during a resync, and may lack the last writes; `corolistener mirror repair NAME` accepts that"
 NOT_UNDER_GUEST = "the waiting guest could lose a write; migrate the other VMs off this host, and reset it"
-DISK_TEST_MS = 1000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,4 +74,4 @@ def is_paired(copy: CopyState, before: bool) -> bool:
 
 def needs_disk_test(copy: CopyState) -> bool:
     """Return whether DRBD would notice a dead disk only at the thaw, which acknowledges the waiting writes all the same."""
-    return copy.primary and copy.awaits_handler and copy.good and not copy.connected and not copy.permit
+    return copy.primary and copy.awaits_handler and copy.good and not copy.connected

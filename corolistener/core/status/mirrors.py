@@ -95,6 +95,7 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "device": host.device,
         "mtu": host.mtu,
         "write_ms": state.write_ms,
+        "failing": state.failing,
         "read_percent": state.read_percent,
         "read_left_s": state.read_left_s,
         "unreadable": _unreadable(s, row, said),

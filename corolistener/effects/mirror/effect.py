@@ -6,7 +6,6 @@ import traceback
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 
-from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import Disk, Link
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
@@ -17,7 +16,6 @@ from corolistener.effects.mirror.tools import Tools, failure
 from corolistener.effects.mirror.watch import AGAIN_S, Watch
 from corolistener.errors import EffectError
 from corolistener.host import files
-from corolistener.host.drbd_kernel import is_nine
 
 STUCK_S = 5.0
 
@@ -46,7 +44,7 @@ class MirrorEffect:
             raise failure(files.words(error, names.RUN)) from None
         self._inherited = set(watch.records)
         watching = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, watch.follow_latency)
-        tending = (self._revive_handlers, self._find_dead_disks, self._adopt_all, self._pace.keep)
+        tending = (self._revive_handlers, self._adopt_all, self._pace.keep)
         self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*watching, *tending)]
 
     async def close(self) -> None:
@@ -54,6 +52,7 @@ class MirrorEffect:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._watch.frozen_disks.close()
         self._tools.close()
 
     async def perform(self, action: ChangeMirror) -> Outcome:
@@ -133,26 +132,3 @@ class MirrorEffect:
         state = self._watch.resource(name)
         waits = state.primary and state.awaits_handler and state.link is not Link.CONNECTED
         return waits and state.disk is Disk.UP_TO_DATE and names.permit(name).exists()
-
-    async def _find_dead_disks(self) -> None:
-        """A frozen DRBD makes no request. Its dead disk must not become the only copy that counts (safety rule 52)."""
-        while True:
-            await asyncio.sleep(trust.DISK_TEST_MS / 1000)
-            for name in list(self._watch.records):
-                with contextlib.suppress(EffectError, OSError):  # the next round tries again
-                    await self._test_disk(name)
-
-    async def _test_disk(self, name: str) -> None:
-        """No permit may come during the detach: the thaw would crash the kernel."""
-        if not (self._needs_test(name) and await self._watch.volumes.are_dead(name)):
-            return
-        async with self._lanes[MirrorStep.DISCONNECT.lane, name], self._lanes[MirrorStep.PERMIT.lane, name]:
-            await self._watch.listed()
-            if self._needs_test(name):
-                await self._steps.drop_dead_disk(self._watch.records[name])
-                await self._watch.listed()
-
-    def _needs_test(self, name: str) -> bool:
-        if name not in self._watch.records or not self._watch.resource(name).frozen or is_nine():
-            return False
-        return trust.needs_disk_test(self._watch.device(self._watch.records[name]))

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from corolistener.core.mirrors import rules, trust
+from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import ATTACHED, SECTOR, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
 from corolistener.core.model.upkeep import SLICE
 from corolistener.effects.mirror import helper, metadata, names, network, resident, resource_file, run_files, teardown
@@ -60,8 +60,6 @@ class Steps:
     async def permit(self, row: Mirror) -> None:
         if row.name in self._watch.records:
             self._require_name(row)
-            if rules.must_stay_frozen(self._watch.device(self._watch.records[row.name])):
-                raise failure("the disk has failed during a freeze")  # since the core has asked
         run_files.permit(row)
 
     async def forbid(self, row: Mirror) -> None:
@@ -302,16 +300,6 @@ class Steps:
             self._keep(record)
             await self._with(record, "connect")
         await self._with(record, "disconnect", "--force")
-
-    async def drop_dead_disk(self, record: Record) -> None:
-        """Leave a frozen primary as the handler `local-io-error` would. A detach calls no handler, so the link goes first."""
-        try:
-            if self._watch.resource(record.name).link is not Link.ALONE:
-                await self._with(record, "disconnect", "--force")
-            await self._tools.run("drbdsetup", "detach", str(names.minor(record.slot)), "--force")
-        finally:
-            await self._watch.listed()
-        await self.call_handler(record)  # without a disk, that ends DRBD's wait for the handler
 
     # -- what is ours
 

@@ -115,11 +115,6 @@ class Volumes:
         finally:
             del self.reading[row.id]
 
-    async def are_dead(self, name: str) -> bool:
-        """Return whether both volumes of a mirror fail a read. A single failure may be one bad sector."""
-        paths = [Path("/dev", self._full(each)) for each in (names.meta_volume(name), names.volume(name))]
-        return not await detached(lambda: any(map(surface.answers, paths)))
-
     async def delete(self, row: Mirror) -> None:
         async with self._alone(row), self._group.changing():
             await self._remove(row)

@@ -18,6 +18,7 @@ from corolistener.core.model.mirrors import ATTACHED, MIRRORS_MOST, SECTOR, Copy
 from corolistener.core.model.upkeep import DAY_S
 from corolistener.core.protocol.mirrors import MirrorsSeen
 from corolistener.effects.mirror import helper, latency, listing, names, network, run_files
+from corolistener.effects.mirror.frozen_disks import FrozenDisks
 from corolistener.effects.mirror.group import Group
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.progress import EVERY_S, Progress
@@ -53,6 +54,7 @@ class Watch:
         self._due = asyncio.Event()
         self.group = Group(group, tools, self._due.set)
         self.volumes = Volumes(self.group, tools, self._due.set)
+        self.frozen_disks = FrozenDisks(group, self._due.set)
         self.records: dict[str, Record] = {}
         self.resources: dict[str, Resource] = {}
         self._tools = tools
@@ -73,10 +75,6 @@ class Watch:
 
     def resource(self, name: str) -> Resource:
         return self.resources.get(names.resource(name)) or Resource()
-
-    def device(self, record: Record) -> CopyState:
-        """Return DRBD's state in the last listing, with the present permit."""
-        return self._with_device(CopyState(record.id, permit=names.permit(record.name).exists()), record)
 
     async def listed(self) -> None:
         """Wait until a listing that begins after this call is posted. Raises EffectError."""
@@ -199,6 +197,7 @@ class Watch:
         else:
             self.no_listing = ""
             self._note_resyncs()
+            self.frozen_disks.follow({name for name, each in self.records.items() if self._needs_test(each)})
             self._tell(self._copies(permits))
             return
         if not self.records:
@@ -227,6 +226,9 @@ class Watch:
         self._resyncs = {name: self._resyncs.get(name) or Progress() for name in running}
         for name, progress in self._resyncs.items():
             progress.note(self.resource(name).behind, time.monotonic())
+
+    def _needs_test(self, record: Record) -> bool:
+        return trust.needs_disk_test(self._with_device(CopyState(record.id), record))
 
     def _tell(self, copies: tuple[CopyState, ...]) -> None:
         seen = MirrorsSeen(self._host(), copies)
@@ -269,6 +271,8 @@ class Watch:
             progress = self.volumes.zeroing.get(key)
             if key in records:
                 copy = self._with_device(copy, records[key])
+                if records[key].name in self.frozen_disks.failing and trust.needs_disk_test(copy):
+                    copy = replace(copy, failing=True)
                 progress = self._resyncs.get(records[key].name, progress)
             if progress is not None:
                 copy = replace(copy, percent=progress.percent, left_s=progress.left_s)

@@ -86,7 +86,6 @@ class Mirrors:
         if self.hypervisors:
             world.heap.after(TICK_MS, self._tick)
             world.heap.after(PROBE_MS, self._probe)
-            world.heap.after(trust.DISK_TEST_MS, self._find_dead_disks)
 
     def named(self, name: str) -> Resource | None:
         """Return the newest mirror of this name."""
@@ -199,14 +198,6 @@ class Mirrors:
                 path.local = found
                 path.tell(path.report())
 
-    def _find_dead_disks(self) -> None:
-        self.world.heap.after(trust.DISK_TEST_MS, self._find_dead_disks)
-        attended = {node for node, daemon in self.world.daemons.items() if self._runs(node) and not daemon.paused}
-        for key, resource in self.resources.items():
-            for node, device in resource.devices.items():
-                if node in attended and trust.needs_disk_test(self._state(key, device)) and not device.uses_disk():
-                    device.fenced = False
-
     # Guests
 
     def guests(self) -> Iterator[tuple[NodeId, Instance, Resource]]:
@@ -268,7 +259,7 @@ class Mirrors:
             return CopyState(key, permit=permit)
         resyncing = device.sync in (Sync.SOURCE, Sync.TARGET)
         tenths_left = -(-10 * device.sync_ms // self.options.resync_ms)
-        return _copy_state(
+        copy = _copy_state(
             key,
             serial=device.volume.serial,
             volume_size=device.volume.size,
@@ -288,6 +279,9 @@ class Mirrors:
             route="" if device.link is Link.ALONE else device.route,
             unreadable=device.unreadable,
         )
+        if device.node in self.hardware.disks and trust.needs_disk_test(copy):
+            return replace(copy, failing=True)
+        return copy
 
     def start(self, daemon: Daemon, action: ChangeMirror, finish: Finish) -> None:
         """Begin a step. It may outlive its daemon, but systemd ends it before it starts the next."""

@@ -133,3 +133,17 @@ def test_a_disk_that_is_being_attached_is_not_reported_as_failed():
     pair.lists(disk=Disk.DISKLESS, link=Link.ALONE, primary=False)
     assert pair.steps() == [MirrorStep.ATTACH]
     assert [each.state.disk for each in pair.state.mirrors.told.copies] == [Disk.UNKNOWN]
+
+
+def test_a_disk_that_fails_its_test_gets_no_permit():
+    named = Pair("fault mirror-cut n1", "advance 6s")
+    named.lists(permit=False, awaits_handler=True, failing=True)
+    assert MirrorStep.PERMIT not in named.steps()
+
+
+def test_a_disk_that_fails_its_test_gets_the_row_only_when_it_works_again():
+    frozen = Pair(*VM, "kill n2", "advance 8s", "fault mirror-disk-fails n1", "advance 40s")
+    assert frozen.copy.failing
+    assert not frozen.state.mirrors.rows["web"].sole
+    frozen.teller.play(["fault-ends mirror-disk-fails n1", "advance 2s"])
+    assert frozen.state.mirrors.copies[frozen.copy.id].writable

@@ -70,8 +70,6 @@ exists -
                 self.size = min(int(words[1].removeprefix("--size=").removesuffix("K")) << 10, self.peer_size)
                 if "--assume-clean" not in words:
                     self.replication = "SyncSource"
-            case "detach":
-                self.lose_disk()
             case "suspend-io":
                 self.suspended = "user"
             case "resume-io" if self.suspended != "no":

@@ -118,39 +118,58 @@ def test_a_source_that_fails_under_a_write_needs_a_reset_and_a_repair(pair, web)
     assert stored(a) == stored(b) == "newer"
 
 
-def freeze_under_a_write(host, web):
+def freeze_under_writes(host, web):
     host.computer.cut(STORAGE)
     without_flush = "dd of=/dev/mirror/web bs=4096 conv=sync,nocreat oflag=direct"
-    host.sh(f"(echo waiting | {without_flush} && touch /run/acknowledged) >/dev/null 2>&1 &")
+    more = f"for block in 1 2 3; do {without_flush} if=/dev/zero seek=$block count=1 & done"
+    host.sh(f"({more}; echo waiting | {without_flush} && wait && touch /run/acknowledged) >/dev/null 2>&1 &")
     host.until(web, lambda copy: copy.frozen)
     assert stored(host) == "waiting"
 
 
-@pytest.mark.parametrize("steps", ["forbid", "permit forbid"])
-def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_write(pair, web, steps):
+def go_on_through_the_peer(pair, web):
     a, b = pair.hosts
-    freeze_under_a_write(a, web)
-    time.sleep(METADATA_S)
-    fail(a)
-    a.until(web, lambda copy: has_parted(copy) and not copy.awaits_handler)
-    a.do(web, steps)
-    assert not acknowledged(a, 3)
+    a.until(web, has_parted)
     a.computer.heal()
-    b.do(web, "permit")
+    b.do(web, "permit connect")
     a.do(web, "connect")
-    assert acknowledged(a)
+    assert acknowledged(a), a.computer.console()[-4000:]
     assert stored(b) == "waiting"
+    a.until(web, lambda copy: copy.writable)
+    write(a, "later")
+    assert acknowledged(a)
     mend(a)
     a.do(web, "attach")
     reunite(pair, web)
 
 
+def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_write(pair, web):
+    a, _ = pair.hosts
+    freeze_under_writes(a, web)
+    time.sleep(METADATA_S)
+    fail(a)
+    a.until(web, lambda copy: copy.failing)
+    assert not acknowledged(a, 1)
+    a.computer.heal()
+    go_on_through_the_peer(pair, web)
+
+
+def test_a_disk_that_dies_at_a_disconnect_lets_the_peer_get_the_waiting_write(pair, web):
+    """DRBD is then suspended for two reasons."""
+    a, _ = pair.hosts
+    freeze_under_writes(a, web)
+    a.do(web, "disconnect")
+    fail(a)
+    a.sh("drbdsetup detach 7400 --force")
+    a.until(web, lambda copy: has_parted(copy) and copy.awaits_handler)
+    go_on_through_the_peer(pair, web)
+
+
 def test_a_disk_dies_in_the_freeze_of_two_primaries(pair, web):
-    """The data can still be read, so only the thaw finds the failure."""
     a, b = pair.hosts
     b.do(web, "promote")
-    freeze_under_a_write(a, web)
-    fail(a, f"{DATA}.meta")
+    freeze_under_writes(a, web)
+    fail(a)
     a.do(web, "permit")
     assert acknowledged(a)
     on_all(pair.hosts, lambda host: host.boot())
