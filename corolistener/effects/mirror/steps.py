@@ -186,6 +186,7 @@ class Steps:
             raise failure(why)
         await self._require_port(row)
         await self._release_requests(self._record(row))
+        await self._end_fencing_without_disk(row)
         secret = resource_file.secret_of(await detached(self._site.key), row.id)
         first, second = (side.address for side in row.sides)
         if (":" in first) != (":" in second):
@@ -199,6 +200,19 @@ class Steps:
             for verb in ("new-peer", "new-path", "peer-device-options"):
                 await self._with(self._record(row), verb, secret=secret)
         await self._with(self._record(row), "connect", secret=secret)
+
+    async def _end_fencing_without_disk(self, row: Mirror) -> None:
+        """At a meeting, DRBD 8.4 queues each waiting write once for each cause of its freeze. Twice corrupts a kernel's list.
+
+        A primary without a disk gives the fencing up when it would call the handler.
+        """
+        state = self._state(row)
+        if is_nine() or not (state.primary and state.awaits_handler and state.disk is Disk.DISKLESS):
+            return
+        await self.call_handler(self._record(row))
+        await self._watch.listed()
+        if self._state(row).awaits_handler:
+            raise failure("DRBD still waits for its handler")
 
     async def disconnect(self, row: Mirror) -> None:
         if self._state(row).link is not Link.ALONE:

@@ -116,6 +116,8 @@ class Call:
         if self.device.disk is Disk.DOWN:
             raise Refused("Unknown resource")
         if self.device.link is Link.ALONE:
+            if self.device.primary and not self.device.attached:
+                self.device.fenced = False
             self.device.link = Link.WAITING
             self.device.route = self.row.route
             self.device.address = self.row.other(self.node)

@@ -238,6 +238,17 @@ def test_a_lost_handler_is_called_again_without_a_meeting(machine):
     assert (machine.drbd.connection, machine.drbd.suspended) == ("StandAlone", "fencing")
 
 
+def test_a_primary_that_is_frozen_for_two_causes_does_not_meet_its_peer(machine):
+    machine.do("promote")
+    machine.drbd.suspended = "fencing"
+    machine.drbd.lose_disk()
+    assert "waits for its handler" in machine.refusal("connect")
+    assert (machine.drbd.connection, machine.drbd.handler_calls) == ("StandAlone", 1)
+    machine.drbd.suspended = "no-data"
+    machine.do("connect")
+    assert "192.0.2.2" in machine.drbd.net
+
+
 def test_drbd_9_is_not_connected_for_its_handler(machine, places):
     machine.drbd.suspended = "fencing"
     machine.do("promote permit")

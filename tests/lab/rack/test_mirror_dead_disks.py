@@ -129,7 +129,6 @@ def freeze_under_writes(host, web):
 
 def go_on_through_the_peer(pair, web):
     a, b = pair.hosts
-    a.until(web, has_parted)
     a.computer.heal()
     b.do(web, "permit connect")
     a.do(web, "connect")
@@ -151,6 +150,7 @@ def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_wri
     a.until(web, lambda copy: copy.failing)
     assert not acknowledged(a, 1)
     a.computer.heal()
+    a.until(web, has_parted)
     go_on_through_the_peer(pair, web)
 
 
@@ -162,6 +162,7 @@ def test_a_disk_that_dies_at_a_disconnect_lets_the_peer_get_the_waiting_write(pa
     fail(a)
     a.sh("drbdsetup detach 7400 --force")
     a.until(web, lambda copy: has_parted(copy) and copy.awaits_handler)
+    assert not a.do(web, "connect").awaits_handler
     go_on_through_the_peer(pair, web)
 
 
