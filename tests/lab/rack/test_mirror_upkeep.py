@@ -161,7 +161,7 @@ def test_the_guest_stays_until_the_holder_has_ended(story, kind):
     ours = f"corolistener vm migrate web --to {story.peer.name}"
     (users,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
     with held(story, kind) as why:
-        for command in (ours, users.replace("192.0.2.1", story.peer.address()), "corolistener drain"):
+        for command in (ours, users.replace("192.0.2.1", story.peer.address()), f"corolistener drain {host.name}"):
             assert why in failure_of(host, command)
             story.rack.wait_for(story.rack.is_whole, "each mirror has one primary", LIMIT_S)
             story.await_writes("web")
