@@ -84,8 +84,6 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     back = f"bring {peer} or the mirror's link back"
     if _is_deposed(seen.copy):
         return f"in vain, because only the copy on {peer} counts", _reset(seen.copy, names)
-    if seen.copy["failing"]:
-        return f"for the disk of {names(seen.copy['node'])}, or for the copy on {peer}", _past_failing(seen, names)
     if seen.copy["state"] != "current":
         remedy = back
         if seen.other["state"] == "current":
@@ -103,12 +101,6 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     if seen.other["node"] not in _members(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
         return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.waits(answers) else back
     return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
-
-
-def _past_failing(seen: Seen, names: Names) -> str:
-    host = names(seen.copy["node"])
-    remedy = f"mend the disk of {host}, or bring {names(seen.other['node'])} or the mirror's link back"
-    return f"{remedy}; if the writes stay frozen, migrate the other VMs off {host}, and reset it"
 
 
 def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
@@ -190,12 +182,10 @@ def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
 @rule("mirror-disk-failed", ERROR)
 def _disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _by_host(answers, lambda it: it.copy["state"] == "failed"):
-        text = f"the disk of {_listed(found)} on {names(node)} has FAILED: DRBD has detached it"
+        how = "it fails its reads, or does not answer" if found[0].copy["failing"] else "DRBD has detached it"
+        text = f"the disk of {_listed(found)} on {names(node)} has FAILED: {how}"
         repair = f"`corolistener mirror repair {found[0].mirror['name']}`"
         yield Fault(text, f"see `journalctl -k` there, mend or replace the disk, then run {repair}{_likewise(found)}", node)
-    for node, found in _by_host(answers, lambda it: it.copy["failing"]):
-        text = f"the disk of {_listed(found)} on {names(node)} has FAILED: it cannot be read"
-        yield Fault(text, _past_failing(found[0], names), node, subject=f"{names(node)}, frozen")
 
 
 @rule("mirror-unreadable", ERROR)

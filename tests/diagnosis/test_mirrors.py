@@ -60,13 +60,14 @@ def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
     assert list(group.lines()).count("- a failover is not certain [failover-blocked]") == 1
 
 
-@pytest.mark.parametrize(("delay", "code"), [("1s", "mirror-unusable"), ("4s", "mirror-disk-failed"), ("4s", "mirror-frozen")])
-def test_a_disk_that_fails_in_a_freeze_needs_a_reset(delay, code):
+@pytest.mark.parametrize("delay", ["1s", "4s"])
+def test_a_disk_that_fails_in_a_freeze_needs_a_reset(delay):
     """DRBD notices only the earlier failure, when it freezes."""
     failure = ("fault power-off n2", f"advance {delay}", "fault mirror-disk-fails n1", "advance 4s")
     reboot = ("fault-ends power-off n2", "advance 10s")
     remedies = {each["code"]: each["remedy"] for each in diagnosis_of(after(*failure, *reboot).w.daemons[1])["problems"]}
-    assert "off n1, and reset it" in remedies[code]
+    assert "off n1, and reset it" in remedies["mirror-unusable"]
+    assert "mirror-apart" not in remedies
 
 
 def test_a_guest_without_a_disk_gets_the_test_for_large_frames():

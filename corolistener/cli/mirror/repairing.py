@@ -17,6 +17,9 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
     before = follower.existing()
     follower.ask("repair", before["id"], dry_run=True)
     failed = [each for each in before["copies"] if each["state"] == "failed"]
+    if failing := next((each for each in failed if each["failing"]), None):
+        why = f"the disk of {args.name} on {follower.called(failing['node'])} still fails its reads, or does not answer"
+        raise RequestRefused("refused", f"{why}; `corolistener status` shows the ways on")
     held_up = any(each["apart"] or each["unreadable"] for each in before["copies"])
     if args.zero_unreadable:
         bad_sectors.zero(args, follower, before)

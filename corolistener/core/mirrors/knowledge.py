@@ -87,6 +87,8 @@ def counts(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     if node not in row.hosts or row.excludes(node):
         return False
     state = state_of(s, row, node)
+    if state.failing:
+        return False
     return state.good or (row.accepted and state.disk in WHOLE)
 
 

@@ -67,6 +67,8 @@ def keeps_apart(f: Facts) -> bool:
     """Return whether this host stays away from the other copy. It never does while that host may need this copy."""
     if not (f.other_apart and f.made and f.copy.good) or f.row.excludes(f.me):
         return False
+    if f.copy.failing and not f.row.sole:
+        return False  # the guest needs the other copy
     return not (f.other_owns or f.copy.peer_primary or (f.other is not None and f.other.primary))
 
 
@@ -96,8 +98,10 @@ def stand(f: Facts) -> Stand:
     """Return what this host tells the master and its peer."""
     if f.holds:
         return Stand.NONE if may_return(f) else Stand.HOLDS
-    if f.row.excludes(f.me) or f.copy.failing:
+    if f.row.excludes(f.me):
         return Stand.NONE
+    if f.copy.failing:
+        return Stand.NONE  # the row would exclude the only copy that works
     if needs_row(f):
         return Stand.TAKES
     return Stand.RETURNS if f.spent else Stand.NONE
@@ -163,7 +167,7 @@ def may_blank(f: Facts) -> bool:
         return False
     if f.row.stage is MirrorStage.CREATING:
         return True
-    if f.other is None or not f.other_made:
+    if f.other is None or not f.other_made or f.other.state.failing:
         return False
     other_has_data = f.other.state.good or (f.row.accepted and f.other.state.disk in WHOLE)
     return other_has_data and f.row.excludes(f.me) and not f.row.kept

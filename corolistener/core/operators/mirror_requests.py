@@ -233,7 +233,7 @@ def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
     other = row.other(node)
     staying = knowledge.state_of(s, row, other)
-    if staying.disk not in WHOLE:
+    if staying.disk not in WHOLE or staying.failing:
         raise Refusal("refused", f"{presence.called(s, other)} has no usable copy of {row.name} now, so nothing would be left")
     if knowledge.catches_up(s, row) and row.excludes(node):
         return row

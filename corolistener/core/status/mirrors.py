@@ -130,7 +130,7 @@ def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) 
         return "behind" if row.excludes(node) else "unknown"
     if report.state.serial != row.side(node).serial:
         return "missing"
-    if report.state.disk is Disk.DISKLESS:
+    if report.state.disk is Disk.DISKLESS or report.state.failing:
         return "failed"
     if row.excludes(node) or report.state.disk is Disk.INCONSISTENT:
         return "behind"

@@ -121,3 +121,10 @@ def test_only_the_zeros_of_a_new_mirror_are_forced():
     new = replace(facts(replace(GOOD, disk=Disk.INCONSISTENT)), row=replace(ROW, sole=ME, accepted=True))
     assert not rules.begins_alone(new)
     assert rules.begins_alone(replace(new, row=replace(new.row, stage=MirrorStage.CREATING)))
+
+
+@pytest.mark.parametrize("failing", [False, True])
+def test_no_copy_is_given_up_for_a_failing_one(failing):
+    source = replace(FROZEN, failing=failing)
+    assert rules.may_blank(facts(BOOTED, source, OTHER)) != failing
+    assert rules.keeps_apart(replace(facts(source), other_apart=True, other_owns=False)) != failing
