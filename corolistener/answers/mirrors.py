@@ -50,7 +50,7 @@ class MirrorCopy(TypedDict):
     device: Annotated[str, "The interface that has its address, or an empty string."]
     mtu: Annotated[int, "The MTU of that interface, or 0."]
     write_ms: Annotated[int, "How long a write takes if its disk is slow, or 0."]
-    failing: Annotated[bool, "Whether its disk cannot be read during a freeze, although DRBD has not detached it."]
+    failing: Annotated[bool, "Whether its disk cannot be read, although DRBD has not detached it."]
     read_percent: Annotated[int | None, "How much of it is read before the other copy is rebuilt. Null without such work."]
     read_left_s: Annotated[int | None, "The seconds that this reading still needs. Null if unknown."]
     unreadable: Annotated[list[SectorRun], "The sectors that keep the other copy from being rebuilt."]

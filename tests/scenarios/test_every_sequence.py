@@ -35,6 +35,7 @@ ONCE_WRONG = [
     "pair-isolating: n1 dies, removed, n2 daemon-dies, n1 boots",
     "pair-mirrored: n1 shuts-down, removed, switch-long",
     "pair-mirrored: switch-long, +nas-long, +n1 disk-fails",
+    "pair-mirrored: link-brief, +n2 cable-long, +n1 disk-fails",
     "three: n3 cable-brief",
     "three: n1 drained, +switch-brief",
     "three: n1 shuts-down, +n2 shuts-down, +n3 shuts-down, n1 boots, n2 boots",

@@ -17,9 +17,7 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
     before = follower.existing()
     follower.ask("repair", before["id"], dry_run=True)
     failed = [each for each in before["copies"] if each["state"] == "failed"]
-    if failing := next((each for each in failed if each["failing"]), None):
-        why = f"the disk of {args.name} on {follower.called(failing['node'])} still fails its reads, or does not answer"
-        raise RequestRefused("refused", f"{why}; `corolistener status` shows the ways on")
+    _refuse_failing(follower, failed)
     held_up = any(each["apart"] or each["unreadable"] for each in before["copies"])
     if args.zero_unreadable:
         bad_sectors.zero(args, follower, before)
@@ -35,6 +33,14 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
     if held_up and not follower.has_older_member:
         follower.stored(lambda found: not _is_held_up_as(found, before))
     return _await_current(args, follower, before)
+
+
+def _refuse_failing(follower: Follower, copies: Sequence[MirrorCopy]) -> None:
+    """Such a disk is still attached, and counts again as soon as it works."""
+    for copy in copies:
+        if copy["failing"]:
+            why = f"the disk of {follower.name} on {follower.called(copy['node'])} still fails its reads, or does not answer"
+            raise RequestRefused("refused", f"{why}; `corolistener status` shows the ways on")
 
 
 def _prospect(follower: Follower, failed: Sequence[MirrorCopy], held_up: bool) -> str:

@@ -73,5 +73,6 @@ def is_paired(copy: CopyState, before: bool) -> bool:
 
 
 def needs_disk_test(copy: CopyState) -> bool:
-    """Return whether DRBD would notice a dead disk only at the thaw, which acknowledges the waiting writes all the same."""
-    return copy.primary and copy.awaits_handler and copy.good and not copy.connected
+    """Return whether DRBD would notice a dead disk only after its host has got the row: at the thaw, or at a promotion."""
+    waits = copy.awaits_handler or not (copy.primary or copy.permit)
+    return waits and copy.good and not copy.connected

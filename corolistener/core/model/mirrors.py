@@ -148,7 +148,7 @@ class CopyState:
     - `differing`: the bytes that scrubs have found to differ since the last resync; 0 unless both copies are UpToDate.
     - `read_percent`, `read_left_s`: the progress of the step READ. `unreadable`: what the last one has found.
     - `write_ms`: how long a write to the volume takes, if its disk is slow; else 0.
-    - `failing`: True if the disk of a frozen primary cannot be read, and DRBD has not noticed that.
+    - `failing`: True if the disk of a disconnected copy cannot be read, and DRBD has not noticed that.
     """
 
     id: str

@@ -44,7 +44,7 @@ class MirrorEffect:
             raise failure(files.words(error, names.RUN)) from None
         self._inherited = set(watch.records)
         watching = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, watch.follow_latency)
-        tending = (self._revive_handlers, self._adopt_all, self._pace.keep)
+        tending = (self._revive_handlers, self._adopt_all, self._pace.keep, watch.idle_disks.keep_testing)
         self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*watching, *tending)]
 
     async def close(self) -> None:
@@ -52,7 +52,6 @@ class MirrorEffect:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        self._watch.frozen_disks.close()
         self._tools.close()
 
     async def perform(self, action: ChangeMirror) -> Outcome:

@@ -32,12 +32,6 @@ def unreadable(path: Path, sector: int, progress: Progress, stop: Event) -> Sect
     return _runs(offsets, sector)
 
 
-def answers(path: Path) -> bool:
-    """Return whether the volume's first page can be read."""
-    with files.naming(path), files.opened(path, os.O_RDONLY | os.O_DIRECT) as descriptor:
-        return _is_readable(descriptor, 0, mmap.PAGESIZE)
-
-
 def overwrite(path: Path, sector: int, sectors: Sectors) -> int:
     """Write zeros to those of these sectors that are still unreadable. Return how many bytes that were."""
     written = 0

@@ -18,8 +18,8 @@ from corolistener.core.model.mirrors import ATTACHED, MIRRORS_MOST, SECTOR, Copy
 from corolistener.core.model.upkeep import DAY_S
 from corolistener.core.protocol.mirrors import MirrorsSeen
 from corolistener.effects.mirror import helper, latency, listing, names, network, run_files
-from corolistener.effects.mirror.frozen_disks import FrozenDisks
 from corolistener.effects.mirror.group import Group
+from corolistener.effects.mirror.idle_disks import IdleDisks
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.progress import EVERY_S, Progress
 from corolistener.effects.mirror.run_files import Record
@@ -54,7 +54,7 @@ class Watch:
         self._due = asyncio.Event()
         self.group = Group(group, tools, self._due.set)
         self.volumes = Volumes(self.group, tools, self._due.set)
-        self.frozen_disks = FrozenDisks(group, self._due.set)
+        self.idle_disks = IdleDisks(group, self._due.set)
         self.records: dict[str, Record] = {}
         self.resources: dict[str, Resource] = {}
         self._tools = tools
@@ -197,7 +197,7 @@ class Watch:
         else:
             self.no_listing = ""
             self._note_resyncs()
-            self.frozen_disks.follow({name for name, each in self.records.items() if self._needs_test(each)})
+            self.idle_disks.follow({name for name, each in self.records.items() if self._needs_test(each)})
             self._tell(self._copies(permits))
             return
         if not self.records:
@@ -271,8 +271,6 @@ class Watch:
             progress = self.volumes.zeroing.get(key)
             if key in records:
                 copy = self._with_device(copy, records[key])
-                if records[key].name in self.frozen_disks.failing and trust.needs_disk_test(copy):
-                    copy = replace(copy, failing=True)
                 progress = self._resyncs.get(records[key].name, progress)
             if progress is not None:
                 copy = replace(copy, percent=progress.percent, left_s=progress.left_s)
@@ -301,6 +299,7 @@ class Watch:
             awaits_handler=resource.awaits_handler,
             published=run_files.is_published(record.name),
             resyncing=resource.resyncing,
+            failing=record.name in self.idle_disks.failing,
             verifying=resource.verifying,
             differing=resource.behind if resource.is_whole else 0,
             route="" if resource.link is Link.ALONE else record.route,

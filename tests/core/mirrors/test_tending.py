@@ -147,3 +147,11 @@ def test_a_disk_that_fails_its_test_gets_the_row_only_when_it_works_again():
     assert not frozen.state.mirrors.rows["web"].sole
     frozen.teller.play(["fault-ends mirror-disk-fails n1", "advance 2s"])
     assert frozen.state.mirrors.copies[frozen.copy.id].writable
+
+
+def test_no_vm_fails_over_to_a_disk_that_fails_its_test():
+    ended = Pair(*VM, "fault port-down n1", "advance 8s", "fault mirror-disk-fails n2", "advance 40s")
+    survivor = ended.teller.w.daemons[2].pump.core.state
+    assert survivor.replica.ledger.proven(1)
+    assert survivor.replica.ledger.placements["a"].node == 1
+    assert not survivor.mirrors.rows["web"].sole

@@ -154,6 +154,17 @@ def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_wri
     go_on_through_the_peer(pair, web)
 
 
+def test_the_dead_disk_of_a_disconnected_secondary_is_found(pair, web):
+    _, b = pair.hosts
+    cut(pair, web)
+    time.sleep(METADATA_S)
+    fail(b)
+    b.until(web, lambda copy: copy.failing)
+    mend(b)
+    b.until(web, lambda copy: copy.good and not copy.failing)
+    reunite(pair, web)
+
+
 def test_a_disk_that_dies_at_a_disconnect_lets_the_peer_get_the_waiting_write(pair, web):
     """DRBD is then suspended for two reasons."""
     a, _ = pair.hosts

@@ -1,11 +1,12 @@
-"""The test of a frozen primary's disk. tests/lab/rack/test_mirror_dead_disks.py plays it on real DRBD."""
+"""The test of a disconnected copy's disk. tests/lab/rack/test_mirror_dead_disks.py plays it on real DRBD."""
 
 import asyncio
 import os
 
 import pytest
 
-from corolistener.effects.mirror import frozen_disks, names
+from corolistener.effects.mirror import idle_disks, names
+from corolistener.host import workers
 
 BOTH = ("data", "meta")
 LOOKS = 1000
@@ -14,11 +15,25 @@ LOOKS = 1000
 @pytest.fixture
 def frozen(machine, places, monkeypatch):
     machine.do("connect promote")
-    monkeypatch.setattr(frozen_disks, "EVERY_S", 0.01)
+    monkeypatch.setattr(idle_disks, "EVERY_S", 0.01)
     monkeypatch.setattr(names, "volume_path", lambda *_: str(places / "data"))
     monkeypatch.setattr(names, "meta_path", lambda *_: str(places / "meta"))
     machine.drbd.suspended = "fencing"
     return machine
+
+
+@pytest.fixture
+def spawned(monkeypatch):
+    processes = []
+    spawn = workers.spawn
+
+    def recorded(*arguments):
+        line, process = spawn(*arguments)
+        processes.append(process)
+        return line, process
+
+    monkeypatch.setattr(workers, "spawn", recorded)
+    return processes
 
 
 def spoil(places, volumes):
@@ -45,7 +60,7 @@ def test_a_disk_fails_until_one_volume_answers(frozen, places, still_bad):
 
 
 def test_a_silent_disk_fails_until_the_freeze_ends(frozen, places, monkeypatch):
-    monkeypatch.setattr(frozen_disks, "SILENCE_S", 0.01)
+    monkeypatch.setattr(idle_disks, "SILENCE_S", 0.01)
     os.mkfifo(places / "meta")
     frozen.look()
     try:
@@ -54,3 +69,15 @@ def test_a_silent_disk_fails_until_the_freeze_ends(frozen, places, monkeypatch):
         assert not frozen.look()[0].failing
     finally:
         os.close(os.open(places / "meta", os.O_RDWR))
+
+
+def test_a_killed_worker_is_replaced(spawned, frozen, places):
+    spoil(places, BOTH)
+    frozen.look()
+    assert comes_to_post(frozen, failing=True)
+    spawned[-1].kill()
+    spawned[-1].wait()
+    spoil(places, ())
+    assert comes_to_post(frozen, failing=False)
+    spoil(places, BOTH)
+    assert comes_to_post(frozen, failing=True)
