@@ -85,14 +85,7 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     if _is_deposed(seen.copy):
         return f"in vain, because only the copy on {peer} counts", _reset(seen.copy, names)
     if seen.copy["state"] != "current":
-        remedy = back
-        if seen.other["state"] == "current":
-            remedy += f"; if the writes freeze again and again, {mirror_text.link_test(seen.mirror, names.by_id)}"
-        if seen.other["state"] == "failed":
-            remedy = _mend(seen.mirror, seen.other, names)
-        is_needed = seen.mirror["sole"] == seen.copy["node"] or seen.other["state"] == "unconfirmed"
-        if seen.copy["state"] == "failed" and is_needed:
-            remedy = _mend(seen.mirror, seen.copy, names)
+        remedy = _way_to_a_copy(seen, names, back)
         return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
     if seen.other["node"] in hold_text.held(answers):
         return f"for the mirror's link, or for the daemon of {peer}", f"bring that link back; on {peer}, {hold_text.REPAIR}"
@@ -103,12 +96,26 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
 
 
+def _way_to_a_copy(seen: Seen, names: Names, back: str) -> str:
+    is_needed = seen.mirror["sole"] == seen.copy["node"] or seen.other["state"] == "unconfirmed"
+    if seen.copy["state"] == "failed" and is_needed:
+        return _mend(seen.mirror, seen.copy, names)
+    if seen.other["state"] == "failed":
+        return _mend(seen.mirror, seen.other, names)
+    if seen.other["state"] != "current":
+        return back
+    if seen.copy["failing"]:
+        return f"{back}; {_reset(seen.copy, names)}"
+    return f"{back}; if the writes freeze again and again, {mirror_text.link_test(seen.mirror, names.by_id)}"
+
+
 def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
     host = names(copy["node"])
     remedy = f"mend the disk of {host}, then run `corolistener mirror repair {mirror['name']}`"
     if mirror_text.has_failed_source(mirror):
         remedy += f", but {mirror_text.FAILED_SOURCE}"
-    remedy += f"; if only some sectors are bad, add --zero-unreadable, on {host}"
+    if not copy["failing"]:
+        remedy += f"; if only some sectors are bad, add --zero-unreadable, on {host}"
     if frozen := [each["node"] for each in mirror["copies"] if each["frozen"]]:
         remedy += f"; if the writes stay frozen, migrate the other VMs off {names.listed(frozen)}, and reset it"
     return remedy
@@ -156,7 +163,7 @@ def _is_needed_to_confirm(copy: MirrorCopy, other: MirrorCopy) -> bool:
 
 
 def _is_whole(copy: MirrorCopy) -> bool:
-    return any(copy["disk"] == each.value for each in WHOLE) and copy["state"] != "missing"
+    return any(copy["disk"] == each.value for each in WHOLE) and copy["state"] not in ("missing", "failed")
 
 
 def _way_out(answers: Answers, seen: Seen, names: Names) -> str:

@@ -153,3 +153,9 @@ def test_a_slow_copy_is_taken_offline_only_beside_a_better_one():
     assert "meanwhile, `corolistener mirror offline web --on beta`" in remedy({}, {})
     assert "migrate its VM to gamma; then" in remedy({"primary": True}, {})
     assert "offline" not in remedy({}, {"write_ms": 900}) + remedy({}, {"state": "behind"})
+
+
+def test_no_remedy_relies_on_a_disk_that_fails_its_test():
+    teller = after("fault power-off n1", "advance 8s", "fault mirror-disk-fails n2", "advance 30s")
+    remedies = {each["code"]: each["remedy"] for each in diagnosis_of(teller.w.daemons[2])["problems"]}
+    assert remedies["mirror-unusable"] == "bring n1 back"

@@ -41,5 +41,8 @@ def of_recovery(status: Status, without: Collection[int]) -> Iterator[str]:
             yield f"the mirror {name} stays down until {lost} returns: the copy on {survivor} is unusable"
         elif mirror["sole"] == going["node"]:
             yield f"the mirror {name} stays down: the copy on {survivor} is stale; wait for {lost}, or lose writes by {discard}"
+        elif staying["failing"]:
+            why = f"only the copy on {survivor} will count, and its disk FAILS"
+            yield f"the mirror {name} stays down: {why}; the copy on {lost} is kept, and may have newer writes"
         else:
             yield f"the mirror {name} may lose writes that only {lost} has; that copy is kept until {discard}"

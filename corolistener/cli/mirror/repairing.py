@@ -16,8 +16,7 @@ from corolistener.text import mirror_text
 def repair(args: argparse.Namespace, follower: Follower) -> str:
     before = follower.existing()
     follower.ask("repair", before["id"], dry_run=True)
-    failed = [each for each in before["copies"] if each["state"] == "failed"]
-    _refuse_failing(follower, failed)
+    failed = _detached(follower, before)
     held_up = any(each["apart"] or each["unreadable"] for each in before["copies"])
     if args.zero_unreadable:
         bad_sectors.zero(args, follower, before)
@@ -35,12 +34,14 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
     return _await_current(args, follower, before)
 
 
-def _refuse_failing(follower: Follower, copies: Sequence[MirrorCopy]) -> None:
-    """Such a disk is still attached, and counts again as soon as it works."""
-    for copy in copies:
-        if copy["failing"]:
-            why = f"the disk of {follower.name} on {follower.called(copy['node'])} still fails its reads, or does not answer"
-            raise RequestRefused("refused", f"{why}; `corolistener status` shows the ways on")
+def _detached(follower: Follower, mirror: MirroredDisk) -> list[MirrorCopy]:
+    """Return the failed copies that a repair can renew. Refuse if all are still attached: they count again when they work."""
+    failed = [each for each in mirror["copies"] if each["state"] == "failed"]
+    detached = [each for each in failed if not each["failing"]]
+    if failed and not detached:
+        why = f"the disk of {follower.name} on {follower.called(failed[0]['node'])} still fails its reads, or does not answer"
+        raise RequestRefused("refused", f"{why}; `corolistener status` shows the ways on")
+    return detached
 
 
 def _prospect(follower: Follower, failed: Sequence[MirrorCopy], held_up: bool) -> str:

@@ -74,5 +74,5 @@ def is_paired(copy: CopyState, before: bool) -> bool:
 
 def needs_disk_test(copy: CopyState) -> bool:
     """Return whether DRBD would notice a dead disk only after its host has got the row: at the thaw, or at a promotion."""
-    waits = copy.awaits_handler or not (copy.primary or copy.permit)
+    waits = copy.awaits_handler or not copy.primary
     return waits and copy.good and not copy.connected

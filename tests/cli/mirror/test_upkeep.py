@@ -97,3 +97,12 @@ def test_no_command_relies_on_a_disk_that_has_died_in_a_freeze(pair, said):
     assert "still fails its reads" in said("repair web", 1)
     scene.play("fault-ends mirror-cut n1", "advance 5s", "fault-ends mirror-disk-fails n1")
     assert said("repair web").endswith(CURRENT)
+
+
+def test_the_only_current_copy_is_repaired_beside_a_dead_offline_one(pair, said):
+    scene = pair(*VM)
+    said("offline web --on n2")
+    scene.play("fault mirror-disk-fails n2", "fault mirror-disk-fails n1", "advance 3s", "fault-ends mirror-disk-fails n1")
+    said("repair web --no-wait")
+    scene.play("advance 3s")
+    assert "n1 current; n2 failed" in said("list")
