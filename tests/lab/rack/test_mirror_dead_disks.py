@@ -150,7 +150,7 @@ def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_wri
     a.until(web, lambda copy: copy.failing)
     assert not acknowledged(a, 1)
     a.computer.heal()
-    a.until(web, has_parted)
+    a.until(web, lambda copy: copy.disk is Disk.DISKLESS)  # the link stays if a listing has seen both copies UpToDate
     go_on_through_the_peer(pair, web)
 
 
