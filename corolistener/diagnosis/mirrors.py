@@ -192,7 +192,11 @@ def _disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         how = "it fails its reads, or does not answer" if found[0].copy["failing"] else "DRBD has detached it"
         text = f"the disk of {_listed(found)} on {names(node)} has FAILED: {how}"
         repair = f"`corolistener mirror repair {found[0].mirror['name']}`"
-        yield Fault(text, f"see `journalctl -k` there, mend or replace the disk, then run {repair}{_likewise(found)}", node)
+        remedy = f"see `journalctl -k` there, mend or replace the disk, then run {repair}{_likewise(found)}"
+        if frozen := [each for each in found if each.copy["frozen"] and each.other["state"] == "current"]:
+            _, thaw = _thaw(answers, frozen[0], names)  # the views show no remedy of a consequence
+            remedy = f"{thaw}; also {remedy}"
+        yield Fault(text, remedy, node)
 
 
 @rule("mirror-unreadable", ERROR)

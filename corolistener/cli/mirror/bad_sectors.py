@@ -46,13 +46,17 @@ def zero(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk) -> 
 def _needed_copy(follower: Follower, mirror: MirroredDisk) -> MirrorCopy:
     """Return the source of a rebuild, or a failed copy without a current one beside it. It must be this host's."""
     has_current = any(each["state"] == "current" for each in mirror["copies"])
-    found = [each for each in mirror["copies"] if each["unreadable"] or (each["state"] == "failed" and not has_current)]
+    found = [each for each in mirror["copies"] if each["unreadable"] or (_is_detached(each) and not has_current)]
     if not found:
         raise RequestRefused("refused", f"no unreadable sector keeps {follower.name} from a repair; omit --zero-unreadable")
     for copy in found:
         if copy["node"] == follower.me:
             return copy
     raise RequestRefused("refused", f"the failing disk is that of {follower.called(found[0]['node'])}; {REPEAT} there")
+
+
+def _is_detached(copy: MirrorCopy) -> bool:
+    return copy["state"] == "failed" and not copy["failing"]
 
 
 def _searched(volume: Path, mirror: MirroredDisk) -> Sectors:

@@ -45,7 +45,7 @@ class IdleDisks:
                     await self._use_worker()
             finally:
                 self._asked_at.clear()
-                self._note(set())
+                self._set_failing(set())
             await asyncio.sleep(EVERY_S)
 
     async def _use_worker(self) -> None:
@@ -57,7 +57,7 @@ class IdleDisks:
                 await self._ask(line)
                 await self._listen(line)
                 overdue = {name for name, at in self._asked_at.items() if time.monotonic() >= at + SILENCE_S}
-                self._note(self.failing | overdue)
+                self._set_failing(self.failing | overdue)
 
     async def _ask(self, line: socket.socket) -> None:
         """Both volumes must fail, because one may only have a bad sector."""
@@ -84,9 +84,9 @@ class IdleDisks:
             asyncio.get_running_loop().remove_reader(line)
             return
         del self._asked_at[name]
-        self._note(self.failing - {name} if works else self.failing | {name})
+        self._set_failing(self.failing - {name} if works else self.failing | {name})
 
-    def _note(self, failing: Set[str]) -> None:
+    def _set_failing(self, failing: Set[str]) -> None:
         before = self.failing
         self.failing = failing & self._idle
         if self.failing != before:

@@ -87,7 +87,7 @@ def test_an_older_member_knows_no_upkeep(pair, said):
     assert said("repair web").endswith(CURRENT)
 
 
-def test_no_command_relies_on_a_disk_that_has_died_in_a_freeze(pair, said):
+def test_no_command_relies_on_a_disk_that_has_died_in_a_freeze(pair, said, typed):
     outage = ("fault port-down n1", "fault port-down n2", "fault mirror-cut n1", "advance 8s")
     end = ("fault-ends port-down n1", "fault-ends port-down n2", "advance 5s")
     scene = pair(*VM, *outage, "fault mirror-disk-fails n1", "advance 1s", *end)
@@ -95,6 +95,7 @@ def test_no_command_relies_on_a_disk_that_has_died_in_a_freeze(pair, said):
     assert "nothing would be left" in said("discard web --on n2 --yes", 1)
     assert "no current copy" in said("offline web --on n2", 1)
     assert "still fails its reads" in said("repair web", 1)
+    assert "link back; if that lasts, migrate the other VMs off n1" in " ".join(typed("status").out.split())
     scene.play("fault-ends mirror-cut n1", "advance 5s", "fault-ends mirror-disk-fails n1")
     assert said("repair web").endswith(CURRENT)
 
