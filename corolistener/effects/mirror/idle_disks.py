@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Set
 from functools import partial
 
-from corolistener.effects.mirror import idle_disk_worker, names
+from corolistener.effects.mirror import idle_disk_worker, names, run_files
 from corolistener.host import workers
 from corolistener.host.threads import detached, started
 
@@ -18,21 +18,33 @@ SILENCE_S = 5.0
 
 
 class IdleDisks:
-    """`failing`: the mirrors whose last test has failed, or is overdue. `changed` is called when that changes."""
+    """`changed` is called when a verdict changes.
+
+    A bad verdict lasts until a read succeeds, or the disk is detached. It outlasts a brief meeting, the worker and the daemon,
+    because the host would get the row before the next test ends.
+    """
 
     def __init__(self, group: str, changed: Callable[[], None]) -> None:
-        self.failing: Set[str] = set()
         self._group = group
         self._changed = changed
+        self._attached: Set[str] = set()
         self._idle: Set[str] = set()
+        self._bad: Set[str] = set()
         self._needed = asyncio.Event()
         self._asked_at: dict[str, float] = {}
 
-    def follow(self, idle: Set[str]) -> None:
-        """Test the mirrors of these names until the next call."""
+    @property
+    def failing(self) -> Set[str]:
+        """The idle mirrors whose last test has failed, or is overdue."""
+        return self._bad & self._idle
+
+    def follow(self, idle: Set[str], attached: Set[str]) -> None:
+        """Test the idle mirrors until the next call. `attached` are the mirrors that have a disk here."""
+        inherited = set(filter(run_files.is_failing, attached - self._attached))
         self._idle = idle
-        self.failing &= idle
-        if idle:
+        self._attached = attached
+        self._set_bad(self._bad | inherited)
+        if idle or self._bad:
             self._needed.set()
         else:
             self._needed.clear()
@@ -41,11 +53,10 @@ class IdleDisks:
         while True:
             await self._needed.wait()
             try:
-                with contextlib.suppress(OSError):  # without a worker, no disk counts as failing
+                with contextlib.suppress(OSError):  # without a worker, no verdict changes
                     await self._use_worker()
             finally:
                 self._asked_at.clear()
-                self._set_failing(set())
             await asyncio.sleep(EVERY_S)
 
     async def _use_worker(self) -> None:
@@ -53,15 +64,15 @@ class IdleDisks:
         line, worker = await detached(partial(workers.spawn, [idle_disk_worker.__file__], ()))
         started(worker.wait)
         with line:
-            while self._idle or self._asked_at:
+            while self._idle or self._bad or self._asked_at:
                 await self._ask(line)
                 await self._listen(line)
                 overdue = {name for name, at in self._asked_at.items() if time.monotonic() >= at + SILENCE_S}
-                self._set_failing(self.failing | overdue)
+                self._set_bad(self._bad | overdue)
 
     async def _ask(self, line: socket.socket) -> None:
         """Both volumes must fail, because one may only have a bad sector."""
-        for name in self._idle - self._asked_at.keys():
+        for name in (self._idle | self._bad) - self._asked_at.keys():
             paths = [names.meta_path(self._group, name), names.volume_path(self._group, name)]
             await asyncio.get_running_loop().sock_sendall(line, json.dumps([name, paths]).encode())
             self._asked_at[name] = time.monotonic()
@@ -84,10 +95,12 @@ class IdleDisks:
             asyncio.get_running_loop().remove_reader(line)
             return
         del self._asked_at[name]
-        self._set_failing(self.failing - {name} if works else self.failing | {name})
+        self._set_bad(self._bad - {name} if works else self._bad | {name})
 
-    def _set_failing(self, failing: Set[str]) -> None:
-        before = self.failing
-        self.failing = failing & self._idle
-        if self.failing != before:
+    def _set_bad(self, bad: Set[str]) -> None:
+        before = self._bad
+        self._bad = bad & self._attached
+        for name in before ^ self._bad:
+            with contextlib.suppress(OSError):  # this process still knows the verdict
+                run_files.set_failing(name, name in self._bad)
             self._changed()

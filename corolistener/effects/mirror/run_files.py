@@ -70,7 +70,7 @@ def forget(name: str) -> None:
     """Remove the files of a resource that is down."""
     unpublish(name)
     wake(name)
-    for kind in ("paired", "feeding", "release", "conf", "json"):
+    for kind in ("paired", "failing", "feeding", "release", "conf", "json"):
         path(name, kind).unlink(missing_ok=True)
 
 
@@ -114,6 +114,18 @@ def set_paired(name: str, paired: bool) -> None:
         path(name, "feeding").unlink(missing_ok=True)  # DRBD calls no handler for a resync that has broken off
     else:
         path(name, "paired").unlink(missing_ok=True)
+
+
+def is_failing(name: str) -> bool:
+    """Return whether the disk has failed its last test (idle_disks)."""
+    return path(name, "failing").exists()
+
+
+def set_failing(name: str, failing: bool) -> None:
+    if failing:
+        path(name, "failing").touch()
+    else:
+        path(name, "failing").unlink(missing_ok=True)
 
 
 def wake(name: str) -> None:

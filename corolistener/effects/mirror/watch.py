@@ -197,7 +197,7 @@ class Watch:
         else:
             self.no_listing = ""
             self._note_resyncs()
-            self.idle_disks.follow({name for name, each in self.records.items() if self._needs_test(each)})
+            self._follow_disks()
             self._tell(self._copies(permits))
             return
         if not self.records:
@@ -227,8 +227,11 @@ class Watch:
         for name, progress in self._resyncs.items():
             progress.note(self.resource(name).behind, time.monotonic())
 
-    def _needs_test(self, record: Record) -> bool:
-        return trust.needs_disk_test(self._with_device(CopyState(record.id), record))
+    def _follow_disks(self) -> None:
+        copies = {name: self._with_device(CopyState(record.id), record) for name, record in self.records.items()}
+        idle = {name for name, copy in copies.items() if trust.needs_disk_test(copy)}
+        attached = {name for name, copy in copies.items() if copy.disk in ATTACHED}
+        self.idle_disks.follow(idle, attached)
 
     def _tell(self, copies: tuple[CopyState, ...]) -> None:
         seen = MirrorsSeen(self._host(), copies)

@@ -6,6 +6,7 @@ import os
 import pytest
 
 from corolistener.effects.mirror import idle_disks, names
+from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.host import workers
 
 BOTH = ("data", "meta")
@@ -77,7 +78,42 @@ def test_a_killed_worker_is_replaced(spawned, frozen, places):
     assert comes_to_post(frozen, failing=True)
     spawned[-1].kill()
     spawned[-1].wait()
+    seen = len(frozen.posted)
+    for _ in range(LOOKS):
+        if len(spawned) == 1:
+            frozen.look()
+    assert all(each.copies[0].failing for each in frozen.posted[seen:])
     spoil(places, ())
     assert comes_to_post(frozen, failing=False)
     spoil(places, BOTH)
     assert comes_to_post(frozen, failing=True)
+
+
+def test_the_next_daemon_knows_a_bad_disk_from_its_first_report(frozen, places):
+    spoil(places, BOTH)
+    frozen.look()
+    assert comes_to_post(frozen, failing=True)
+    site = frozen.effect._steps._site
+    frozen.wait(frozen.effect.close())
+    frozen.posted.clear()
+    frozen.effect = MirrorEffect(site, frozen.posted.append, frozen.bugs.append)
+    frozen.wait(frozen.start())
+    frozen.look()
+    assert all(each.copies[0].failing for each in frozen.posted)
+    spoil(places, ())
+    assert comes_to_post(frozen, failing=False)
+
+
+def test_a_brief_meeting_does_not_clear_a_bad_disk(frozen, places):
+    spoil(places, BOTH)
+    frozen.look()
+    assert comes_to_post(frozen, failing=True)
+    frozen.drbd.meet("UpToDate")
+    frozen.drbd.suspended = "no"
+    assert not frozen.look()[0].failing
+    seen = len(frozen.posted)
+    frozen.drbd.peer_disk = None
+    frozen.drbd.connection = "Connecting"
+    frozen.drbd.suspended = "fencing"
+    frozen.look()
+    assert frozen.posted[seen].copies[0].failing
