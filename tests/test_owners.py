@@ -12,6 +12,9 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.state import State
+from corolistener.core.vms.parts.failures import Failures
+from corolistener.core.vms.parts.move import Move
+from corolistener.core.vms.parts.pause import PauseState
 
 CORE = Path(__file__).resolve().parent.parent / "corolistener" / "core"
 OWNERS = {
@@ -88,3 +91,22 @@ def test_a_room_changes_only_its_own_data(path: Path) -> None:
     functions = [each for each in ast.walk(ast.parse(path.read_text())) if isinstance(each, ast.FunctionDef)]
     changes = [(line, names) for function in functions for line, names in _changes(function)]
     assert not [(line, ".".join(names)) for line, names in changes if names[:1] == ["s"] and foreign & set(names[1:2])]
+
+
+def _assigned(path: Path) -> Iterator[ast.Attribute]:
+    for node in ast.walk(ast.parse(path.read_text())):
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
+            yield node
+
+
+@pytest.mark.parametrize(("name", "part"), [("failures", Failures), ("pause", PauseState), ("move", Move)])
+def test_only_its_module_writes_a_part_of_an_instance(name: str, part: type) -> None:
+    """A part is found by its name, as in `instance.move.stuck = why` or `move.stuck = why`."""
+    fields = {each.name for each in dataclasses.fields(part)}
+    found = [
+        f"{path.name}:{target.lineno}"
+        for path in sorted(CORE.rglob("*.py"))
+        for target in _assigned(path)
+        if target.attr in fields and ast.unparse(target.value).rpartition(".")[2] == name
+    ]
+    assert not found

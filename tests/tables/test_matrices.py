@@ -23,6 +23,8 @@ from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.parts.failures import Failures, Stop
+from corolistener.core.vms.parts.move import Move
 from corolistener.core.vms.targets import target_of
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
@@ -55,15 +57,15 @@ INSTANCES = {
     "is being started": Instance(VM, SUSPENDED, ticket=Ticket(1), operation=Operation.START),
     "rogue": Instance(VM, RUNNING, rogue=True),
     "an operator ends it": Instance(VM, RUNNING, generation=GENERATION),
-    "exhausted": Instance(VM, exhausted=GENERATION),
-    "exhausted, suspended": Instance(VM, SUSPENDED, generation=GENERATION, exhausted=GENERATION),
+    "exhausted": Instance(VM, failures=Failures(exhausted=GENERATION)),
+    "exhausted, suspended": Instance(VM, SUSPENDED, generation=GENERATION, failures=Failures(exhausted=GENERATION)),
     "its user ended it": Instance(VM, ended=True),
-    "ended, cause unknown": Instance(VM, ended_at=Instant(0)),
+    "ended, cause unknown": Instance(VM, failures=Failures(stop=Stop.NO_CRASH, stopped_at=Instant(0))),
     "no label, fresh": Instance(VM, SUSPENDED, fresh=GENERATION),
     "no label, fresh earlier": Instance(VM, SUSPENDED, fresh=GENERATION - 1),
-    "tried this move": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION, OTHER)),
-    "tried an earlier move": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION - 1, OTHER)),
-    "tried another node": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION, THIRD)),
+    "tried this move": Instance(VM, RUNNING, generation=GENERATION, move=Move(tried=(GENERATION, OTHER))),
+    "tried an earlier move": Instance(VM, RUNNING, generation=GENERATION, move=Move(tried=(GENERATION - 1, OTHER))),
+    "tried another node": Instance(VM, RUNNING, generation=GENERATION, move=Move(tried=(GENERATION, THIRD))),
 }
 WISHES = {"an operator ends it": Wish(Goal.STOP)}
 NODES = {

@@ -122,8 +122,7 @@ def _may_migrate(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> 
     whys = [f"{volume} cannot be activated on {target}: {why}" for volume, why in report.failed if volume in missing]
     whys += [each.why for each in blockers(s, row) if each.lasting or now >= until]
     if whys or now >= until:
-        instance.tried = row.generation, row.to
-        instance.stuck = whys[0] if whys else f"{target} has not activated {min(missing)}"
+        instance.move.refuse(row, whys[0] if whys else f"{target} has not activated {min(missing)}")
         s.instances.turn += 1
     return False
 
@@ -164,7 +163,7 @@ def _needed(s: VmsScope, row: Placed) -> bool:
     if row.frozen or row.to:
         return not row.frozen and row.to == s.me and row.live
     instance = s.instances.vms.get(row.vm.name)
-    return row.vm.name in s.volumes.claims or (row.on and (instance is None or not instance.exhausted))
+    return row.vm.name in s.volumes.claims or (row.on and (instance is None or not instance.failures.exhausted))
 
 
 def _next(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVolumes | None:

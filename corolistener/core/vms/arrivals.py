@@ -12,6 +12,7 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import LOCKED_OUT, Outcome
 from corolistener.core.vms.instance import Instance
+from corolistener.core.vms.parts.move import Arrival
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
@@ -38,11 +39,12 @@ def deadline(s: VmsScope) -> list[Instant]:
 
 def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
     """Forget what was known about a move that is over, or that this node has not watched all the time."""
-    instance.expected = instance.expected and row.to == s.me and not s.instances.unadmitted and not behind(s, now)
+    if row.to != s.me or s.instances.unadmitted or behind(s, now):
+        instance.move.lose_sight()
     if moves.job_of(row):
-        instance.expected = False  # libvirt resumes it, so a pause has come later
-    if instance.migrated and instance.tried != (row.generation, row.to):
-        instance.migrated = False
+        instance.move.lose_sight()  # libvirt resumes it, so a pause has come later
+    if instance.move.handed_over and not instance.move.has_tried(row):
+        instance.move.forget_hand_over()
         s.instances.turn += 1
 
 
@@ -58,13 +60,13 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     """
     if row is None or row.to != s.me or not row.live or row.node not in s.group.present or behind(s, now):
         return False
-    if (instance.state, instance.pause, instance.generation) != (VmState.SUSPENDED, Pause.CALL, row.generation):
+    if (instance.state, instance.pause.cause, instance.generation) != (VmState.SUSPENDED, Pause.CALL, row.generation):
         return False
     name = row.vm.name
     source = member_reports.report_of(s, name, row.node)
     if source is not None and (source.stuck or (source.state is not None and not source.generation)):
         return False  # the migration has failed, or a user has started the VM there again
-    if instance.expected and s.config.vms.migration.latched:
+    if instance.move.arrival is Arrival.WATCHED and s.config.vms.migration.latched:
         return True
     return member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated
 

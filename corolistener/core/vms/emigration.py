@@ -16,6 +16,7 @@ from corolistener.core.protocol.events import MIGRATED_BEFORE, MigratedAway, Obs
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import arrivals, latches, written
 from corolistener.core.vms.instance import Instance, Target
+from corolistener.core.vms.parts.failures import Stop
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
@@ -29,7 +30,7 @@ def seen(s: VmsScope, observed: ObservedInstance, now: Instant) -> None:
     """Take note of an instance that `Instances` has just recorded."""
     name = observed.vm.name
     row = s.replica.ledger.row_of(observed.vm)
-    if _stays(observed):
+    if _stays(observed.state, observed.pause, observed.migrating):
         _advance(s, name, Passage.FAILED)
     elif row is not None and observed.transfers and _is_unfollowed(s, s.instances.vms[name], row):
         _begin(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING, now))
@@ -74,18 +75,20 @@ def concluded(s: VmsScope, instance: Instance, outcome: Outcome) -> None:
 def _was_idle(s: VmsScope, name: VmName) -> bool:
     """Return whether the instance last ran without a migration. So the migration of its move has not taken it away."""
     instance = s.instances.vms.get(name)
-    if instance is None or not s.config.vms.migration.watched or instance.sending or instance.doubt or instance.migrated:
+    if instance is None or not s.config.vms.migration.watched:
         return False
-    if instance.ended_at is not None:
-        return instance.ended_running
+    if instance.sending or instance.doubt or instance.move.handed_over:
+        return False
+    if instance.failures.awaits_cause:
+        return instance.failures.stop is Stop.PERHAPS_CRASH
     return instance.state is VmState.RUNNING
 
 
-def _stays(instance: Instance | ObservedInstance) -> bool:
+def _stays(state: VmState | None, pause: Pause, migrating: bool) -> bool:
     """Return whether an instance has not been handed over. libvirt leaves it paused if the target's answer is missing."""
-    if instance.state is None or instance.migrating:
+    if state is None or migrating:
         return False
-    return instance.state is VmState.RUNNING or instance.pause not in (Pause.BUSY, Pause.OTHER)
+    return state is VmState.RUNNING or pause not in (Pause.BUSY, Pause.OTHER)
 
 
 def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
@@ -185,7 +188,7 @@ def mark_for(s: VmsScope, row: Placed) -> Mark | None:
         return None if back else Mark.LEFT
     if stage is Passage.DONE:
         return Mark.LEFT
-    if stage is Passage.FAILED or (stage is None and _stays(instance)):
+    if stage is Passage.FAILED or (stage is None and _stays(instance.state, instance.pause.cause, instance.migrating)):
         return None
     return Mark.MAY_HAVE_LEFT
 
@@ -209,11 +212,10 @@ def follow(s: VmsScope, instance: Instance, row: Placed | None) -> None:
     """Keep the end of a VM that has left from counting as a crash. Once its row has the mark, report it as shut down."""
     if row is None or row.node != s.me or instance.state is not None or mark_for(s, row) is not Mark.LEFT:
         return
-    if instance.failing or instance.ended_at is not None:
-        instance.ended_at = None
+    if instance.failing or instance.failures.awaits_cause:
         instance.asked_again()
-        instance.crash_unreported = False
-        instance.assumed = False
+        instance.failures.explain()
+        instance.failures.take_unlogged()
         s.instances.turn += 1
     if outside.mark_of(row.vm) is Mark.LEFT and row.relocatable and not instance.ended and wishes.of(s, row) is None:
         instance.ended = True

@@ -6,7 +6,8 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import outages, pauses, user_moves, written
-from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Operation, Target
+from corolistener.core.vms.instance import Instance, Operation, Target
+from corolistener.core.vms.parts.failures import CRASHES_MOST, STARTS_MOST
 from corolistener.core.vms.pauses import TROUBLES
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.transfers import begin
@@ -24,15 +25,13 @@ def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
     """Log new crashes and pauses. Also check whether the wait for a stop's cause has ended, or a paused VM has recovered."""
     if instance.explain(now, s.config.timing) or pauses.recovered(instance, now):
         s.instances.turn += 1
-    if instance.crash_unreported:
-        instance.crash_unreported = False
-        s.out.note(NoteCode.VM_CRASHED, vm=instance.vm.name, crashes=instance.crashes)
-    if instance.pause_unreported:
-        instance.pause_unreported = False
-        if instance.pause is Pause.USER:
+    if instance.failures.take_unlogged():
+        s.out.note(NoteCode.VM_CRASHED, vm=instance.vm.name, crashes=instance.failures.crashes)
+    if instance.pause.take_unlogged():
+        if instance.pause.cause is Pause.USER:
             s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why="its user has suspended it")
-        elif instance.pauses & (instance.pauses - 1) == 0:
-            s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why=instance.why, times=instance.pauses)
+        elif instance.pause.troubles & (instance.pause.troubles - 1) == 0:
+            s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why=instance.failures.why, times=instance.pause.troubles)
 
 
 def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
@@ -40,17 +39,21 @@ def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
     The suspended instance is kept until another node takes the VM.
     """
-    if instance.elsewhere == row.generation or instance.state is not VmState.SUSPENDED or instance.pause not in TROUBLES:
+    if (
+        instance.pause.elsewhere == row.generation
+        or instance.state is not VmState.SUSPENDED
+        or instance.pause.cause not in TROUBLES
+    ):
         return False
     capacity = s.config.vms.capacity
     reached = capacity is not None and instance.vm.storages <= capacity.storages
-    return instance.pauses >= (PAUSES_MOST if reached else PAUSES_MOST_UNREACHED)
+    return instance.pause.troubles >= (PAUSES_MOST if reached else PAUSES_MOST_UNREACHED)
 
 
 def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Update the failure state: stop retrying a VM that fails too often, retry after a new placement, clear finished moves."""
     left = instance.failing and not _tried_here(s, instance, row)
-    if left or (instance.exhausted and instance.exhausted != row.generation):
+    if left or (instance.failures.exhausted and instance.failures.exhausted != row.generation):
         instance.asked_again()
         s.instances.turn += 1
     _follow_stop(s, instance, row)
@@ -91,20 +94,20 @@ def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
     if row.on and not row.to and lies and not instance.ended and written.saved(s.instances, row, s.me):
         # The VM's memory was saved, but the hypervisor's event was lost. Treat the VM as shut down, because a fresh start would
         # discard the saved memory.
-        instance.ended, instance.ended_at = True, None
+        instance.ended = True
+        instance.failures.stop_waiting()
         s.instances.turn += 1
 
 
 def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
-    if instance.tried is not None and instance.tried != (row.generation, row.to):
-        instance.tried, instance.stuck, instance.unmoved = None, "", instance.stuck
-        instance.consent = ""
+    if instance.move.tried is not None and not instance.move.has_tried(row):
+        instance.move.end()
         s.instances.turn += 1
-    if instance.unmoved and (row.to or s.me not in s.replica.ledger.maintenance):  # the reason is stale
-        instance.unmoved = ""
+    if instance.move.unmoved and (row.to or s.me not in s.replica.ledger.maintenance):  # the reason is stale
+        instance.move.forget_unmoved()
         s.instances.turn += 1
-    if row.to and row.live and not instance.stuck and instance.ticket is None and (why := _hindered(s, instance, row)):
-        instance.tried, instance.stuck = (row.generation, row.to), why
+    if row.to and row.live and not instance.move.stuck and instance.ticket is None and (why := _hindered(s, instance, row)):
+        instance.move.refuse(row, why)
         s.instances.turn += 1
 
 
@@ -113,24 +116,23 @@ def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Targe
     if row is not None and row.node == s.me and moves.job_of(row):
         return user_moves.on_source(instance, target, now)
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
-        instance.grace_until = None
+        instance.move.spare()
         return target
-    instance.grace_until = instance.grace_until or Instant(now + LATE_REPORT_MS)
-    return Target.KEEP if now < instance.grace_until else target
+    return Target.KEEP if now < instance.move.doom(Instant(now + LATE_REPORT_MS)) else target
 
 
 def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
-    if instance.exhausted or row.to or outages.affects(s, row.vm):  # then core/recovery/stranded decides
+    if instance.failures.exhausted or row.to or outages.affects(s, row.vm):  # then core/recovery/stranded decides
         return
     if _helpless(s, instance, row):
-        instance.elsewhere = row.generation
+        instance.pause.ask_elsewhere(row.generation)
         s.instances.turn += 1
-        s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.why)
-    starts = instance.failures - instance.locked if instance.failing and instance.state is None else 0
-    if instance.crashes >= CRASHES_MOST or starts >= STARTS_MOST:
-        instance.exhausted = row.generation
+        s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
+    starts = instance.failures.attempts - instance.failures.locked if instance.failing and instance.state is None else 0
+    if instance.failures.crashes >= CRASHES_MOST or starts >= STARTS_MOST:
+        instance.failures.give_up(row.generation)
         s.instances.turn += 1
-        s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.why)
+        s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
 
 
 def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
@@ -139,7 +141,7 @@ def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
         return _dropped(instance, row) or "it was interrupted"
     if instance.state is VmState.SUSPENDED:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}
-        why = reasons.get(instance.pause, "")
+        why = reasons.get(instance.pause.cause, "")
         return "" if instance.busy else f"it is suspended: {why}" if why else "it is suspended"
     if instance.state is not VmState.RUNNING or instance.migrating:  # core/vms/transfers watches an earlier process's job
         return ""
@@ -150,7 +152,7 @@ def _dropped(instance: Instance, row: Placed) -> str:
     """Return why this move's migration was aborted, cancelled or interrupted, or ''."""
     move, transfer = (row.generation, row.to), instance.transfer
     aborted = transfer.why if transfer is not None and transfer.move == move else ""
-    return aborted or moves.cancelled(row) or ("it was interrupted" if instance.tried == move else "")
+    return aborted or moves.cancelled(row) or ("it was interrupted" if instance.move.has_tried(row) else "")
 
 
 def _unreachable(s: VmsScope, row: Placed) -> str:

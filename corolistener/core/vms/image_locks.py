@@ -81,14 +81,9 @@ def excuse(s: VmsScope, instance: Instance, outcome: Outcome, now: Instant) -> N
     row = s.replica.ledger.row_of(instance.vm)
     if instance.operation is not Operation.START or row is None or (node := holder(s, row)) is None:
         return
-    if outcome.result is Result.TIMED_OUT and left_ms(s, row, node, now):
-        instance.locked += 1
-    elif outcome.result is not Result.LATER:
-        return
-    if instance.locked > COUNTED:
-        instance.locked -= 1
-        instance.failures -= 1
-    instance.retry_at = min(instance.retry_at, Instant(now + RETRY_MS))
+    timed_out = outcome.result is Result.TIMED_OUT and bool(left_ms(s, row, node, now))
+    if timed_out or outcome.result is Result.LATER:
+        instance.failures.excuse(timed_out, COUNTED, Instant(now + RETRY_MS))
 
 
 def proceed(s: VmsScope, now: Instant) -> None:

@@ -1,6 +1,6 @@
 """One VM's instance on this node: its observed state, its target, and the next operation toward the target."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import assert_never
 
@@ -9,7 +9,10 @@ from corolistener.core.model.migration.transfer import Latch, Transfer
 from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
-from corolistener.ids import Instant, NodeId, Ticket
+from corolistener.core.vms.parts.failures import CAUSE_MS, Failures, Stop
+from corolistener.core.vms.parts.move import Arrival, Move
+from corolistener.core.vms.parts.pause import PauseState
+from corolistener.ids import Instant, Ticket
 
 
 class Target(Enum):
@@ -38,16 +41,8 @@ class Operation(Enum):
     SHUT_DOWN = "shut-down"
 
 
-CRASHES_MOST, STARTS_MOST = 3, 3
-"""A node stops restarting a VM after `CRASHES_MOST` crashes within `CRASHES_MS`, or after `STARTS_MOST` failed starts."""
-CRASHES_MS = 600_000
-LOCKED_MOST, LOCKED_MS = 40, 5000
-"""This number of starts that fail on the lock of an image do not count toward `STARTS_MOST`, and are at most `LOCKED_MS` apart.
-Every other node would fail on the same lock, and the VM's former node may release it at any moment."""
 PRESS_MS = 10_000
 """The time between two presses of the power button. A guest misses it while it boots or wakes up."""
-CAUSE_MS = 3000
-"""How long to wait for the hypervisor to report why an instance stopped (ms). After this time, a crash is assumed."""
 
 
 @dataclass(slots=True)
@@ -78,44 +73,16 @@ class Instance:
     - `ended`: True if the user shut the VM down, and the ledger does not record that yet.
     - `started`: the generation that the current operation assigns to the instance.
     - `definition`: the VM's last definition that every member has received.
-    - `arriving`: True if the instance seems to be paused for an incoming migration, after which it may run by itself.
     - `unsure`: True if an earlier process or connection may have left a call to resume the instance in the hypervisor.
-
-    Terminations and failures:
-    - `ended_at`: when the instance disappeared, while the cause is unknown. `ended_running` is True if it was running then.
-    - `assumed`: True if the last termination was counted as a crash only because no cause was reported in time.
-    - `crashes`: the number of crashes since `crashed_at`.
-    - `crash_unreported`, `pause_unreported`: True if the last crash, or the last pause, is not logged yet.
-    - `why`: why the last operation failed.
-    - `locked`: how many of the `failures` were starts that found an image locked, up to `LOCKED_MOST`.
-    - `exhausted`: the generation in which this node gave up starting the VM. The master may then place the VM elsewhere.
-
-    Pauses:
-    - `pause`: why the instance is suspended.
-    - `labelled`: True if the instance has the label "paused by its user".
-    - `ours`: True if this node requested the suspension.
-    - `woken`: True if an operator asked to resume the VM after its user had paused it, or to wake its guest.
-    - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
-    - `pauses`: the number of consecutive pauses caused by failures. The last such pause began at `paused_at`.
-    - `again_at`: the earliest time for the next resume or start.
-    - `elsewhere`: the generation in which this node asks for the VM to be tried on another node.
-    - `marks`: the number of consecutive label writes that the hypervisor's reports have not confirmed.
-
-    Shutdown and migration:
-    - `shutdown`: the shutdown that this process or the previous one has asked of the guest.
-    - `tried`: the generation and the destination of the last attempted move.
-    - `migrated`: True if the migration of that move has succeeded.
-    - `tpm_kept`: True if that migration has left the TPM state on this node.
-    - `expected`: True if this node has watched the instance arrive for the current move, without losing its lease.
-    - `stuck`: why the current move failed. `unmoved` keeps that reason during a maintenance, until the next move.
-    - `immovable`: why the hypervisor would refuse to migrate the instance.
-    - `migrating`: True if the hypervisor reports a job that migrates the instance away. `transfer` watches our migration.
-    - `job`: that job. `consent`: the id of the user's job that this node has consented to.
-    - `latch`: None if the instance has no latch.
-    - `has_run`: True if this node has seen the instance run at the end of its migration to here.
     - `killed_at`: when this node began to kill the instance because its storage had failed. Until that has succeeded, the
       process may exist and write, whatever the hypervisor reports.
-    - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
+    - `immovable`: why the hypervisor would refuse to migrate the instance.
+    - `migrating`: True if the hypervisor reports a job that migrates the instance away. `job`: that job.
+
+    Parts with states of their own:
+    - `failures`, `pause`, `move`: see core/vms/parts.
+    - `shutdown`: the shutdown that this process or the previous one has asked of the guest.
+    - `transfer`: watches the migration of a move from here. `latch`: None if the instance has no latch.
 
     Adoption:
     - `unheard`: True if the VM was unknown to all other nodes when this node suspended it.
@@ -134,59 +101,32 @@ class Instance:
     ticket: Ticket | None = None
     operation: Operation | None = None
     started: int = 0
-    failures: int = 0
-    retry_at: Instant = Instant(0)
     definition: str = ""
-    arriving: bool = False
     unsure: bool = False
-    why: str = ""
-    crashes: int = 0
-    crashed_at: Instant = Instant(0)
-    exhausted: int = 0
-    shutdown: Shutdown | None = None
-    tried: tuple[int, NodeId] | None = None
-    migrated: bool = False
-    tpm_kept: bool = False
-    expected: bool = False
-    stuck: str = ""
-    unmoved: str = ""
+    killed_at: Instant | None = None
     immovable: str = ""
     migrating: bool = False
     job: OutgoingJob | None = None
-    consent: str = ""
-    has_run: bool = False
+    failures: Failures = field(default_factory=Failures)
+    pause: PauseState = field(default_factory=PauseState)
+    move: Move = field(default_factory=Move)
+    shutdown: Shutdown | None = None
     transfer: Transfer | None = None
     latch: Latch | None = None
-    grace_until: Instant | None = None
+    unheard: bool = False
+    fresh: int = 0
     unmanaged: str = ""
     let_go: bool = False
     foreign: bool = False
-    ended_at: Instant | None = None
-    ended_running: bool = False
-    assumed: bool = False
-    crash_unreported: bool = False
-    pause: Pause = Pause.OTHER
-    labelled: bool = False
-    ours: bool = False
-    woken: bool = False
-    unseen: bool = False
-    pauses: int = 0
-    paused_at: Instant = Instant(0)
-    again_at: Instant = Instant(0)
-    elsewhere: int = 0
-    pause_unreported: bool = False
-    marks: int = 0
-    unheard: bool = False
-    fresh: int = 0
-    locked: int = 0
-    killed_at: Instant | None = None
 
     @property
     def reported(self) -> tuple[object, ...]:
         """Return the fields that a report of the hypervisor may change."""
-        ends, pauses = (self.ended, self.ended_at), (self.pause, self.labelled, self.pauses)
+        ends = (self.ended, self.failures.stopped_at)
+        pauses = (self.pause.cause, self.pause.labelled, self.pause.troubles)
+        arrival = (self.move.arriving, self.move.arrival is Arrival.HAS_RUN)
         seen = (self.vm, self.state, self.generation, self.unmanaged, self.let_go, self.immovable, self.migrating)
-        return (*seen, self.job, self.has_run, self.doubt, self.arriving, self.unsure, self.definition, ends, pauses)
+        return (*seen, self.job, arrival, self.doubt, self.unsure, self.definition, ends, pauses)
 
     @property
     def risky(self) -> bool:
@@ -201,7 +141,7 @@ class Instance:
     @property
     def there(self) -> bool:
         """Return True if the instance belongs in the inventory: it exists, may exist, or has stopped for an unknown reason."""
-        return self.state is not None or self.doubt or self.risky or self.ended_at is not None or self.killed
+        return self.state is not None or self.doubt or self.risky or self.failures.awaits_cause or self.killed
 
     @property
     def killed(self) -> bool:
@@ -243,7 +183,7 @@ class Instance:
     @property
     def resumable(self) -> bool:
         """True if the cluster has suspended the instance, so that it runs again when its placement is confirmed."""
-        return self.state is VmState.SUSPENDED and self.pause in (Pause.OTHER, Pause.CALL, Pause.NODE) and not self.rogue
+        return self.state is VmState.SUSPENDED and self.pause.cause in (Pause.OTHER, Pause.CALL, Pause.NODE) and not self.rogue
 
     @property
     def ran(self) -> bool:
@@ -259,30 +199,31 @@ class Instance:
         """Return True if the instance is foreign or certainly not running, and no operation in flight can make it run."""
         if self.foreign or self.killed:
             return not (self.risky or self.killed)
-        return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.unsure or self.busy)
+        may_run = self.risky or self.doubt or self.move.arriving or self.unsure or self.busy
+        return self.state is not VmState.RUNNING and not may_run
 
     @property
     def busy(self) -> bool:
         """Return True if a hypervisor job (a dump or a start) has suspended the instance and may resume it automatically."""
-        return self.state is VmState.SUSPENDED and self.pause in (Pause.BUSY, Pause.STARTING)
+        return self.state is VmState.SUSPENDED and self.pause.cause in (Pause.BUSY, Pause.STARTING)
 
     @property
     def notes(self) -> bool:
         """Return True if the instance must be labelled "suspended by this node", to inform the next daemon process."""
-        return self.unheard and self.state is VmState.SUSPENDED and self.pause is Pause.CALL and self.quiet
+        return self.unheard and self.state is VmState.SUSPENDED and self.pause.cause is Pause.CALL and self.quiet
 
     @property
     def failing(self) -> bool:
         """Return True if this node cannot keep the VM running: the node is retrying after a failure, or has given up."""
-        return bool(self.exhausted or self.crashes or self.pauses) or (
-            bool(self.failures) and self.operation in (Operation.START, Operation.RESUME)
-        )
+        retries = bool(self.failures.attempts) and self.operation in (Operation.START, Operation.RESUME)
+        return retries or bool(self.failures.exhausted or self.failures.crashes or self.pause.troubles)
 
     @property
     def idle(self) -> bool:
         """Return True if this record can be deleted: it tracks no instance, operation, stop or failure."""
-        tracked = self.doubt or self.ended or self.failures or self.crashes or self.exhausted or self.migrated or self.killed
-        return self.state is None and self.ticket is None and self.ended_at is None and not tracked
+        failed = self.failures.attempts or self.failures.crashes or self.failures.exhausted
+        tracked = self.doubt or self.ended or failed or self.move.handed_over or self.killed
+        return self.state is None and self.ticket is None and not self.failures.awaits_cause and not tracked
 
     def has_job(self, job: str) -> bool:
         return self.job is not None and self.job.id == job
@@ -290,10 +231,11 @@ class Instance:
     def begin(self, ticket: Ticket, operation: Operation, generation: int) -> None:
         self.doubt = self.doubt or self.risky
         if operation is not self.operation:
-            self.failures = self.locked = 0
+            self.failures.begin_other()
         if operation is Operation.START:
-            self.ended_at, self.assumed = None, False
-        self.ours = self.ours or operation is Operation.SUSPEND
+            self.failures.explain()
+        if operation is Operation.SUSPEND:
+            self.pause.suspend()
         self.unheard = self.unheard and operation is not Operation.RESUME
         self.ticket, self.operation, self.started = ticket, operation, generation
 
@@ -306,56 +248,52 @@ class Instance:
         self.ticket = None
         match outcome.result:
             case Result.SUPERSEDED:
-                self.retry_at = now
+                self.failures.retry(now)
                 if self.operation is Operation.MIGRATE:
-                    self.tried = None  # the migration did not begin
+                    self.move.withdraw()
             case Result.DONE:
-                self.failures, self.locked, self.retry_at, self.doubt = 0, 0, now, False
-                self._done()
-                self.tpm_kept = TPM_KEPT in outcome.facts
-                if self.operation is Operation.MARK:
-                    self.marks += 1  # the counter is reset when the hypervisor reports the label
-                    self.retry_at = Instant(now + timing.pause_ms(self.marks + 1))
+                self.failures.succeed(now)
+                self.doubt = False
+                self._done(outcome, now, timing)
             case _ if self.operation is Operation.MIGRATE:
                 # Later hypervisor reports will show where the VM is. After a timeout, the migration may still be running.
                 aborted = self.transfer.why if self.transfer is not None else ""
-                self.stuck, self.retry_at = aborted or outcome.why or outcome.result.value, now
+                self.move.fail(aborted or outcome.why or outcome.result.value)
+                self.failures.retry(now)
                 self.doubt, self.migrating = self.doubt or outcome.result is Result.TIMED_OUT, False
             case _:
-                self._failed(outcome, now, timing)
+                self.doubt = self.doubt or self.operation in (Operation.START, Operation.RESUME)
+                self.failures.fail(outcome, self.operation is Operation.SUSPEND, now, timing)
 
     def refused(self, why: str, now: Instant, timing: Timing) -> None:
         """Count a start that has failed before the hypervisor was asked."""
-        self.failures = self.failures + 1 if self.operation is Operation.START else 1
-        self.operation, self.why, self.retry_at = Operation.START, why, Instant(now + timing.pause_ms(self.failures))
+        self.failures.refuse(why, self.operation is Operation.START, now, timing)
+        self.operation = Operation.START
 
-    def _failed(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
-        self.why = outcome.why or outcome.result.value
-        self.doubt = self.doubt or self.operation in (Operation.START, Operation.RESUME)
-        self.failures = max(self.failures + 1, self.locked + STARTS_MOST if outcome.result is Result.REFUSED else 0)
-        if outcome.result is Result.LATER and self.locked < LOCKED_MOST:
-            self.locked += 1
-            pause_ms = min(timing.pause_ms(self.locked), LOCKED_MS)
-        else:
-            pause_ms = timing.pause_ms(1 if self.operation is Operation.SUSPEND else self.failures - self.locked)
-        self.retry_at = Instant(now + pause_ms)
-
-    def _done(self) -> None:
+    def _done(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         self.unsure = self.unsure and self.operation is Operation.MARK
-        self.migrated = self.operation is Operation.MIGRATE
+        self.move.forget_hand_over()
         match self.operation:
             case Operation.START:
-                self.state, self.generation, self.pause = VmState.SUSPENDED, self.started, Pause.CALL
+                self.state, self.generation = VmState.SUSPENDED, self.started
+                self.pause.attribute(Pause.CALL)
             case Operation.RESUME:
-                self.state, self.pause, self.unseen, self.arriving = VmState.RUNNING, Pause.OTHER, True, False
+                self.state = VmState.RUNNING
+                self.pause.resumed()
+                self.move.stop_arriving()
             case Operation.SUSPEND if self.state is not None:
-                was_paused = self.state is VmState.SUSPENDED and not self.busy
-                self.state, self.arriving, self.pause = VmState.SUSPENDED, False, self.pause if was_paused else Pause.CALL
-            case Operation.DESTROY | Operation.MIGRATE:
-                self.ended_at = self.killed_at = None
-                self.gone()
+                if self.state is not VmState.SUSPENDED or self.busy:
+                    self.pause.attribute(Pause.CALL)
+                self.state = VmState.SUSPENDED
+                self.move.stop_arriving()
+            case Operation.DESTROY:
+                self._removed()
+            case Operation.MIGRATE:
+                self._removed()
+                self.move.hand_over(TPM_KEPT in outcome.facts)
             case Operation.MARK:
-                self.labelled = self.pause is Pause.USER  # the generation counts when the hypervisor reports it
+                self.pause.marked()  # the generation counts when the hypervisor reports it
+                self.failures.count_mark(now, timing)
                 if not self.pressed:
                     self.shutdown = None
             case Operation.SHUT_DOWN if self.shutdown is not None:
@@ -363,33 +301,40 @@ class Instance:
             case Operation.SUSPEND | Operation.SHUT_DOWN | None:
                 pass
 
+    def _removed(self) -> None:
+        self.failures.stop_waiting()
+        self.killed_at = None
+        self.gone()
+
     def gone(self) -> None:
         """Reset the fields that describe the instance, because it no longer exists."""
-        self.migrated |= self.has_job(self.consent) and not (self.stuck or self.doubt)
+        if self.has_job(self.move.consent) and not (self.move.stuck or self.doubt):
+            self.move.hand_over()
+        self.move.gone()
+        self.pause.gone()
         self.job = None
         self.latch = None
-        self.has_run = False
-        self.state, self.generation, self.rogue, self.doubt, self.arriving = None, 0, False, False, False
-        self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
-        self.unseen = self.unheard = self.unsure = self.expected = self.migrating = False
+        self.state, self.generation, self.rogue, self.doubt = None, 0, False, False
+        self.unheard = self.unsure = self.migrating = False
         self.fresh = 0
-        self.pauses = 0  # the pause count applied only to the old instance
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""
         self.shutdown = None
 
     def becomes(self, vm: Vm) -> None:
         """Reuse this record for a different VM with the same name. Clear the previous VM's shutdown state and failures."""
-        self.vm, self.ended, self.ended_at, self.assumed = vm, False, None, False
+        self.vm = vm
+        self.ended = False
         self.definition = ""
         self.killed_at = None
+        self.failures.explain()
         self.asked_again()
 
     def vanished(self, own: bool, now: Instant) -> None:
         """Record that the instance is gone. If this node did not stop it (`own` is False), a restart must wait for the
         cause."""
-        if not own and self.state is not None and not self.arriving:
-            leaves = self.migrating or (self.operation is Operation.MIGRATE and self.tried is not None)
-            self.ended_at, self.ended_running = now, self.ran and not leaves
+        if not own and self.state is not None and not self.move.arriving:
+            leaves = self.migrating or (self.operation is Operation.MIGRATE and self.move.tried is not None)
+            self.failures.await_cause(self.ran and not leaves, now)
         self.gone()
 
     def explain(self, now: Instant, timing: Timing) -> bool:
@@ -397,27 +342,23 @@ class Instance:
 
         Return True if the wait timed out in this call.
         """
-        if self.ended_at is None or now < self.ended_at + CAUSE_MS:
+        if self.failures.stopped_at is None or now < self.failures.stopped_at + CAUSE_MS:
             return False
-        self.ended_at = None
-        if self.ended_running:
+        if self.failures.stop is Stop.PERHAPS_CRASH:
             self.crashed(now, timing)
-            self.assumed = True
+            self.failures.assume_crash()
+        else:
+            self.failures.explain()
         return True
 
     def crashed(self, now: Instant, timing: Timing) -> None:
-        """Count a crash. The first restart is immediate; later restarts have a back-off."""
-        if not self.crashes or now >= self.crashed_at + CRASHES_MS:
-            self.crashes, self.crashed_at = 0, now
-        self.crashes += 1
-        self.why, self.crash_unreported = "it crashed", True
-        self.retry_at = self.again_at = Instant(now + (timing.pause_ms(self.crashes + 1) if self.crashes > 1 else 0))
-        self.failures, self.operation = max(self.failures, 1), Operation.START
+        self.failures.crash(now, timing)
+        self.operation = Operation.START
 
     def asked_again(self) -> None:
         """Forget earlier failures and back-offs, because a new placement starts a new attempt."""
-        self.exhausted = self.crashes = self.failures = self.locked = self.pauses = self.elsewhere = 0
-        self.why, self.retry_at, self.again_at = "", Instant(0), Instant(0)
+        self.failures.clear()
+        self.pause.recover()
 
     def next(self, target: Target, generation: int, now: Instant) -> Operation | None:
         """Return the next operation toward `target`; None if nothing is due. `generation`: the placement's generation."""
@@ -431,9 +372,9 @@ class Instance:
             )
         if operation is Operation.SHUT_DOWN and now < self.press_at:
             return None
-        if target is Target.RUN and operation is not Operation.MARK and now < self.again_at:
+        if target is Target.RUN and operation is not Operation.MARK and now < self.failures.again_at:
             return None
-        return operation if operation is not None and (now >= self.retry_at or operation is not self.operation) else None
+        return operation if now >= self.failures.retry_at or operation is not self.operation else None
 
     def _toward(self, target: Target, generation: int) -> Operation | None:
         match target:
@@ -477,9 +418,9 @@ class Instance:
                 return self._unpaused()
             case VmState.RUNNING if self.doubt:
                 return Operation.RESUME  # harmless if the instance runs; success removes the doubt about its state
-            case VmState.RUNNING if self.woken and self.pause is Pause.ASLEEP:
+            case VmState.RUNNING if self.pause.woken and self.pause.cause is Pause.ASLEEP:
                 return Operation.RESUME
-            case VmState.RUNNING if self.generation != generation or self.labelled:
+            case VmState.RUNNING if self.generation != generation or self.pause.labelled:
                 return Operation.MARK
             case VmState.RUNNING if self.shutdown is not None and self.shutdown.ignored:
                 return Operation.MARK
@@ -488,14 +429,14 @@ class Instance:
 
     def _unpaused(self) -> Operation | None:
         """Return the next operation to make a suspended instance run. The operation depends on the cause of the pause."""
-        match self.pause:
+        match self.pause.cause:
             case Pause.BUSY | Pause.STARTING:
                 return None
             case Pause.USER:
-                return None if self.labelled else Operation.MARK
+                return None if self.pause.labelled else Operation.MARK
             case Pause.PANICKED | Pause.WATCHDOG:
                 return Operation.DESTROY  # a guest that has panicked or hangs cannot be resumed, only restarted
             case Pause.OTHER | Pause.CALL | Pause.NODE | Pause.IO_ERROR | Pause.NO_SPACE | Pause.ASLEEP:
                 return Operation.RESUME
             case _:
-                assert_never(self.pause)
+                assert_never(self.pause.cause)

@@ -14,6 +14,8 @@ from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.vms import pauses
 from corolistener.core.vms.instance import Instance, Shutdown
+from corolistener.core.vms.parts.failures import Stop
+from corolistener.core.vms.parts.move import Arrival
 from corolistener.ids import Instant, NodeId, VmName
 
 TIMING, NEVER = Timing(), Instant(0)
@@ -157,16 +159,13 @@ class Instances:
         """Forget the failures and the undefinition of VMs that are not managed. A successor may have the same UUID."""
         self.undefined = {name for name in self.undefined if name in managed}
         for name, instance in self.vms.items():
-            if name not in managed and (instance.exhausted or instance.crashes or (instance.failing and not instance.there)):
+            if name not in managed and _has_old_failures(instance):
                 instance.asked_again()
                 self.turn += 1
 
     def wake(self, row: Placed) -> None:
         """Resume a VM that its user suspended, or wake its guest, at an operator's request."""
-        instance = self._requested(row)
-        instance.woken = True
-        if instance.pause is Pause.USER:
-            instance.pause = Pause.CALL
+        self._requested(row).pause.wake()
 
     def _requested(self, row: Placed) -> Instance:
         self.turn += 1
@@ -188,7 +187,7 @@ class Instances:
         if first:
             self.young_until = Instant(now + pauses.YOUNG_MS)
         for instance in self.vms.values():
-            instance.retry_at = Instant(0)
+            instance.failures.retry(Instant(0))
         self.turn += 1
         for name in set(self.vms) - {each.vm.name for each in seen}:
             instance = self.vms[name]
@@ -199,7 +198,7 @@ class Instances:
             if connected:  # a daemon resumes only instances with a label, or from a revert
                 resumable = bool(each.generation) or each.pause is Pause.NODE or each.reverted
                 instance.unsure = each.state is VmState.SUSPENDED and resumable
-                instance.expected = False
+                instance.move.lose_sight()
 
     def seen(
         self,
@@ -235,16 +234,14 @@ class Instances:
         instance.migrating = observed.migrating
         instance.job = observed.job
         pauses.noticed(instance, was, observed, steady and now >= self.young_until, now, timing)
-        fresh = was is None or instance.arriving
-        instance.arriving = fresh and observed.vm.name in coming and observed.state is VmState.SUSPENDED
-        instance.expected = instance.arriving and steady and (was is None or instance.expected)
-        instance.migrated = instance.migrated and bool(observed.generation)  # else a user has started the VM here again
+        _follow_arrival(instance, was, observed.vm.name in coming, steady)
+        if not observed.generation:  # a user has started the VM here again
+            instance.move.forget_hand_over()
         if (observed.vm.name, observed.vm.definition) in replicated:
             instance.definition = observed.vm.definition
-        instance.ended_at, instance.assumed = None, False
+        instance.failures.explain()
         if observed.state is VmState.RUNNING:
             instance.ended = False
-            instance.has_run |= observed.vm.name in coming
             self.unresumed.discard(observed.vm.name)
             self.resuming.discard(observed.vm.name)
         if instance.reported != before:  # most reports of the hypervisor change nothing
@@ -265,7 +262,7 @@ class Instances:
         A stop with an unknown cause is attributed to the user, because only a user can have freed the name.
         """
         instance.vanished(instance.foreign or instance.ends_by_us, now)
-        if instance.ended or instance.ended_at is not None or instance.assumed:
+        if instance.ended or instance.failures.stop is not Stop.EXPLAINED:
             self.replaced[vm.name] = instance.vm.uuid
         instance.becomes(vm)
 
@@ -293,7 +290,7 @@ class Instances:
             return
         if not own:
             _attribute_stop(instance, by_user, now, timing)
-        instance.ended_at, instance.assumed = None, False
+        instance.failures.explain()
         instance.gone()
 
     def addressed(self, addresses: tuple[tuple[VmName, tuple[str, ...]], ...]) -> None:
@@ -321,16 +318,30 @@ class Instances:
             instance.doubt = True
 
 
+def _has_old_failures(instance: Instance) -> bool:
+    return bool(instance.failures.exhausted or instance.failures.crashes) or (instance.failing and not instance.there)
+
+
+def _follow_arrival(instance: Instance, was: VmState | None, coming: bool, steady: bool) -> None:
+    """`was`: the state of the instance before its last report."""
+    move = instance.move
+    if coming and instance.state is VmState.RUNNING:
+        move.run()
+    elif coming and instance.state is VmState.SUSPENDED and (was is None or move.arriving):
+        move.arrive(watched=steady and (was is None or move.arrival is Arrival.WATCHED))
+    else:
+        move.stop_arriving()
+
+
 def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Timing) -> None:
     """Classify a stop that this node did not request: either a crash or a shutdown by the user. See `Instances.gone`."""
-    if instance.arriving and instance.busy:
+    if instance.move.arriving and instance.busy:
         return  # libvirt "destroys" an incomplete instance when the connection of its migration ends
-    waited = instance.ended_at is not None
-    ran = instance.ran or (waited and instance.ended_running)
+    stop = instance.failures.stop
+    ran = instance.ran or stop is Stop.PERHAPS_CRASH
     if not by_user and not instance.sending and ran:
         instance.crashed(now, timing)
-    if by_user and (instance.state is not None or waited or instance.assumed):
+    if by_user and (instance.state is not None or stop is not Stop.EXPLAINED):
         instance.ended = True
-        if instance.assumed:
-            instance.crashes -= 1
-            instance.failures, instance.locked, instance.why = 0, 0, ""
+        if stop is Stop.ASSUMED_CRASH:
+            instance.failures.take_back_crash()

@@ -19,6 +19,7 @@ from corolistener.core.vms import emigration, unlisted, written
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
+from corolistener.core.vms.parts.move import Arrival
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -208,11 +209,11 @@ def _unresumed(instances: Instances, ledger: Ledger, me: NodeId) -> tuple[VmName
 
 
 def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
-    return tuple(sorted(name for name in ledger.moving if name in instances.vms and instances.vms[name].migrated))
+    return tuple(sorted(name for name in ledger.moving if name in instances.vms and instances.vms[name].move.handed_over))
 
 
 def _tpm_kept(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
-    return tuple(name for name in _migrated(instances, ledger) if instances.vms[name].tpm_kept)
+    return tuple(name for name in _migrated(instances, ledger) if instances.vms[name].move.tpm_kept)
 
 
 def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
@@ -230,10 +231,12 @@ def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
         if instance.transfer is not None and instance.transfer.lag:
             yield Trouble(name, instance.transfer.note, lag=instance.transfer.lag)
         elif instance.failing:
-            elsewhere = instance.elsewhere if instance.state is VmState.SUSPENDED else 0
-            yield Trouble(name, instance.why, instance.exhausted, elsewhere, locked=instance.locked > 0)
-        elif leaves and instance.unmoved:
-            yield Trouble(name, f"it could not be moved: {instance.unmoved}")
+            elsewhere = instance.pause.elsewhere if instance.state is VmState.SUSPENDED else 0
+            yield Trouble(
+                name, instance.failures.why, instance.failures.exhausted, elsewhere, locked=instance.failures.locked > 0
+            )
+        elif leaves and instance.move.unmoved:
+            yield Trouble(name, f"it could not be moved: {instance.move.unmoved}")
 
 
 def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
@@ -244,23 +247,23 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         state=None if instance.doubt or instance.killed else instance.state,
         generation=instance.generation,
         rogue=instance.rogue,
-        stuck=instance.stuck,
-        diverged=bool(instance.stuck) and instance.transfer is not None and instance.transfer.diverged,
+        stuck=instance.move.stuck,
+        diverged=bool(instance.move.stuck) and instance.transfer is not None and instance.transfer.diverged,
         ending=instance.ending,
         unmanaged=instance.unmanaged,
         let_go=instance.let_go,
-        pause="" if instance.doubt else REPORTED.get(instance.pause, instance.pause).value,
+        pause="" if instance.doubt else REPORTED.get(instance.pause.cause, instance.pause.cause).value,
         unkept="" if instance.unmanaged else unkept.get(instance.vm.name, ""),
         immovable="" if instance.unmanaged or instance.transfer is not None else _immovable(instance),
         job=None if instance.risky else instance.job,
-        consent=instance.consent,
-        has_run=instance.has_run,
+        consent=instance.move.consent,
+        has_run=instance.move.arrival is Arrival.HAS_RUN,
     )
 
 
 def _immovable(instance: Instance) -> str:
     """A move would restart a suspended VM, and it would find the storage as full as here."""
-    return "it is suspended until its storage has room" if instance.pause is Pause.NO_SPACE else instance.immovable
+    return "it is suspended until its storage has room" if instance.pause.cause is Pause.NO_SPACE else instance.immovable
 
 
 def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:

@@ -38,7 +38,7 @@ def due(s: VmsScope, instance: Instance) -> list[Instant]:
     if instance.state is not VmState.RUNNING or instance.doubt or instance.sending or instance.ticket is not None:
         return []
     row = s.replica.ledger.row_of(instance.vm)
-    return [latch.retry_at] if row is None or not row.to or instance.stuck else []
+    return [latch.retry_at] if row is None or not row.to or instance.move.stuck else []
 
 
 def follow(s: VmsScope, instance: Instance, row: Placed) -> None:

@@ -43,7 +43,7 @@ def _uses(s: VmsScope) -> tending.Uses:
 
 
 def _is_arriving(instance: Instance) -> bool:
-    return instance.state is VmState.SUSPENDED and instance.pause in (Pause.BUSY, Pause.STARTING)
+    return instance.state is VmState.SUSPENDED and instance.pause.cause in (Pause.BUSY, Pause.STARTING)
 
 
 def obstacle(s: VmsScope, placed: Placed) -> str:
@@ -106,8 +106,7 @@ def permits(s: VmsScope, instance: Instance, operation: Operation, placed: Place
         s.volumes.promotions.pop(placed.vm.name, None)
     elif now >= s.volumes.promotions.setdefault(placed.vm.name, Instant(now + MOVE_MS)):
         late = f"{presence.called(s, placed.to)} has not promoted the mirror {missing[0].name}"
-        instance.tried = (placed.generation, placed.to)
-        instance.stuck = why_stalled(s, placed) or late
+        instance.move.refuse(placed, why_stalled(s, placed) or late)
         s.instances.turn += 1
     return not missing
 

@@ -62,7 +62,7 @@ def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operatio
             s.out.do(ShutDownVm(ticket, name, Reason.ORDERED if orders.wish_for(s, row) else Reason.LEAVING, instance.vm.uuid))
         case Operation.MIGRATE:
             assert row is not None
-            instance.tried, instance.stuck = (generation, row.to), ""
+            instance.move.begin(row)
             instance.latch = Latch()
             s.out.do(begin.migration(s, ticket, instance, row, until))
 
@@ -111,6 +111,6 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
         repeated = code is NoteCode.VM_SHUT_DOWN and instance.shutdown is not None and instance.shutdown.presses > 1
         if code is not None and not repeated:
             s.out.note(code, vm=name, generation=instance.generation)
-    elif outcome.result is not Result.SUPERSEDED and instance.failures & (instance.failures - 1) == 0:
+    elif outcome.result is not Result.SUPERSEDED and instance.failures.attempts & (instance.failures.attempts - 1) == 0:
         s.out.note(NoteCode.VM_FAILED, vm=name, operation=instance.operation.value, why=outcome.why or outcome.result.value)
     return True

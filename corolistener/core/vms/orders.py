@@ -27,7 +27,7 @@ def follow(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.ended and not written.saved(s.instances, row, s.me):
         instance.ended = False
         s.instances.turn += 1
-    if wish.goal is Goal.RUN and instance.pause in (Pause.USER, Pause.ASLEEP) and not instance.woken:
+    if wish.goal is Goal.RUN and instance.pause.cause in (Pause.USER, Pause.ASLEEP) and not instance.pause.woken:
         s.instances.wake(row)
 
 

@@ -58,9 +58,10 @@ def _update(s: VmsScope, failed: tuple[StorageFailure, ...], now: Instant) -> No
             s.storages.back_at = now
     for instance in s.instances.vms.values():
         if instance.vm.storages & new.keys():
-            instance.elsewhere = 0
+            instance.pause.ask_elsewhere(0)
         elif instance.vm.storages & old.keys():
-            instance.pauses, instance.again_at = 0, Instant(0)
+            instance.pause.recount(0)
+            instance.failures.delay(Instant(0))
     s.storages.failed = failed
     s.instances.turn += 1
 

@@ -8,6 +8,7 @@ from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, PAUSED_BY_REVERT, ObservedInstance, Outcome
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.parts.pause import HOLD_MS
 from corolistener.ids import Instant
 
 TROUBLES = {
@@ -22,8 +23,6 @@ DEAD = (Pause.PANICKED, Pause.WATCHDOG)
 """The causes after which only a restart helps. They count as crashes."""
 SPACE_MS = 5000
 """The time between two attempts to resume a VM whose storage is full."""
-HOLD_MS = 60_000
-"""How long (ms) a VM must run after a pause before it counts as recovered."""
 YOUNG_MS = 5000
 """How long (ms) after the hypervisor's first VM list a new daemon assumes that pauses do not come from users. The previous
 daemon process may have requested such a pause."""
@@ -37,35 +36,35 @@ def noticed(
     - `was`: the state of the instance before this report.
     - `steady`: True if this node has no reason to suspend its VMs.
     """
-    had = instance.pause
-    instance.labelled = observed.pause is Pause.USER and not observed.reverted
-    seen, instance.unseen = not instance.unseen, False
+    pause = instance.pause
+    had = pause.cause
+    seen = not pause.unseen
+    pause.report(labelled=observed.pause is Pause.USER and not observed.reverted)
     unwritten = instance.unheard and observed.pause is Pause.CALL
-    if observed.generation == instance.started and instance.labelled is (had is Pause.USER) and not unwritten:
-        instance.marks = 0
+    if observed.generation == instance.started and pause.labelled is (had is Pause.USER) and not unwritten:
+        instance.failures.confirm_mark()
     if observed.state is VmState.RUNNING:
-        _runs(instance, observed)
+        pause.runs(asleep=observed.pause is Pause.ASLEEP, suspending=_tries_to_suspend(instance))
         return
-    instance.pause = _reported(instance, observed, had, steady)
-    if instance.pause is Pause.CALL and _users(instance, was, had, steady and seen):
-        instance.pause = Pause.USER
-        instance.pause_unreported = had is not Pause.USER
-    if instance.pause is Pause.USER and instance.woken:
-        instance.pause = Pause.CALL
+    cause = _reported(instance, observed, had, steady)
+    if cause is Pause.CALL and _users(instance, was, had, steady and seen):
+        cause = Pause.USER
+        pause.announce(had is not Pause.USER)
+    if cause is Pause.USER and pause.woken:
+        cause = Pause.CALL
+    pause.attribute(cause)
     if _new_failure(instance, was, had, observed.late):
         _trouble(instance, now, timing)
 
 
-def _runs(instance: Instance, observed: ObservedInstance) -> None:
-    instance.pause = Pause.ASLEEP if observed.pause is Pause.ASLEEP else Pause.OTHER
-    instance.woken = False
-    instance.ours = instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures > 0)
+def _tries_to_suspend(instance: Instance) -> bool:
+    return instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures.attempts > 0)
 
 
 def _reported(instance: Instance, observed: ObservedInstance, had: Pause, steady: bool) -> Pause:
     """Return the reported cause. The new pause of a reverted instance is its user's, unless a daemon may have asked for it."""
     new = observed.pause is Pause.CALL and had is not Pause.CALL
-    if observed.reverted and new and steady and not (instance.ours or instance.unsure):
+    if observed.reverted and new and steady and not (instance.pause.ours or instance.unsure):
         return Pause.USER
     return observed.pause
 
@@ -76,15 +75,15 @@ def concluded(instance: Instance, outcome: Outcome) -> None:
         instance.gone()  # libvirt's event would look like a stop by the user
     if LATCHED in outcome.facts and instance.latch is not None:
         instance.latch.caught = True
-    if PAUSED_BY_REVERT in outcome.facts and instance.pause is Pause.CALL and not instance.woken:
-        instance.pause = Pause.USER
+    if PAUSED_BY_REVERT in outcome.facts and instance.pause.cause is Pause.CALL and not instance.pause.woken:
+        instance.pause.attribute(Pause.USER)
 
 
 def _new_failure(instance: Instance, was: VmState | None, had: Pause, late: bool) -> bool:
     """Return True if the pause counts as a failure (see `TROUBLES`) and was not reported before."""
-    if instance.pause is Pause.OTHER:
+    if instance.pause.cause is Pause.OTHER:
         return was is VmState.RUNNING and instance.operation is Operation.RESUME and not late
-    return instance.pause in TROUBLES and (was is not VmState.SUSPENDED or had is not instance.pause)
+    return instance.pause.cause in TROUBLES and (was is not VmState.SUSPENDED or had is not instance.pause.cause)
 
 
 def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) -> bool:
@@ -92,48 +91,45 @@ def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) ->
     request it."""
     if was is VmState.SUSPENDED:
         return had is Pause.USER
-    return was is VmState.RUNNING and steady and not instance.ours and instance.operation is not Operation.MIGRATE
+    return was is VmState.RUNNING and steady and not instance.pause.ours and instance.operation is not Operation.MIGRATE
 
 
 def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
     """Count a pause caused by a VM failure. The delay before the next resume doubles with each consecutive pause."""
-    if now >= instance.paused_at + HOLD_MS:
-        instance.pauses = 0
-    instance.pauses, instance.paused_at = instance.pauses + 1, now
-    instance.pause_unreported = instance.pause not in DEAD  # these are logged as crashes
-    if instance.pause in DEAD:
+    pause = instance.pause
+    pause.count_trouble(now)
+    if pause.cause in DEAD:
+        pause.announce(False)  # these are logged as crashes
         instance.crashed(now, timing)
-    elif instance.pause is Pause.NO_SPACE:
-        instance.pause_unreported = instance.pauses == 1
-        instance.pauses = 1  # every node has the same storage, so these pauses must not add up to a restart elsewhere
-        instance.again_at = Instant(now + SPACE_MS)
+    elif pause.cause is Pause.NO_SPACE:
+        pause.announce(pause.troubles == 1)
+        pause.recount(1)  # every node has the same storage, so these pauses must not add up to a restart elsewhere
+        instance.failures.delay(Instant(now + SPACE_MS))
     else:
-        instance.again_at = Instant(now + timing.pause_ms(instance.pauses))
-    instance.why = TROUBLES[instance.pause]
+        pause.announce(True)
+        instance.failures.delay(Instant(now + timing.pause_ms(pause.troubles)))
+    instance.failures.blame(TROUBLES[pause.cause])
 
 
 def label(instance: Instance) -> Pause:
     """Return the pause cause for the instance's label: `Pause.NODE`, `Pause.USER`, or `Pause.OTHER` if there is no cause."""
     if instance.notes:
         return Pause.NODE
-    return Pause.USER if instance.pause is Pause.USER else Pause.OTHER
+    return Pause.USER if instance.pause.cause is Pause.USER else Pause.OTHER
 
 
 def recovered(instance: Instance, now: Instant) -> bool:
     """Reset the pause counter if the VM has run for `HOLD_MS` since its last pause. Return True if the counter was reset."""
-    if not instance.pauses or instance.state is not VmState.RUNNING or now < instance.paused_at + HOLD_MS:
+    if not instance.pause.troubles or instance.state is not VmState.RUNNING or now < instance.pause.troubled_at + HOLD_MS:
         return False
-    instance.pauses, instance.elsewhere = 0, 0
-    instance.why = instance.why if instance.crashes or instance.failures else ""
+    instance.pause.recover()
+    if not (instance.failures.crashes or instance.failures.attempts):
+        instance.failures.blame("")
     return True
 
 
 def due(instance: Instance) -> list[Instant]:
     """Return the times at which the instance must be examined again."""
-    return (
-        [instance.again_at, Instant(instance.paused_at + HOLD_MS)]
-        if instance.pauses
-        else [instance.again_at]
-        if instance.crashes
-        else []
-    )
+    if instance.pause.troubles:
+        return [instance.failures.again_at, Instant(instance.pause.troubled_at + HOLD_MS)]
+    return [instance.failures.again_at] if instance.failures.crashes else []

@@ -49,7 +49,8 @@ from corolistener.core.vms import (
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
-from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Target
+from corolistener.core.vms.instance import Instance, Operation, Target
+from corolistener.core.vms.parts.failures import CAUSE_MS
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
@@ -406,12 +407,13 @@ def _due(s: VmsScope) -> list[Instant]:
 
 def _times(s: VmsScope, instance: Instance) -> list[Instant]:
     at = pauses.due(instance) + shutdowns.due(s, instance) + latches.due(s, instance)
-    if instance.ticket is None and (instance.failures or instance.crashes or instance.marks):
-        at.append(instance.retry_at)
-    if instance.ended_at is not None:
-        at.append(Instant(instance.ended_at + CAUSE_MS))
-    if instance.grace_until is not None:
-        at.append(instance.grace_until)
+    failed = instance.failures
+    if instance.ticket is None and (failed.attempts or failed.crashes or failed.marks):
+        at.append(failed.retry_at)
+    if failed.stopped_at is not None:
+        at.append(Instant(failed.stopped_at + CAUSE_MS))
+    if instance.move.destroy_at is not None:
+        at.append(instance.move.destroy_at)
     return at
 
 

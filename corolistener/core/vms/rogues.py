@@ -106,9 +106,9 @@ def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operat
     The local instance is not resumed if another member has an instance of the same VM, because only the user can decide which
     of the two instances should run.
     """
-    if instance.ticket is not None or now < instance.retry_at:
+    if instance.ticket is not None or now < instance.failures.retry_at:
         return None
-    if instance.state is VmState.SUSPENDED and (instance.operation is Operation.SUSPEND or instance.pause is Pause.NODE):
+    if instance.state is VmState.SUSPENDED and (instance.operation is Operation.SUSPEND or instance.pause.cause is Pause.NODE):
         return Operation.RESUME if not instance.rogue and alone(s, instance.vm, s.me) else None
     return Operation.MARK if instance.generation and not named else None
 
@@ -160,7 +160,7 @@ def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
     instance = s.instances.vms.setdefault(observed.vm.name, Instance(observed.vm))
     if instance.generation or instance.state is not VmState.SUSPENDED:
         instance.fresh = row.generation
-        instance.woken = False
+        instance.pause.forget_waking()
 
 
 def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
@@ -187,7 +187,7 @@ def _is_started(instance: Instance) -> bool:
     Such an instance must not count as outdated. Otherwise this node would suspend and destroy it while its user is starting it.
     """
     ours = instance.generation or instance.risky or instance.doubt
-    return instance.state is VmState.SUSPENDED and instance.pause is Pause.STARTING and not ours
+    return instance.state is VmState.SUSPENDED and instance.pause.cause is Pause.STARTING and not ours
 
 
 def found(s: VmsScope, instance: Instance, row: Placed) -> None:

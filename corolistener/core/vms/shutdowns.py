@@ -47,7 +47,7 @@ def _ending(s: VmsScope, instance: Instance, row: Placed | None, sure: bool, now
 
 def _has_never_run(instance: Instance) -> bool:
     created = instance.operation is Operation.START and not instance.failures
-    return created and instance.state is VmState.SUSPENDED and instance.pause is Pause.CALL
+    return created and instance.state is VmState.SUSPENDED and instance.pause.cause is Pause.CALL
 
 
 def _is_forced(s: VmsScope, row: Placed | None) -> bool:
@@ -65,8 +65,8 @@ def _may_resume(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
         return False
     if not targets.is_current(instance, row) or emigration.mark_for(s, row) is not None:
         return False
-    pauses_again = instance.pause is Pause.OTHER and instance.pauses > 0
-    return instance.pause is Pause.USER or (instance.resumable and not pauses_again)
+    pauses_again = instance.pause.cause is Pause.OTHER and instance.pause.troubles > 0
+    return instance.pause.cause is Pause.USER or (instance.resumable and not pauses_again)
 
 
 def _begun(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:

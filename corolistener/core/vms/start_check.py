@@ -83,7 +83,7 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None, followed: bo
         return f"{name} is frozen: it {row.frozen}"
     if not replication.is_committed(s, name, replication.committed(s)):
         return f"the placement of {name} is not on the disks of a majority of nodes yet"
-    if instance is not None and row.node == s.me and instance.exhausted == row.generation:
+    if instance is not None and row.node == s.me and instance.failures.exhausted == row.generation:
         return f"this node has stopped retrying {name} after repeated failures, and another node may be starting it"
     if row.to:
         return _on_its_way(s, row, followed)

@@ -38,7 +38,9 @@ def _in_turn(s: VmsScope, now: Instant) -> set[VmName]:
 def _out_of_turn(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
     instance = s.instances.vms[row.vm.name]
-    return bool(instance.failures or instance.crashes or mirrored.why_stalled(s, row)) or activation.stalled(s, row)
+    return bool(instance.failures.attempts or instance.failures.crashes or mirrored.why_stalled(s, row)) or activation.stalled(
+        s, row
+    )
 
 
 def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:

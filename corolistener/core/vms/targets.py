@@ -7,6 +7,7 @@ from corolistener.core.model.wish import Wish
 from corolistener.core.vms import user_moves
 from corolistener.core.vms.belongings import receipts
 from corolistener.core.vms.instance import Instance, Operation, Target
+from corolistener.core.vms.parts.move import Arrival
 from corolistener.ids import NodeId
 
 
@@ -54,7 +55,7 @@ def _ending(instance: Instance, wish: Wish) -> Target:
     """Return the desired state of an instance whose VM an operator has stopped. KEEP waits for the master to end the wish."""
     if instance.state is None or instance.let_go:
         return Target.KEEP
-    begun = instance.state is VmState.RUNNING or instance.pause is Pause.STARTING
+    begun = instance.state is VmState.RUNNING or instance.pause.cause is Pause.STARTING
     return Target.KEEP if begun and not wish.is_about(instance.generation, instance.ending) else Target.END
 
 
@@ -70,11 +71,11 @@ def _stays_here(placed: Placed | None, me: NodeId) -> bool:
 
 def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
     """Return the desired state of an instance whose VM is placed on this node and is not moving."""
-    if not placed.on or instance.ended or instance.ended_at is not None:
+    if not placed.on or instance.ended or instance.failures.awaits_cause:
         return Target.KEEP
     if instance.state is None:
-        return Target.RUN if due and not instance.exhausted else Target.KEEP
-    if instance.exhausted or (instance.latch is not None and instance.latch.caught):
+        return Target.RUN if due and not instance.failures.exhausted else Target.KEEP
+    if instance.failures.exhausted or (instance.latch is not None and instance.latch.caught):
         return Target.DESTROY
     if is_current(instance, placed):
         return Target.RUN
@@ -90,7 +91,7 @@ def _is_resuming(instance: Instance) -> bool:
 def _awaits_label(instance: Instance, placed: Placed) -> bool:
     """Return True if the instance's generation label is missing only because the VM is starting or was just adopted."""
     starting = instance.ticket is not None and instance.operation is Operation.START
-    starting = starting or instance.pause is Pause.STARTING  # a user's start has come before ours
+    starting = starting or instance.pause.cause is Pause.STARTING  # a user's start has come before ours
     return instance.generation == 0 and (instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation)
 
 
@@ -106,12 +107,13 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
             return Target.END
         if instance.state is VmState.SUSPENDED and other is not None and user_moves.has_run(placed, other):
             return Target.DESTROY
-        return Target.MOVE if instance.tried != (placed.generation, placed.to) else Target.KEEP
+        return Target.KEEP if instance.move.has_tried(placed) else Target.MOVE
     return _on_target(instance, placed, other)
 
 
 def _on_target(instance: Instance, placed: Placed, other: Report | None) -> Target:
-    if other is not None and other.state is not VmState.RUNNING and instance.has_run and moves.job_of(placed):
+    has_run = instance.move.arrival is Arrival.HAS_RUN
+    if other is not None and other.state is not VmState.RUNNING and has_run and moves.job_of(placed):
         return Target.KEEP  # the source gives way
     failed = moves.is_abandoned(placed) if other is None else bool(other.stuck)
     abandoned = instance.state is VmState.SUSPENDED and not _is_resuming(instance) and failed

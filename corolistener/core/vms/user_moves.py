@@ -10,6 +10,7 @@ from corolistener.core.protocol.events import InstanceChanged, ObservedInstance
 from corolistener.core.vms import latches
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Target
+from corolistener.core.vms.parts.move import Departure
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
@@ -28,14 +29,13 @@ def consent(s: VmsScope, instance: Instance, row: Placed) -> None:
     latch = latches.closed_for(s, instance, moves.job_of(row))
     if latch is None:
         return
-    instance.tried = (row.generation, row.to)
     s.instances.turn += 1
     if why := standing.why_uncopied(s, row):
-        instance.stuck = f"libvirt may delete its state, which has no current copy: {why}"
+        instance.move.refuse(row, f"libvirt may delete its state, which has no current copy: {why}")
     elif latch.error:
-        instance.stuck = latch.error
+        instance.move.refuse(row, latch.error)
     else:
-        instance.consent = moves.job_of(row)
+        instance.move.begin(row, consent=moves.job_of(row))
 
 
 def is_over(instance: Instance, row: Placed | None) -> bool:
@@ -51,13 +51,17 @@ def has_lost_target(s: VmsScope, row: Placed) -> bool:
 
 def on_source(instance: Instance, target: Target, now: Instant) -> Target:
     """Return the desired state. An instance that was once to be destroyed stays outdated, even if libvirt resumes it."""
+    move = instance.move
     if instance.state is None:
-        instance.grace_until = None
-    elif target is Target.DESTROY and instance.grace_until is None:
-        instance.grace_until = Instant(now + CONFIRM_MS)
-    if instance.grace_until is None or (target is Target.SUSPEND and not instance.quiet):
+        move.spare()
+    elif target is Target.DESTROY:
+        move.outdate()
+    if move.departure is not Departure.OUTDATED:
         return target
-    return Target.KEEP if instance.busy and now < instance.grace_until else Target.DESTROY
+    destroy_at = move.doom(Instant(now + CONFIRM_MS))
+    if target is Target.SUSPEND and not instance.quiet:
+        return target
+    return Target.KEEP if instance.busy and now < destroy_at else Target.DESTROY
 
 
 # -- the target

@@ -11,11 +11,7 @@ from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.vms.instance import (
-    CRASHES_MS,
-    LOCKED_MOST,
-    LOCKED_MS,
     PRESS_MS,
-    STARTS_MOST,
     Instance,
     Operation,
     Shutdown,
@@ -23,6 +19,8 @@ from corolistener.core.vms.instance import (
 )
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
+from corolistener.core.vms.parts.failures import CRASHES_MS, LOCKED_MOST, LOCKED_MS, STARTS_MOST, Failures
+from corolistener.core.vms.parts.move import Move
 from corolistener.core.vms.targets import target_of
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
@@ -214,9 +212,9 @@ def test_crashes_count_within_ten_minutes_and_each_waits_longer_but_the_first() 
     seen = []
     for ms in times:
         what.crashed(Instant(T0 + ms), TIMING)
-        seen.append((what.crashes, what.retry_at - T0 - ms))
+        seen.append((what.failures.crashes, what.failures.retry_at - T0 - ms))
     assert seen == [(1, 0), (2, 1000), (3, 2000), (1, 0)]
-    what.exhausted = 3
+    what.failures.exhausted = 3
     what.asked_again()
     assert not what.failing
 
@@ -233,11 +231,11 @@ def test_crashes_count_within_ten_minutes_and_each_waits_longer_but_the_first() 
 def test_a_migration_ends(outcome: Outcome, state: VmState | None, stuck: str, doubt: bool, tried: object) -> None:
     what = instance(RUNNING, 3)
     what.begin(Ticket(1), Operation.MIGRATE, 3)
-    what.tried = (3, OTHER)
+    what.move.tried = (3, OTHER)
     assert what.risky
     what.end(outcome, T0, TIMING)
-    assert (what.state, what.stuck, what.doubt, what.tried) == (state, stuck, doubt, tried)
-    assert what.failures == 0
+    assert (what.state, what.move.stuck, what.doubt, what.move.tried) == (state, stuck, doubt, tried)
+    assert what.failures.attempts == 0
 
 
 def test_the_power_button_is_pressed_again() -> None:
@@ -258,10 +256,10 @@ MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=F
     ("what", "placed", "other", "wanted"),
     [
         (instance(RUNNING, 3), MOVING, None, Target.MOVE),
-        (instance(RUNNING, 3, tried=(3, OTHER)), MOVING, None, Target.KEEP),
-        (instance(RUNNING, 3, tried=(2, OTHER)), MOVING, None, Target.MOVE),
+        (instance(RUNNING, 3, move=Move(tried=(3, OTHER))), MOVING, None, Target.KEEP),
+        (instance(RUNNING, 3, move=Move(tried=(2, OTHER))), MOVING, None, Target.MOVE),
         (instance(SUSPENDED, 3), MOVING, Report(VM, RUNNING, 3), Target.DESTROY),
-        (instance(SUSPENDED, 3, tried=(3, OTHER)), MOVING, Report(VM, SUSPENDED, 3), Target.KEEP),
+        (instance(SUSPENDED, 3, move=Move(tried=(3, OTHER))), MOVING, Report(VM, SUSPENDED, 3), Target.KEEP),
         (instance(RUNNING, 3), COLD, None, Target.END),
         (instance(SUSPENDED, 3), COMING, Report(VM, RUNNING, 3), Target.KEEP),
         (instance(SUSPENDED, 3), COMING, Report(VM, SUSPENDED, 3, stuck="refused"), Target.DESTROY),
@@ -269,8 +267,8 @@ MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=F
         (instance(), COMING, None, Target.KEEP),
         (instance(RUNNING, 3, rogue=True), MOVING, None, Target.SUSPEND),
         (instance(RUNNING, 3, rogue=True), COMING, None, Target.SUSPEND),
-        (instance(SUSPENDED, 3, exhausted=3), HERE, None, Target.DESTROY),
-        (instance(exhausted=3), HERE, None, Target.KEEP),
+        (instance(SUSPENDED, 3, failures=Failures(exhausted=3)), HERE, None, Target.DESTROY),
+        (instance(failures=Failures(exhausted=3)), HERE, None, Target.KEEP),
     ],
 )
 def test_the_aim_of_what_moves_or_is_to_end(what: Instance, placed: Placed, other: Report | None, wanted: Target) -> None:
@@ -290,14 +288,14 @@ def counted_after(it: Instance, result: Result) -> int:
     """Let one start fail, and return the number of failures that count toward giving the VM up."""
     it.begin(Ticket(1), Operation.START, 3)
     it.end(Outcome(result, "why"), T0, TIMING)
-    return it.failures - it.locked
+    return it.failures.attempts - it.failures.locked
 
 
 def test_a_locked_image_is_tried_often_and_counts_only_when_it_lasts() -> None:
     it = instance()
     for _ in range(LOCKED_MOST):
         assert counted_after(it, Result.LATER) == 0
-        assert T0 < it.retry_at <= T0 + LOCKED_MS
+        assert T0 < it.failures.retry_at <= T0 + LOCKED_MS
     assert [counted_after(it, Result.LATER) for _ in range(STARTS_MOST)] == [1, 2, 3]
 
 

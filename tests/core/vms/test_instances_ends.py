@@ -7,9 +7,10 @@ from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
-from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Shutdown, Target
+from corolistener.core.vms.instance import Instance, Operation, Shutdown, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
+from corolistener.core.vms.parts.failures import CAUSE_MS
 from corolistener.core.vms.targets import target_of
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
@@ -55,12 +56,12 @@ def test_the_cause_follows(how: str) -> None:
     vanish(instances, how)
     instances.gone(VM.name, True, T0, TIMING)
     assert inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,)
-    assert not instance.crashes
+    assert not instance.failures.crashes
     instances, instance = made()
     vanish(instances, how)
     instances.gone(VM.name, False, T0, TIMING)
     assert inventory(instances, Ledger(), NodeId(1)).ended == ()
-    assert instance.crashes == 1
+    assert instance.failures.crashes == 1
     assert wanted(instance) is Target.RUN
     assert not instance.explain(LATER, TIMING), "a termination is counted only once"
 
@@ -69,7 +70,7 @@ def test_without_a_cause_it_is_a_crash_and_that_is_taken_back_until_it_is_starte
     instances, instance = made()
     vanish(instances, "look")
     assert instance.explain(LATER, TIMING)
-    assert (instance.crashes, wanted(instance)) == (1, Target.RUN)
+    assert (instance.failures.crashes, wanted(instance)) == (1, Target.RUN)
     instances.gone(VM.name, True, LATER, TIMING)
     assert inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,)
     assert not instance.failing
@@ -100,35 +101,35 @@ def test_a_suspended_one_that_is_gone_has_not_crashed() -> None:
     instances, instance = made(SUSPENDED)
     vanish(instances, "list")
     assert instance.explain(LATER, TIMING)
-    assert (instance.crashes, wanted(instance)) == (0, Target.RUN)
+    assert (instance.failures.crashes, wanted(instance)) == (0, Target.RUN)
 
 
 def test_what_this_node_has_ended_needs_no_cause() -> None:
     instances, instance = made()
     instance.shutdown = Shutdown(T0)
     vanish(instances, "look")
-    assert instance.ended_at is None
+    assert instance.failures.stopped_at is None
     instances, instance = made()
     instance.begin(Ticket(1), Operation.DESTROY, 3)
     vanish(instances, "list")
-    assert instance.ended_at is None
+    assert instance.failures.stopped_at is None
 
 
 def test_a_migration_that_leaves_is_no_crash() -> None:
     instances, instance = made()
-    instance.tried = (3, NodeId(2))
+    instance.move.tried = (3, NodeId(2))
     instance.begin(Ticket(1), Operation.MIGRATE, 3)
     vanish(instances, "look")
-    assert instance.ended_at == T0, "the user may have stopped the VM in the meantime"
+    assert instance.failures.stopped_at == T0, "the user may have stopped the VM in the meantime"
     instance.end(Outcome(Result.DONE), T0, TIMING)
-    assert instance.ended_at is None
-    assert not instance.crashes
+    assert instance.failures.stopped_at is None
+    assert not instance.failures.crashes
 
 
 def test_what_runs_again_has_not_ended() -> None:
     instances, instance = made()
     vanish(instances, "look")
     instances.seen(ObservedInstance(VM, RUNNING, 0))
-    assert instance.ended_at is None
+    assert instance.failures.stopped_at is None
     assert not instance.explain(LATER, TIMING)
-    assert not instance.crashes
+    assert not instance.failures.crashes

@@ -14,7 +14,8 @@ from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
-from corolistener.core.vms.pauses import HOLD_MS, TROUBLES, YOUNG_MS, recovered
+from corolistener.core.vms.parts.pause import HOLD_MS
+from corolistener.core.vms.pauses import TROUBLES, YOUNG_MS, recovered
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 from corolistener.wire import ring
 
@@ -68,12 +69,12 @@ def test_the_first_word_after_a_resumption_may_be_older_than_that() -> None:
     instances, instance = made(SUSPENDED)
     done(instance, Operation.RESUME)
     paused(instances)
-    assert instance.pause is Pause.CALL
+    assert instance.pause.cause is Pause.CALL
     assert step(instance) is Operation.RESUME
     done(instance, Operation.RESUME)
     runs(instances)
     paused(instances)
-    assert instance.pause is Pause.USER, "it was seen running meanwhile"
+    assert instance.pause.cause is Pause.USER, "it was seen running meanwhile"
 
 
 def test_its_users_pause_ends_when_its_user_resumes_it_and_the_label_goes() -> None:
@@ -89,13 +90,13 @@ def test_its_users_pause_ends_when_its_user_resumes_it_and_the_label_goes() -> N
 def test_an_operator_ends_it_whatever_the_label_says() -> None:
     instances, instance = made()
     paused(instances, Pause.USER)
-    instance.woken, instance.pause = True, Pause.CALL
+    instance.pause.woken, instance.pause.cause = True, Pause.CALL
     paused(instances, Pause.USER)
     assert step(instance) is Operation.RESUME
     runs(instances, Pause.USER)
     assert step(instance) is Operation.MARK
     paused(instances, Pause.CALL)
-    assert instance.pause is Pause.USER, "the user has paused the VM again"
+    assert instance.pause.cause is Pause.USER, "the user has paused the VM again"
 
 
 def test_what_this_node_suspended_is_its_own() -> None:
@@ -103,20 +104,20 @@ def test_what_this_node_suspended_is_its_own() -> None:
     instance.begin(Ticket(1), Operation.SUSPEND, 3)
     paused(instances)
     instance.end(Outcome(Result.DONE), T0, TIMING)
-    assert (instance.pause, step(instance)) == (Pause.CALL, Operation.RESUME)
+    assert (instance.pause.cause, step(instance)) == (Pause.CALL, Operation.RESUME)
     instances, instance = made()
     instance.begin(Ticket(1), Operation.SUSPEND, 3)
     instance.end(Outcome(Result.TIMED_OUT), T0, TIMING)
     runs(instances)
     paused(instances)
-    assert instance.pause is Pause.CALL, "the timed-out suspend took effect late"
+    assert instance.pause.cause is Pause.CALL, "the timed-out suspend took effect late"
 
 
 @pytest.mark.parametrize("known", ["no lease", "young", "found"])
 def test_in_doubt_it_is_resumed(known: str) -> None:
     instances, instance = made(SUSPENDED if known == "found" else RUNNING)
     paused(instances, steady=known != "no lease", now=1000 + YOUNG_MS - 1 if known == "young" else T0)
-    assert (instance.pause, step(instance)) == (Pause.CALL, Operation.RESUME)
+    assert (instance.pause.cause, step(instance)) == (Pause.CALL, Operation.RESUME)
 
 
 def test_a_users_pause_survives_a_loss_of_the_lease_and_of_the_hypervisor() -> None:
@@ -154,40 +155,40 @@ def test_a_resumption_that_does_not_hold_waits_longer_each_time() -> None:
     now, waits = int(T0), list[int]()
     for _ in range(10):
         paused(instances, Pause.IO_ERROR, now=now)
-        waits.append(instance.again_at - now)
-        assert step(instance, now=instance.again_at - 1) is None
-        now = instance.again_at
+        waits.append(instance.failures.again_at - now)
+        assert step(instance, now=instance.failures.again_at - 1) is None
+        now = instance.failures.again_at
         assert step(instance, now=now) is Operation.RESUME
         done(instance, Operation.RESUME, now)
     assert waits == [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000, 30_000]
     assert [(each.name, each.why) for each in inventory(instances, Ledger(), NodeId(1)).troubles] == [(VM.name, "I/O error")]
-    assert not recovered(instance, Instant(instance.paused_at + HOLD_MS - 1))
-    assert recovered(instance, Instant(instance.paused_at + HOLD_MS))
+    assert not recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS - 1))
+    assert recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS))
     assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
     paused(instances, Pause.IO_ERROR, now=now + HOLD_MS)
-    assert instance.pauses == 1
+    assert instance.pause.troubles == 1
 
 
 def test_a_list_of_the_hypervisor_does_not_shorten_the_wait() -> None:
     instances, instance = made()
     paused(instances, Pause.IO_ERROR)
     instances.listed((ObservedInstance(VM, SUSPENDED, 3, pause=Pause.IO_ERROR),), T0)
-    assert instance.pauses == 1
+    assert instance.pause.troubles == 1
     assert step(instance) is None
 
 
 def test_one_that_has_panicked_is_a_crash_and_started_anew() -> None:
     instances, instance = made()
     paused(instances, Pause.PANICKED)
-    assert (instance.crashes, step(instance)) == (1, Operation.DESTROY)
+    assert (instance.failures.crashes, step(instance)) == (1, Operation.DESTROY)
     done(instance, Operation.DESTROY)
     assert step(instance) is Operation.START
     done(instance, Operation.START)
     done(instance, Operation.RESUME)
     paused(instances, Pause.PANICKED)
-    assert instance.crashes == 2
+    assert instance.failures.crashes == 2
     assert step(instance) is None, "the second restart waits for a back-off"
-    assert step(instance, now=instance.again_at) is Operation.DESTROY
+    assert step(instance, now=instance.failures.again_at) is Operation.DESTROY
 
 
 def test_one_that_does_not_stay_resumed_for_no_known_reason_waits_as_well() -> None:
@@ -195,7 +196,7 @@ def test_one_that_does_not_stay_resumed_for_no_known_reason_waits_as_well() -> N
     done(instance, Operation.RESUME)
     paused(instances, Pause.OTHER)
     assert step(instance) is None
-    assert instance.why == TROUBLES[Pause.OTHER]
+    assert instance.failures.why == TROUBLES[Pause.OTHER]
 
 
 def test_our_own_suspend_that_lands_after_the_resume_is_no_trouble() -> None:
@@ -212,7 +213,7 @@ def test_one_that_ends_before_it_was_resumed_has_crashed() -> None:
     instance = instances.vms[VM.name] = Instance(VM)
     done(instance, Operation.START)
     instances.gone(VM.name, False, T0, TIMING)
-    assert instance.crashes == 1
+    assert instance.failures.crashes == 1
 
 
 def test_a_label_that_does_not_stay_is_written_later_each_time() -> None:
@@ -220,13 +221,13 @@ def test_a_label_that_does_not_stay_is_written_later_each_time() -> None:
     now, waits = int(T0), list[int]()
     for _ in range(3):
         instances.seen(ObservedInstance(VM, RUNNING, 2), now=Instant(now), timing=TIMING)
-        assert step(instance, now=instance.retry_at) is Operation.MARK
+        assert step(instance, now=instance.failures.retry_at) is Operation.MARK
         done(instance, Operation.MARK, now)
-        waits.append(instance.retry_at - now)
-        now = instance.retry_at
+        waits.append(instance.failures.retry_at - now)
+        now = instance.failures.retry_at
     assert waits == [500, 1000, 2000]
     runs(instances)
-    assert instance.marks == 0
+    assert instance.failures.marks == 0
 
 
 # -- what other members receive

@@ -101,7 +101,7 @@ def test_a_row_that_may_be_forgotten_again_is_none_to_rely_on() -> None:
 
 def test_a_node_that_has_given_it_up_leaves_it_to_the_others() -> None:
     teller = cluster("vm create a nodes=n1 on n1", "settle", "hang n1 vm-start-fails", "vm crash a on n1")
-    until(teller, lambda: core(teller, 1).state.instances.vms[A].exhausted)
+    until(teller, lambda: core(teller, 1).state.instances.vms[A].failures.exhausted)
     assert "stopped retrying a after" in refusal(teller, 1)
 
 

@@ -13,6 +13,7 @@ from corolistener.core.state import State
 from corolistener.core.vms import rogues, unlisted
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.inventory import inventory
+from corolistener.core.vms.parts.failures import Failures
 from corolistener.ids import Instant
 
 
@@ -47,9 +48,11 @@ def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
     The other VM ran here before this node could know which of the two VMs owns the name.
     """
     s = acting(replace(ROW, vm=replace(A, uuid="ours"))).state
-    instance = s.instances.vms[A.name] = Instance(Vm(A.name, 1, uuid="theirs"), ended=True, exhausted=4, crashes=2)
+    instance = s.instances.vms[A.name] = Instance(
+        Vm(A.name, 1, uuid="theirs"), ended=True, failures=Failures(exhausted=4, crashes=2)
+    )
     rogues.judge(s, sure=True)
-    assert (instance.vm.uuid, instance.ended, instance.exhausted, instance.crashes) == ("ours", False, 0, 0)
+    assert (instance.vm.uuid, instance.ended, instance.failures.exhausted, instance.failures.crashes) == ("ours", False, 0, 0)
     instance.ended = True
     rogues.judge(s, sure=True)
     assert instance.ended, "a shutdown of the ledger's own VM is recorded"

@@ -9,6 +9,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import INCOMING_DESTROYED, InstanceChanged, Outcome, Result
 from corolistener.core.vms import operations, user_moves
 from corolistener.core.vms.instance import Instance, Operation, Target
+from corolistener.core.vms.parts.pause import PauseState
 from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.sim.runs.script import Teller
 
@@ -89,7 +90,7 @@ def test_older_members_and_xen_are_refused(move):
 
 
 def test_an_outdated_source_is_destroyed_even_if_libvirt_resumes_it():
-    instance = Instance(Vm("a", 1), VmState.SUSPENDED, pause=Pause.BUSY)
+    instance = Instance(Vm("a", 1), VmState.SUSPENDED, pause=PauseState(Pause.BUSY))
     assert user_moves.on_source(instance, Target.DESTROY, 0) is Target.KEEP
     assert user_moves.on_source(instance, Target.KEEP, user_moves.CONFIRM_MS) is Target.DESTROY
     instance.state = VmState.RUNNING

@@ -2,7 +2,7 @@
 
 import fcntl
 
-from corolistener.core.vms.instance import STARTS_MOST
+from corolistener.core.vms.parts.failures import STARTS_MOST
 from lab.hypervisor import domain_xml
 from lab.stories import noted
 from lab.vm_stories import vms

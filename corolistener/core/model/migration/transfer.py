@@ -101,7 +101,7 @@ class Progress:
 class Transfer:
     """A live migration from this node, until its move has ended and the hypervisor's job is gone.
 
-    - `move`: the generation and the target, as in `Instance.tried`.
+    - `move`: the generation and the target, as in `Move.tried`.
     - `attempt`: the ticket of the `MigrateVm`; None if an earlier daemon process has begun the migration.
     - `ticket`, `next_at`: the `SteerMigration` in flight, and when the next one is due.
     - `why`: why this node aborts the migration. `ending_at`: when it began to do so, or when the migration failed.

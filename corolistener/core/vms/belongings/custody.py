@@ -154,7 +154,7 @@ def _is_at_hand(s: VmsScope, row: Placed, copy: Copy) -> bool:
 def _is_starting(row: Placed, instance: Instance) -> bool:
     """Return whether the VM is being started. libvirt may be creating its files, and other work would delay the start."""
     if instance.state is VmState.SUSPENDED:
-        return instance.pause is Pause.STARTING or (instance.operation is Operation.START and not row.to)
+        return instance.pause.cause is Pause.STARTING or (instance.operation is Operation.START and not row.to)
     return instance.state is None and instance.risky
 
 

@@ -50,7 +50,7 @@ def _watch(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) ->
         return []
     if instance.sending and (why := _unwanted(s, instance, row, now)):
         _abort(s, instance, transfer, why, now)
-    if instance.stuck and transfer.ending_at is None:
+    if instance.move.stuck and transfer.ending_at is None:
         transfer.ending_at = now
     _report(s, instance, transfer, now)
     if instance.sending and s.instances.known and transfer.ticket is None and now >= transfer.next_at:
@@ -65,8 +65,8 @@ def _unwanted(s: VmsScope, instance: Instance, row: Placed | None, now: Instant)
         return moves.cancelled(row)
     if why := emigration.why_unsafe(s, instance, now):
         return why
-    if instance.stuck:
-        return instance.stuck  # the job has outlived our connection to the hypervisor
+    if instance.move.stuck:
+        return instance.move.stuck  # the job has outlived our connection to the hypervisor
     if departure.out_of_time(s, now):
         return "its node leaves, and the guest needs the remaining time to shut down"
     if row is None:
@@ -100,7 +100,7 @@ def _report(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -
         return
     if transfer.ending_at is not None and now >= transfer.ending_at + HUNG_MS:
         waits = f"the move ends when the hypervisors of {presence.called(s, s.me)} and {presence.called(s, to)} answer"
-        transfer.lag, transfer.note = moves.HUNG, f"{transfer.why or instance.stuck}; {waits}"
+        transfer.lag, transfer.note = moves.HUNG, f"{transfer.why or instance.move.stuck}; {waits}"
     elif not transfer.lag and instance.sending and (progress.diverges or progress.stalls(now)):
         why = "the guest changes its memory as fast as it is sent" if progress.diverges else "the transfer has stood still"
         transfer.lag, transfer.note = moves.SLOW, f"its migration is slow: {why}"

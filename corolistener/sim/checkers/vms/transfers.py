@@ -106,7 +106,7 @@ class TransferChecker(VmRule):
         s = self.world.daemons[machine.id].pump.core.state
         if s.departure.emptying is not None and s.pace.last_step >= s.departure.emptying + EMPTYING_MS:
             return None  # the guest needs the remaining time to shut down
-        failed = s.instances.vms[action.name].stuck or moves.cancelled(s.replica.ledger.placements[action.name])
+        failed = s.instances.vms[action.name].move.stuck or moves.cancelled(s.replica.ledger.placements[action.name])
         if failed or self._is_excused(machine.id, seen) or not _converges(job.copy):
             return None
         return f"node {machine.id} gives up the migration of {action.name}, which would have succeeded"

@@ -1,0 +1,133 @@
+"""What this node knows about its side of a VM's live migration (safety.md, "Moves")."""
+
+from dataclasses import dataclass
+from enum import Enum
+
+from corolistener.core.model.rows import Placed
+from corolistener.ids import Instant, NodeId
+
+
+class Departure(Enum):
+    """What has become of the memory on the source."""
+
+    PENDING = "pending"
+    OUTDATED = "outdated"
+    """The guest of a user's move has run on the target. The instance here must end, even if libvirt resumes it."""
+    HANDED_OVER = "handed-over"
+    """The migration has succeeded, and the instance here is gone."""
+
+
+class Arrival(Enum):
+    """What the target has seen of the instance."""
+
+    NONE = "none"
+    WATCHED = "watched"
+    """The instance seems to be paused for its migration. This node has seen it appear, and has kept its lease since."""
+    UNWATCHED = "unwatched"
+    """The same, but the instance may have waited here unseen."""
+    HAS_RUN = "has-run"
+
+
+@dataclass(slots=True)
+class Move:
+    """The move of one instance, from this node or to it.
+
+    - `tried`: the generation and the destination of the last move that this node has attempted.
+    - `consent`: the id of the user's job that this node has consented to.
+    - `stuck`: why the current move failed. `unmoved` keeps that reason during a maintenance, until the next move.
+    - `tpm_kept`: True if the migration has left the TPM state on this node.
+    - `destroy_at`: until when libvirt may end its job on an instance that must go.
+    """
+
+    departure: Departure = Departure.PENDING
+    arrival: Arrival = Arrival.NONE
+    tried: tuple[int, NodeId] | None = None
+    consent: str = ""
+    stuck: str = ""
+    unmoved: str = ""
+    tpm_kept: bool = False
+    destroy_at: Instant | None = None
+
+    @property
+    def handed_over(self) -> bool:
+        return self.departure is Departure.HANDED_OVER
+
+    @property
+    def arriving(self) -> bool:
+        """Return True if the instance may run by itself, at the end of its incoming migration."""
+        return self.arrival in (Arrival.WATCHED, Arrival.UNWATCHED)
+
+    def has_tried(self, row: Placed) -> bool:
+        return self.tried == (row.generation, row.to)
+
+    # -- the source
+
+    def begin(self, row: Placed, consent: str = "") -> None:
+        """Record the attempt: a migration of this node's, or its consent to a user's job."""
+        self.tried = row.generation, row.to
+        self.stuck = ""
+        self.consent = consent
+
+    def withdraw(self) -> None:
+        """Forget an attempt whose migration did not begin."""
+        self.tried = None
+
+    def refuse(self, row: Placed, why: str) -> None:
+        """Let the move fail, whether it was attempted or not."""
+        self.tried = row.generation, row.to
+        self.stuck = why
+
+    def fail(self, why: str) -> None:
+        self.stuck = why
+
+    def hand_over(self, tpm_kept: bool = False) -> None:
+        self.departure = Departure.HANDED_OVER
+        self.tpm_kept = tpm_kept
+
+    def forget_hand_over(self) -> None:
+        if self.handed_over:
+            self.departure = Departure.PENDING
+
+    def outdate(self) -> None:
+        self.departure = Departure.OUTDATED
+
+    def end(self) -> None:
+        """Forget the attempt, because the ledger has ended its move."""
+        self.tried = None
+        self.consent = ""
+        self.unmoved = self.stuck
+        self.stuck = ""
+
+    def forget_unmoved(self) -> None:
+        self.unmoved = ""
+
+    # -- the target
+
+    def arrive(self, watched: bool) -> None:
+        self.arrival = Arrival.WATCHED if watched else Arrival.UNWATCHED
+
+    def lose_sight(self) -> None:
+        if self.arriving:
+            self.arrival = Arrival.UNWATCHED
+
+    def stop_arriving(self) -> None:
+        if self.arriving:
+            self.arrival = Arrival.NONE
+
+    def run(self) -> None:
+        self.arrival = Arrival.HAS_RUN
+
+    # -- both
+
+    def doom(self, destroy_at: Instant) -> Instant:
+        """Return when the instance must be destroyed. The first call decides."""
+        self.destroy_at = self.destroy_at or destroy_at
+        return self.destroy_at
+
+    def spare(self) -> None:
+        self.destroy_at = None
+        if self.departure is Departure.OUTDATED:
+            self.departure = Departure.PENDING
+
+    def gone(self) -> None:
+        self.arrival = Arrival.NONE
