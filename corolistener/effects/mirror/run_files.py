@@ -70,7 +70,7 @@ def forget(name: str) -> None:
     """Remove the files of a resource that is down."""
     unpublish(name)
     wake(name)
-    for kind in ("paired", "failing", "feeding", "release", "conf", "json"):
+    for kind in ("failing", "paired", "feeding", "release", "conf", "json"):
         path(name, kind).unlink(missing_ok=True)
 
 
