@@ -7,7 +7,8 @@ A Codec gets a table that declares each class with one word for each field:
     term|chapter         as the first line; "chapter" is its name at protocol level 1, and is read too
     term?                left out while it has its default, so that the data of those who do not use the field stays as it was
 
-A class whose fields differ from its declaration is refused when a Codec is built, which is at import.
+A class whose fields differ from its declaration is refused when a Codec is built, which is at import. In place of a
+declaration, the table may have a Shape that converts the whole class.
 """
 
 import dataclasses
@@ -19,7 +20,6 @@ from typing import Any, Generic, NamedTuple, TypeVar, Union, get_args, get_origi
 import msgspec
 
 T = TypeVar("T")
-Names = Mapping[type, str]
 
 
 class Name(NamedTuple):
@@ -44,9 +44,12 @@ class Shape(NamedTuple):
     write: Callable[[Any, bool], Any]
 
 
-def _names(kind: type, declared: Names) -> tuple[Name, ...]:
+Names = Mapping[type, str | Shape]
+
+
+def _names(kind: type, declaration: str) -> tuple[Name, ...]:
     """Return the declared names of a dataclass. Raises TypeError unless each of its fields has exactly one."""
-    found = tuple(map(_name, declared.get(kind, "").split()))
+    found = tuple(map(_name, declaration.split()))
     fields = [each.name for each in dataclasses.fields(kind)]
     if sorted(each.field for each in found) != sorted(fields):
         differing = sorted({each.field for each in found}.symmetric_difference(fields))
@@ -120,15 +123,54 @@ def _tuple(shapes: list[Shape]) -> Shape:
 
 
 def _record(kind: type, declared: Names) -> Shape | None:
-    names, hints = _names(kind, declared), get_type_hints(kind)
+    declaration = declared.get(kind, "")
+    if isinstance(declaration, Shape):
+        return declaration
+    names = _names(kind, declaration)
+    hints = get_type_hints(kind)
     inner = {name.field: shape for name in names if (shape := _shape(hints[name.field], declared)) is not None}
-    if not inner and all(name.written == name.field and not name.first and not name.optional for name in names):
-        return None
+    if all(name.written == name.field and not name.first and not name.optional for name in names):
+        if not inner:
+            return None
+        if all(each.default_factory is dataclasses.MISSING for each in dataclasses.fields(kind)):
+            return _around(kind, names, hints, inner)
+    return _renaming(kind, names, hints, inner)
+
+
+def _renaming(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: dict[str, Shape]) -> Shape:
     # The name of today comes last, so that it wins.
     keys = [(name.first, name.field) for name in names if name.first] + [(name.written, name.field) for name in names]
     slots = [(key, inner[field].decoded if field in inner else hints[field], msgspec.UNSET) for key, field in keys]
     write = partial(_write, names, inner, {each.name: each.default for each in dataclasses.fields(kind)})
     return Shape(msgspec.defstruct(kind.__name__, slots), partial(_read, kind, keys, inner), write)
+
+
+def _around(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: dict[str, Shape]) -> Shape:
+    """Return the shape of a class that only contains other shapes. A ledger has thousands of such rows, so this is fast."""
+    fields = dataclasses.fields(kind)
+    shaped = [(place, inner[each.name].read) for place, each in enumerate(fields) if each.name in inner]
+    slots: list[Any] = []
+    for each in fields:
+        decoded = inner[each.name].decoded if each.name in inner else hints[each.name]
+        if each.default is dataclasses.MISSING:
+            slots.append((each.name, decoded))
+        else:
+            slots.append((each.name, decoded, msgspec.UNSET if each.name in inner else each.default))
+    order = [name.field for name in names]
+
+    def read(struct: msgspec.Struct) -> Any:
+        values = list(msgspec.structs.astuple(struct))
+        for place, convert in shaped:
+            values[place] = fields[place].default if values[place] is msgspec.UNSET else convert(values[place])
+        return kind(*values)
+
+    def write(value: Any, with_first: bool) -> dict[str, Any]:
+        data = {field: getattr(value, field) for field in order}
+        for field, shape in inner.items():
+            data[field] = shape.write(data[field], with_first)
+        return data
+
+    return Shape(msgspec.defstruct(kind.__name__, slots), read, write)
 
 
 def _read(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], struct: msgspec.Struct) -> Any:
