@@ -3,14 +3,15 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, xapi
+from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, vm_later, xapi
 from corolistener.core.model.migration import belongings
 from corolistener.core.model.mirrors import CopyState, MirrorHost
 from corolistener.core.placement import layout
 from corolistener.core.protocol import drill, messages, mirrors, requests
+from corolistener.wire.codec import Shape
+from corolistener.wire.later import OF_ROW, OF_VM
 
-NAMES: dict[type, str] = {
-    belongings.Copy: "sha256 node moving",
+NAMES: dict[type, str | Shape] = {
     belongings.CopyOffer: "uuid generation to copy",
     belongings.Copies: "offers? stored? lacking? unsaved? failed?",
     config.ConfigId: "version sha256",
@@ -60,6 +61,7 @@ NAMES: dict[type, str] = {
     reports.OutgoingJob: "id why transient paused",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
     rows.Placed: "vm node generation to on frozen live tried asked later",
+    rows.RowLater: OF_ROW.shape,
     rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",
     rows.Proven: "node boot kind by later",
     rows.Maintenance: "node drained by incarnation later",
@@ -70,6 +72,8 @@ NAMES: dict[type, str] = {
     view.Epoch: "seq step",
     view.Arrival: "seq wall_s",
     vm.Vm: "name memory_kib cpus priority start_order storages together apart nodes definition uuid later",
+    vm_later.VmLater: OF_VM.shape,
+    vm_later.Copy: "sha256 node moving",
     vm.Network: "need devices local",
     vm.Capacity: (
         "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib "

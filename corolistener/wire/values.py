@@ -9,7 +9,7 @@ import dataclasses
 import importlib
 import json
 import pkgutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import cache
 from types import ModuleType
@@ -18,10 +18,15 @@ from typing import Any
 from corolistener import core
 from corolistener.core.model import databases
 from corolistener.core.model.databases import Lineage, Server
+from corolistener.core.model.rows import Placed, RowLater
+from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import VmLater
 from corolistener.errors import ConfigError
-from corolistener.wire import redact
+from corolistener.wire import later, redact
 
 DEPTH_MOST = 64
+_LATER: dict[type, Callable[[Any], object]] = {Vm: later.OF_VM.decode, Placed: later.OF_ROW.decode}
+"""The types whose `later` is packed in its stored form, which has no name of a type."""
 
 
 @cache
@@ -64,7 +69,12 @@ def pack(value: Any, brief: bool = False) -> Any:
         case dict():
             return {"!": "dict", "v": [[pack(key, brief), pack(each, brief)] for key, each in value.items()]}
         case _:
-            pass
+            return _record(value, brief)
+
+
+def _record(value: Any, brief: bool) -> Any:
+    if isinstance(value, VmLater | RowLater):
+        return pack(later.pairs_of(value))
     if not dataclasses.is_dataclass(value) or isinstance(value, type):
         raise TypeError(f"{type(value).__name__} is not a value of the core")
     return {"!": type(value).__name__, **_fields(value, brief)}
@@ -110,7 +120,10 @@ def unpack(data: Any) -> Any:
 def _built(found: type[Any], data: dict[str, Any]) -> Any:
     if other := data.keys() ^ {"!", *(field.name for field in dataclasses.fields(found))}:
         raise ValueError(f"{found.__name__} has other fields: {', '.join(sorted(other))}")  # a default would be a guess
-    return found(**{key: unpack(each) for key, each in data.items() if key != "!"})
+    values = {key: unpack(each) for key, each in data.items() if key != "!"}
+    if found in _LATER:
+        values["later"] = _LATER[found](values["later"])
+    return found(**values)
 
 
 def dump_line(value: Any, secrets: bool = True) -> str:

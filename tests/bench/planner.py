@@ -17,6 +17,7 @@ from dataclasses import replace
 from bench.figures import Figure
 from corolistener.core.model import preferences
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement import balance
 from corolistener.core.placement.board import Resident
 from corolistener.core.placement.layout import Layout
@@ -103,7 +104,7 @@ def unbalanced(count: int) -> tuple[list[Capacity], list[Resident]]:
     for at, each in enumerate(running):
         vm = each.vm
         nodes_allowed = vm.nodes and (vm.nodes if at % 10 == 0 else vm.nodes | {each.node})
-        later = preferences.stamped((), [(NodeId(1 + at // 1000 % NODES), 100)], True) if at % 1000 == 500 else ()
+        later = preferences.stamped(NOTHING, [(NodeId(1 + at // 1000 % NODES), 100)], True) if at % 1000 == 500 else NOTHING
         groups = frozenset({f"together{at // 2}"} if at % 1000 < 2 else ())
         residents.append(Resident(replace(vm, nodes=nodes_allowed, together=groups, later=later), each.node))
     empty = [replace(nodes[0], node=NodeId(NODES + 1 + at)) for at in range(20)]

@@ -67,7 +67,7 @@ def adopt(made: World, vms: int) -> None:
 def _adopted(made: World, vms: int) -> bool:
     replicas = [daemon.pump.core.state.replica for daemon in made.daemons.values()]
     version, rows = replicas[0].version, replicas[0].ledger.placements.values()
-    if len(rows) < vms or any(row.later or not row.vm.definition for row in rows):  # a row is marked until its VM has the label
+    if len(rows) < vms or any(row.later.adopted or not row.vm.definition for row in rows):  # marked until the VM has its label
         return False
     stored = all(len(machine.memory.definitions) >= vms for machine in made.machines.values())
     return stored and all(each.stored == version and each.committed == version.index for each in replicas)

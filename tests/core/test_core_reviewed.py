@@ -12,6 +12,7 @@ from corolistener.core.model.vm import Capacity
 from corolistener.core.recovery import adoption, migration
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.wire.later import OF_VM
 
 from .test_invariants import ME, OTHER, ROW, VERSION, A, acting
 
@@ -67,7 +68,7 @@ def test_only_the_old_node_changes_the_policy_of_a_moving_vm() -> None:
 
 
 def test_a_member_that_does_not_know_an_addition_does_not_erase_it() -> None:
-    row = replace(ROW, vm=replace(A, later=(("preferred", "[2]"),)))
+    row = replace(ROW, vm=replace(A, later=OF_VM.decode((("preferred", "[2]"),))))
     assert adoption._reported(row, ME, Report(replace(A, cpus=7), VmState.RUNNING), begins=True).vm.later == row.vm.later
 
 

@@ -8,6 +8,7 @@ from corolistener.core.model import addresses
 from corolistener.core.model.vm import Vm
 from corolistener.effects.vm.guest_addresses import of_agent
 from corolistener.host.vm_addresses import HOST_NAME, usable
+from corolistener.wire.later import OF_VM
 
 
 def test_only_addresses_of_one_other_machine_are_usable() -> None:
@@ -34,4 +35,4 @@ def test_the_guest_agent_counts_only_for_the_vms_own_cards() -> None:
 
 @pytest.mark.parametrize("text", ["", "{}", "[1, null]", pytest.param("[" * 100_000, id="deep")])
 def test_addresses_in_an_unknown_format_are_ignored(text: str) -> None:
-    assert addresses.of(Vm("a", 1, later=((addresses.KEY, text),))) == ()
+    assert addresses.of(Vm("a", 1, later=OF_VM.decode((("addresses", text),)))) == ()

@@ -11,6 +11,9 @@ from pathlib import Path
 
 from corolistener.wire import ring
 
+NAMES = getattr(sys.modules.get("corolistener.wire.names"), "NAMES", {})
+"""Early releases have no such table."""
+
 
 def sample(kind, numbers):
     """Return a value of a type. All its numbers and texts differ, so that fields cannot be confused."""
@@ -21,6 +24,8 @@ def sample(kind, numbers):
         return sample(inner[0], numbers)
     if origin in (tuple, frozenset):
         return origin(sample(each, numbers) for each in inner if each is not ...)
+    if isinstance(shape := NAMES.get(kind), tuple):
+        return shape.read(sample(shape.decoded, numbers))  # a `later`, in its stored form
     if dataclasses.is_dataclass(kind):
         hints = typing.get_type_hints(kind)
         made = {

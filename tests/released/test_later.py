@@ -11,11 +11,12 @@ import pytest
 from corolistener.core.ledger import adopted, copies, wishes
 from corolistener.core.model import addresses, needs, origin, preferences
 from corolistener.core.model.migration import moves, outside
-from corolistener.core.model.migration.belongings import Copy, copy_of, with_copy
+from corolistener.core.model.migration.belongings import copy_of, with_copy
 from corolistener.core.model.preferences import Marks
 from corolistener.core.model.reports import Inventory, Report
 from corolistener.core.model.rows import Ledger, Rows, Version
 from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm_later import Copy
 from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.placement import holds
 from corolistener.core.placement.planner import plan

@@ -16,6 +16,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.messages import Append
 from corolistener.ids import NodeId, VmName
 from corolistener.wire import ring, rows
+from corolistener.wire.later import OF_ROW, OF_VM
 
 
 @settings(max_examples=examples(100), deadline=None)
@@ -47,10 +48,10 @@ def test_what_is_no_row_is_refused(kind: str, key: str, text: str) -> None:
 
 def test_what_a_later_version_adds_is_kept_and_passed_on() -> None:
     """A member that is not upgraded yet has the same ledger as the others, and passes it on to new members."""
-    vm = Vm(VmName("a"), 1, later=(("preferred", "[2]"),))
+    vm = Vm(VmName("a"), 1, later=OF_VM.decode((("preferred", "[2]"),)))
     proof = Proven(NodeId(2), "b", ProofKind("disk"), later=(("slot", "4"),))
     extra = Extra("reservation", "a", '{"node":3}')
-    change = Rows((Placed(vm, NodeId(1), later=(("shared", "true"),)),), proven=(proof,), extras=(extra,))
+    change = Rows((Placed(vm, NodeId(1), later=OF_ROW.decode((("shared", "true"),))),), proven=(proof,), extras=(extra,))
     heard = ring.decode(ring.encode(Append(Version(), change)), NodeId(1))
     assert heard == Append(Version(), change)
     ledger = Ledger()

@@ -9,7 +9,7 @@ from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
-from corolistener.core.model.needs import OWN
+from corolistener.core.model.need_texts import is_tie
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 from corolistener.text import hold_text, mirror_text, render, vm_text
@@ -87,7 +87,7 @@ def _load(daemon: Client, node: int) -> tuple[str, list[str]]:
 
 def _is_tied(vm: Vm) -> bool:
     """Return whether only the VM's absent node has some of its data."""
-    return bool(vm["advice"]) and any(each["need"].startswith(f"{OWN} ") for each in vm["lacks"])
+    return bool(vm["advice"]) and any(is_tie(each["need"]) for each in vm["lacks"])
 
 
 def _test(config: str | None, node: str) -> int:

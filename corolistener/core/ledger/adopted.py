@@ -5,26 +5,23 @@ the VM for unmanaged, let it run without a lease, and feed the watchdog. Until o
 and neither a timeout nor a farewell that omits the VM is a proof (core/fencing/proofs).
 """
 
-import json
 from dataclasses import replace
 
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.rows import Placed, Rows, Version, same_term
+from corolistener.core.model.later import changed, has
+from corolistener.core.model.rows import Placed, RowLater, Rows, Version, same_term
 from corolistener.ids import NodeId, VmName
-
-KEY = "adopted"
-"""The key in `Placed.later` for the ledger version to which the row was added, as [seq, term, index]."""
 
 
 def marked(s: LedgerScope, row: Placed) -> Placed:
     """Return the row of a VM that the next change of the ledger adopts."""
     at = s.replica.version
-    return replace(row, later=((KEY, json.dumps([at.seq, at.term, at.index])),))
+    return replace(row, later=RowLater(adopted=Version(at.seq, at.term, at.index)))
 
 
 def unmarked(row: Placed) -> Placed:
     """Return the row of a VM whose node has stored the label or the row."""
-    return replace(row, later=tuple(each for each in row.later if each[0] != KEY)) if row.later else row
+    return replace(row, later=changed(row.later, adopted=None)) if has(row.later, "adopted") else row
 
 
 def rows_of_adoptions(rows: Rows) -> int:
@@ -73,8 +70,7 @@ def awaits_disk(s: LedgerScope, node: NodeId) -> bool:
 
 def _mark(row: Placed) -> Version | None:
     """Return the version in the row's mark, or None. An instance of a later generation has had a label since its start."""
-    text = dict(row.later).get(KEY) if row.later and row.generation == 1 else None
-    return Version(*json.loads(text)) if text is not None else None
+    return row.later.adopted if row.generation == 1 else None
 
 
 def _in_term(at: Version, other: Version) -> bool:

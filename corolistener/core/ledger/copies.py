@@ -6,13 +6,11 @@ from dataclasses import replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.later import changed
 from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.migration.belongings import CopyOffer, are_elsewhere, copy_of, with_copy
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.ids import NodeId
-
-SERIES = "series"
-"""The key in `Placed.later` for the ledger version that got the VM's first copy."""
 
 
 def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
@@ -41,15 +39,15 @@ def next_rows(s: LedgerScope) -> Rows:
 
 def series_of(row: Placed) -> str:
     """Return what tells this VM's copies from those of a forgotten VM with its UUID; '' if an earlier release began them."""
-    return dict(row.later).get(SERIES, "")
+    return row.later.series
 
 
 def _in_a_series(s: LedgerScope, row: Placed) -> Placed:
     """Only the first copy begins a series. A later change would void the receipts of nodes that are cut off."""
     if copy_of(row.vm) is not None:
         return row
-    later = dict(row.later) | {SERIES: json.dumps(str(s.replica.version))}
-    return replace(row, later=tuple(sorted(later.items())))
+    series = json.dumps(str(s.replica.version))  # the receipts on the nodes' disks contain the quotes too
+    return replace(row, later=changed(row.later, series=series))
 
 
 def _is_due(s: LedgerScope, row: Placed, sender: NodeId, offer: CopyOffer) -> bool:

@@ -4,14 +4,14 @@ A wish counts only in the term that it names, and only a term without older memb
 wish with the row, even when it accepts a newer command. So the wish must not outlast a view in which one may have been master.
 """
 
-import json
 from dataclasses import replace
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.later import changed
 from corolistener.core.model.levels import WISHES_SINCE
 from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
-from corolistener.core.model.wish import KEY, Goal, Wish
+from corolistener.core.model.wish import Goal, TermWish, Wish
 
 
 def are_kept(s: LedgerScope) -> bool:
@@ -43,7 +43,7 @@ def made(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> Placed
 
 
 def cleared(row: Placed) -> Placed:
-    return replace(row, later=tuple(each for each in row.later if each[0] != KEY))
+    return replace(row, later=changed(row.later, wish=None))
 
 
 def inherited(s: LedgerScope, base: Version) -> Rows:
@@ -60,20 +60,11 @@ def inherited(s: LedgerScope, base: Version) -> Rows:
 
 
 def _written(row: Placed, wish: Wish, at: Version) -> Placed:
-    fields = {"force": wish.force, "goal": wish.goal.value, "labelled": wish.labelled, "term": _term(at)}
-    text = json.dumps(fields, separators=(",", ":"))
-    return replace(row, later=tuple(sorted((*cleared(row).later, (KEY, text)))))
+    return replace(row, later=changed(row.later, wish=TermWish(wish, at.seq, at.term, at.opener)))
 
 
 def _read(row: Placed, at: Version) -> Wish | None:
-    text = dict(row.later).get(KEY)
-    if text is None:
+    stored = row.later.wish
+    if stored is None or (stored.seq, stored.term, stored.opener) != (at.seq, at.term, at.opener):
         return None
-    fields = json.loads(text)
-    if fields["term"] != _term(at):
-        return None
-    return Wish(Goal(fields["goal"]), fields["force"], fields["labelled"])
-
-
-def _term(at: Version) -> list[int | str]:
-    return [at.seq, at.term, at.opener]
+    return stored.wish

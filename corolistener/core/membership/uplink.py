@@ -5,7 +5,7 @@ doubt lasts for `Timing.doubt_ms` after the link is back, unless all nodes are h
 """
 
 from corolistener.core.membership.scope import MembershipScope
-from corolistener.core.model import needs
+from corolistener.core.model import need_texts, needs
 from corolistener.core.model.vm import Network
 from corolistener.core.protocol.events import UplinksChanged
 from corolistener.ids import Instant
@@ -40,7 +40,7 @@ def is_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...], networks: tup
         return s.config.cloud.device in dict(lost)
     wanted = needs.of_all(row.vm for row in s.replica.ledger.placements.values() if row.on)
     wanted -= {each.need for each in networks if each.local}
-    links = {need.partition(" ")[2] for need in wanted if need.startswith(("bridge ", "device "))}
+    links = need_texts.links_in(wanted)
     links |= {device for each in networks if each.need in wanted for device in each.devices}
     return bool(links) and links <= dict(lost).keys()
 

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
-from corolistener.core.model import needs
+from corolistener.core.model import need_texts
 from corolistener.core.model.mirrors import Disk, Mirror, MirrorStage
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -40,7 +40,7 @@ def will_be_whole(s: MirrorsScope, row: Mirror) -> bool:
 
 def soon_met(s: MirrorsScope, node: NodeId) -> set[str]:
     """Return the needs that this host will meet when the copies have caught up."""
-    return {needs.MIRROR + name for name, row in s.mirrors.rows.items() if node in row.hosts and will_be_whole(s, row)}
+    return {need_texts.mirror(name) for name, row in s.mirrors.rows.items() if node in row.hosts and will_be_whole(s, row)}
 
 
 def awaited_by_drain(s: MirrorsScope, node: NodeId) -> list[str]:

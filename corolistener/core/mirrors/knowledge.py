@@ -3,7 +3,7 @@
 from corolistener.core.ledger import replication
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
 from corolistener.core.mirrors.scope import MirrorsScope
-from corolistener.core.model import mirrors, needs, upkeep
+from corolistener.core.model import mirrors, need_texts, needs, upkeep
 from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost, MirrorStage
 from corolistener.core.model.rows import Placed, same_term
 from corolistener.core.model.upkeep import Upkeep
@@ -122,7 +122,7 @@ def serves(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def lacks(s: MirrorsScope, node: NodeId) -> frozenset[str]:
     """Return the needs for mirrors that this member does not meet."""
-    return frozenset(needs.MIRROR + name for name, row in s.mirrors.rows.items() if not serves(s, row, node))
+    return frozenset(need_texts.mirror(name) for name, row in s.mirrors.rows.items() if not serves(s, row, node))
 
 
 def catches_up(s: MirrorsScope, row: Mirror) -> bool:

@@ -1,12 +1,11 @@
 """The IP addresses at which the VM witness pings a VM. They are stored in `Vm.later`, so they outlive the VM's node."""
 
-import json
 from collections.abc import Sequence
 from dataclasses import replace
 
+from corolistener.core.model.later import changed
 from corolistener.core.model.vm import Vm
 
-KEY = "addresses"
 MOST = 4
 """The maximum number of addresses of one VM."""
 ALIVE, SILENT, UNKNOWN = "alive", "silent", "unknown"
@@ -15,13 +14,9 @@ ALIVE, SILENT, UNKNOWN = "alive", "silent", "unknown"
 
 def stamped(vm: Vm, addresses: Sequence[str]) -> Vm:
     """Return the VM with these addresses."""
-    return replace(vm, later=tuple(sorted((dict(vm.later) | {KEY: json.dumps(list(addresses[:MOST]))}).items())))
+    return replace(vm, later=changed(vm.later, addresses=tuple(addresses[:MOST])))
 
 
 def of(vm: Vm) -> tuple[str, ...]:
     """Return the addresses that the VM's node has reported; none if the format is unknown."""
-    try:
-        found = json.loads(dict(vm.later).get(KEY, "[]"))
-    except (ValueError, RecursionError):
-        return ()
-    return tuple(each for each in found[:MOST] if isinstance(each, str)) if isinstance(found, list) else ()
+    return vm.later.addresses or ()

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from corolistener.core.model import need_texts
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.vm import Network, Vm
@@ -99,5 +100,5 @@ class Health:
         if not self.uplinks:
             return {}
         lost = dict(self.uplinks)
-        named = {f"{kind} {device}": device for device in lost for kind in ("bridge", "device")}
+        named = {need: device for device in lost for need in need_texts.of_link(device)}
         return named | {each.need: device for each in networks for device in each.devices if device in lost}

@@ -1,9 +1,8 @@
 """A VM's needs are the things that a node must provide for the VM, besides capacity and shared storage.
 
-A need is a string of the form `KIND NAME`, for example `bridge vmbr0`. The node that has the VM reads the needs from the
-definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger. Each node reports in advance
-which needs it cannot meet (`Capacity.lacks`), and which set of needs it has examined (`Health.examined`). An older daemon may
-send neither, and is assumed to meet all needs.
+The node that has the VM reads the needs from the definition and reports them in `Vm.later`. So every node knows the needs of
+all VMs in the ledger. Each node reports in advance which needs it cannot meet (`Capacity.lacks`), and which set of needs it has
+examined (`Health.examined`). An older daemon may send neither, and is assumed to meet all needs.
 
 Each node also gives each definition a trial start (effects/vm/trial). It reports the failures (`Capacity.refused`), and which
 definitions it has tried (`Health.tried`).
@@ -12,48 +11,35 @@ definitions it has tried (`Health.tried`).
 import hashlib
 import json
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from functools import lru_cache
 
-from corolistener.core.model import preferences
-from corolistener.core.model.later import Later
-from corolistener.core.model.vm import COPY_KEY, Refused, Vm
+from corolistener.core.model import need_texts
+from corolistener.core.model.later import changed, has, inheriting
+from corolistener.core.model.ties import Tie, TieCause, TieKind
+from corolistener.core.model.vm import Refused, Vm
+from corolistener.core.model.vm_later import NO_LOSSES, NO_NEEDS, Losses, Need, Needs, VmLater
 from corolistener.ids import NeedsId, VmName
 
-KEY = "needs"
-"""The key in `Vm.later` under which the needs are stored."""
-CPU_KEY = "cpu"
-"""The key in `Vm.later` for the CPU of the running instance. This CPU model is required only for a live migration: with
-libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
-LOSES_KEY = "loses"
-"""The key in `Vm.later` for what the VM may lose on another node, and runs without: `medium PATH` and `console ADDRESS`.
-It has DRIFTED after `vm start --force`, so that the master does not tie the VM again before it has left its node."""
-MEDIUM, CONSOLE = "medium ", "console "
-OWN = "its"
-"""The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
-copies this data to the destination.
-"""
-LOCAL_DISK, SAVED, NEWEST, LAST_DISKS = "its local disk", "its saved memory", "its newest definition", "its last disks"
-"""How some needs of kind OWN begin. LAST_DISKS: the VM's instance had other disks than its definition, so not even the VM's own
-node starts the VM (safety rule 15)."""
-DRIFTED = "its changes during the hold"
-UNWATCHED = "its possible changes during the hold (a keeper could not check)"
-ASTRAY = f"{LAST_DISKS} (it was changed during a hold)"
-ENDED_ASTRAY = f"{LAST_DISKS} (it was changed during an earlier hold)"
+LOCAL_DISK = TieKind.LOCAL_DISK
+SAVED = TieKind.SAVED
+NEWEST = TieKind.NEWEST
+LAST_DISKS = TieKind.LAST_DISKS
+VARIABLES = TieKind.VARIABLES
+TPM_STATE = TieKind.TPM_STATE
+STATE = (VARIABLES, TPM_STATE)
+_COPIED = frozenset(map(Tie, STATE))
+"""The ties that a current copy replaces."""
+DRIFTED = Tie(TieKind.CHANGES, TieCause.HOLD)
+UNWATCHED = Tie(TieKind.CHANGES, TieCause.UNWATCHED)
+ASTRAY = Tie(LAST_DISKS, TieCause.HOLD)
+ENDED_ASTRAY = Tie(LAST_DISKS, TieCause.EARLIER_HOLD)
 """Replaces ASTRAY when the node is back without the instance. The drift of a later hold says nothing about that."""
 OF_HOLDS = frozenset({DRIFTED, UNWATCHED, ASTRAY, ENDED_ASTRAY})
-"""The master adds these needs, and a report of the VM's node ends them (safety rule 51). Those that begin with LAST_DISKS
+"""The master adds these ties, and a report of the VM's node ends them (safety rule 51). Those of the kind LAST_DISKS
 need the report of an instance, or of a definition with other disks."""
-VARIABLES = "its firmware variables"
-TPM_STATE = "its TPM state"
-STATE = (VARIABLES, TPM_STATE)
-COPY = "corolistener 0.4.0 or later"
-"""The VM's node adds this need while its copies are current. The needs in STATE then do not count. They stay in the row,
-so that an earlier release never starts the VM elsewhere. A report of an earlier release drops COPY, and ties the VM again."""
-VOLUME = "volume "
-"""How the need for a volume begins. Only with `[vms] activation` does a VM have such needs (core/vms/activation)."""
-MIRROR = "mirror "
-"""How the need for a current copy of a mirror begins. No node examines it: core/mirrors/knowledge has the answer."""
+_LASTING = tuple(each.name for each in fields(VmLater) if each.name not in ("needs", "cpu", "loses", "prefer", "written"))
+"""The fields of `Vm.later` that a row keeps if a report lacks them."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
 these limits are ignored, so the VM may be placed on a node where it cannot start.
@@ -66,28 +52,32 @@ REFUSED_MOST = 2048
 OTHER_REASON = "see libvirt's log on that node"
 
 
-def stored(needs: Iterable[str], cpu: str = "", loses: Iterable[str] = ()) -> Later:
-    """Encode a VM's requirements (`needs`) for `Vm.later`. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
-    cut = {each[:LENGTH_MOST] if _kind(each) == OWN else each for each in needs}  # these protect data: never ignore them
-    found = sorted((each for each in cut if len(each) <= LENGTH_MOST), key=lambda each: (not _protects_data(each), each))
-    kept = [each for place, each in enumerate(found) if place < NEEDS_MOST or each.startswith(MIRROR)]
-    optional = {CPU_KEY: [cpu] if cpu else [], LOSES_KEY: sorted({each[:LENGTH_MOST] for each in loses})[:NEEDS_MOST]}
-    return (*((key, json.dumps(each)) for key, each in optional.items() if each), (KEY, json.dumps(sorted(kept))))
+def stored(needs: Iterable[Need], cpu: str = "", loses: Losses = NO_LOSSES) -> VmLater:
+    """Return `Vm.later` as a hypervisor reports it, within the limits."""
+    lost = sorted({each[:LENGTH_MOST] for each in need_texts.of_losses(loses)})[:NEEDS_MOST]
+    return VmLater(
+        needs=_limited(need_texts.read_needs(map(need_texts.of, needs))),
+        cpu=frozenset([cpu] if cpu else []),
+        loses=need_texts.read_losses(lost) if lost else None,
+    )
 
 
-def _protects_data(need: str) -> bool:
-    return _kind(need) == OWN or need.startswith(MIRROR)
+def _limited(needs: Needs) -> Needs:
+    """Ties and mirrors protect data, so they come first. A long tie is cut, and the number of mirrors has no limit."""
+    names = {each for each in need_texts.names_in(needs) if len(each) <= LENGTH_MOST}
+    mirrors = names.intersection(map(need_texts.mirror, needs.mirrors))
+    ties = {need_texts.of(each)[:LENGTH_MOST] for each in needs.ties}
+    ranked = sorted(ties | mirrors) + sorted(names - mirrors)
+    return need_texts.read_needs(mirrors.union(ranked[:NEEDS_MOST]))
 
 
-def updated(old: Later, reported: Later) -> Later:
+def updated(old: VmLater, reported: VmLater) -> VmLater:
     """Return `Vm.later`, updated from a report. Unknown keys are kept, because a report from an older daemon omits them."""
     if not reported:
         return _attended(old)
     if reported == old:
         return old
-    unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY, LOSES_KEY, preferences.KEY)}
-    told = {key: text for key, text in reported if key != COPY_KEY}
-    return tuple(sorted((unknown | told).items()))
+    return inheriting(reported, old, [name for name in _LASTING if name == "copy" or not has(reported, name)])
 
 
 def attended(vm: Vm) -> Vm:
@@ -95,85 +85,169 @@ def attended(vm: Vm) -> Vm:
     return replace(vm, later=_attended(vm.later))
 
 
-def _attended(later: Later) -> Later:
-    fields = dict(later)
-    for key in fields.keys() & {KEY, LOSES_KEY}:
-        listed = _read(fields[key])
-        if listed & OF_HOLDS:
-            fields[key] = json.dumps(sorted(listed - OF_HOLDS))
-    return tuple(fields.items())
+def _attended(later: VmLater) -> VmLater:
+    if later.needs is not None and later.needs.ties & OF_HOLDS:
+        later = changed(later, needs=later.needs._replace(ties=later.needs.ties - OF_HOLDS))
+    if later.loses is not None and later.loses.overruled & OF_HOLDS:
+        later = changed(later, loses=later.loses._replace(overruled=later.loses.overruled - OF_HOLDS))
+    return later
 
 
 def has_drifted(vm: Vm) -> bool:
     """Return whether a held node may have outdated the VM's row."""
-    return not OF_HOLDS.isdisjoint(needs_of(vm))
+    return not OF_HOLDS.isdisjoint(_listed(vm).ties)
 
 
-def of_holds(vm: Vm) -> frozenset[str]:
+def of_holds(vm: Vm) -> frozenset[Tie]:
     """Return what a hold has added to the VM's row, even if `vm start --force` has overruled it."""
-    return OF_HOLDS.intersection((*needs_of(vm), *loses(vm)))
+    return OF_HOLDS & (_listed(vm).ties | loses(vm).overruled)
 
 
-def losing(vm: Vm, what: str) -> Vm:
-    """Return the VM with one more thing that it may lose."""
-    fields = dict(vm.later)
-    fields[LOSES_KEY] = json.dumps(sorted({*loses(vm), what}))
-    return replace(vm, later=tuple(sorted(fields.items())))
+def loses(vm: Vm) -> Losses:
+    """Return what the VM may lose on another node."""
+    return vm.later.loses or NO_LOSSES
 
 
-@lru_cache(maxsize=1 << 14)
-def _read(text: str) -> frozenset[str]:
-    try:
-        found = json.loads(text)
-    except (ValueError, RecursionError):
-        return frozenset()
-    return frozenset(each for each in found if isinstance(each, str)) if isinstance(found, list) else frozenset()
+def losing(vm: Vm, tie: Tie) -> Vm:
+    """Return the VM with the note that an operator has overruled this tie."""
+    before = loses(vm)
+    return replace(vm, later=changed(vm.later, loses=before._replace(overruled=before.overruled | {tie})))
 
 
-def free_name(name: VmName) -> str:
-    """Return the requirement that no other VM on the node has this name. The master checks this for every VM and node."""
-    return f"name {name}"
+def _listed(vm: Vm) -> Needs:
+    return vm.later.needs or NO_NEEDS
 
 
-def needs_of(vm: Vm) -> frozenset[str]:
+def _needing(vm: Vm, needs: Needs) -> Vm:
+    return replace(vm, later=changed(vm.later, needs=needs))
+
+
+def needs_of(vm: Vm) -> frozenset[Need]:
     """Return what a VM requires from a node. The set is empty if nothing was reported, or if the format is unknown."""
-    return _counting(_listed(vm)) if vm.later else frozenset()
-
-
-def _listed(vm: Vm) -> frozenset[str]:
-    return _read(dict(vm.later).get(KEY, "[]"))
+    return _counting(vm.later.needs or NO_NEEDS)
 
 
 @lru_cache(maxsize=1 << 14)
-def _counting(needs: frozenset[str]) -> frozenset[str]:
-    return needs.difference(STATE) if COPY in needs else needs
+def _counting(needs: Needs) -> frozenset[Need]:
+    return need_texts.names_in(needs) | _binding(needs)
+
+
+def _binding(needs: Needs) -> frozenset[Tie]:
+    return needs.ties - _COPIED if needs.copied else needs.ties
+
+
+def own(vm: Vm, kind: TieKind | None = None) -> tuple[Tie, ...]:
+    """Return the VM's ties that count, sorted by their texts. With `kind`, return only the ties of that kind."""
+    needs = vm.later.needs
+    if needs is None or not needs.ties:
+        return ()
+    return tuple(sorted((each for each in _binding(needs) if kind in (None, each.kind)), key=need_texts.of))
+
+
+def resources_of(vm: Vm) -> frozenset[str]:
+    """Return the names of the bridges, networks, files and other resources that the VM needs."""
+    return _listed(vm).resources
+
+
+def volumes_of(vm: Vm) -> frozenset[str]:
+    """Return the paths of the volumes that must be active on the VM's node, and on no other node."""
+    return _listed(vm).volumes
+
+
+def mirrors_of(vm: Vm) -> frozenset[str]:
+    """Return the names of the VM's mirrors."""
+    return _listed(vm).mirrors
+
+
+def state_of(vm: Vm) -> list[TieKind]:
+    """Return the kinds in STATE of which the VM has a tie, whether it counts or not."""
+    kinds = [each.kind for each in _listed(vm).ties]
+    return [each for each in STATE if each in kinds]
+
+
+def is_copied(vm: Vm) -> bool:
+    """Return whether the VM's node has reported that the copies of its state are current."""
+    return _listed(vm).copied
 
 
 def with_state(vm: Vm, copied: bool, why: str) -> Vm:
-    """Return the VM with COPY if its state is `copied`. Otherwise its needs in STATE get the reason, if there is one."""
+    """Return the VM with whether its state is `copied`. If it is not, the ties get the reason, if there is one."""
     listed = _listed(vm)
-    state = listed.intersection(STATE)
+    state = listed.ties & _COPIED
     if not state:
         return vm
-    if copied:
-        return _needing(vm, listed | {COPY})
-    explained = {f"{each} (not copied: {why})" for each in state} if why else state
-    return _needing(vm, (listed - state - {COPY}) | explained)
+    ties = listed.ties
+    if why and not copied:
+        ties = (ties - state) | {Tie(each.kind, TieCause.NOT_COPIED, why) for each in state}
+    return _needing(vm, listed._replace(ties=ties, copied=copied))
 
 
-def state_of(vm: Vm) -> list[str]:
-    """Return the needs in STATE that the VM has, whether they count or not."""
-    return [each for each in STATE if _beginning(_listed(vm), each)]
+def with_copied(vm: Vm, state: Iterable[TieKind]) -> Vm:
+    """Return the VM with these kinds of state, whose copy counts as current."""
+    listed = _listed(vm)
+    return _needing(vm, listed._replace(ties=listed.ties.union(map(Tie, state)), copied=True))
 
 
-def loses(vm: Vm) -> list[str]:
-    """Return what the VM may lose on another node, sorted."""
-    return sorted(_read(dict(vm.later).get(LOSES_KEY, "[]")))
+def with_volumes(vm: Vm, paths: Collection[str]) -> Vm:
+    """Return the VM with additional volumes."""
+    listed = _listed(vm)
+    return _needing(vm, listed._replace(volumes=listed.volumes.union(paths))) if paths else vm
+
+
+def extended(vm: Vm, ties: Collection[Tie]) -> Vm:
+    """Return the VM with additional ties."""
+    listed = _listed(vm)
+    return _needing(vm, listed._replace(ties=listed.ties.union(ties))) if ties else vm
+
+
+def without(vm: Vm, ties: Iterable[Tie]) -> Vm:
+    """Return the VM without these ties."""
+    listed = _listed(vm)
+    return _needing(vm, listed._replace(ties=listed.ties.difference(ties)))
+
+
+def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
+    """Return a copy of the VM for planning a live migration. It has no ties, and also needs the resources in `more`."""
+    listed = _listed(vm)
+    needs = Needs(listed.resources | more, listed.volumes, listed.mirrors)
+    return vm if needs == listed else replace(vm, later=changed(vm.later, needs=needs, cpu=frozenset()))
+
+
+def live_needs(vm: Vm) -> frozenset[str]:
+    """Return the additional resources that the destination of a live migration must have."""
+    return _of_cpus(vm.later.cpu)
+
+
+@lru_cache(maxsize=1 << 10)
+def _of_cpus(cpus: frozenset[str]) -> frozenset[str]:
+    return frozenset[str]().union(*map(need_texts.of_cpu, cpus))
 
 
 def of_all(vms: Iterable[Vm]) -> frozenset[str]:
-    """Return the needs that every node examines, for a start or a live migration of these VMs."""
-    return frozenset[str]().union(*{each(vm) for vm in vms for each in (needs_of, live_needs)})
+    """Return the texts of the needs that every node examines, for a start or a live migration of these VMs."""
+    found = frozenset[Need]().union(*{each(vm) for vm in vms for each in (needs_of, live_needs)})
+    return frozenset(map(need_texts.of, found))
+
+
+@lru_cache(maxsize=1 << 14)
+def lacking(needs: frozenset[Need], lacks: frozenset[str]) -> frozenset[Need]:
+    """Return the needs that a node does not meet. `lacks` is the node's report. No other node than the VM's meets a tie."""
+    return frozenset(each for each in needs if isinstance(each, Tie) or each in lacks or need_texts.kind_of(each) in lacks)
+
+
+def first_lacking(needs: frozenset[Need], lacks: frozenset[str]) -> str | None:
+    """Return the text of the first need that a node does not meet, or None."""
+    missing = lacking(needs, lacks)
+    return min(map(need_texts.of, missing)) if missing else None
+
+
+def bounded(lacks: Iterable[str]) -> frozenset[str]:
+    """Return the unmet VM requirements (needs) for this node's report.
+
+    If there are too many, return only their kinds. The node is then assumed to meet no requirement of those kinds.
+    """
+    found = frozenset(lacks)
+    return found if len(found) <= LACKS_MOST else frozenset(map(need_texts.kind_of, found))
 
 
 def id_of(needs: frozenset[str]) -> NeedsId:
@@ -195,91 +269,3 @@ def by_reason(whys: Mapping[VmName, str]) -> Refused:
             why = OTHER_REASON
         names.setdefault(why, set()).add(name)
     return tuple((why, frozenset(names[why])) for why in sorted(names))
-
-
-def own(vm: Vm, beginning: str = OWN + " ") -> tuple[str, ...]:
-    """Return the VM's needs of kind OWN, sorted. `beginning` selects some of them, for example LOCAL_DISK."""
-    return _beginning(needs_of(vm), beginning) if vm.later else ()
-
-
-@lru_cache(maxsize=1 << 14)
-def _beginning(needs: frozenset[str], beginning: str) -> tuple[str, ...]:
-    return tuple(sorted(each for each in needs if each.startswith(beginning)))
-
-
-def volumes_of(vm: Vm) -> frozenset[str]:
-    """Return the paths of the volumes that must be active on the VM's node, and on no other node."""
-    return _subjects(needs_of(vm), VOLUME)
-
-
-def mirrors_of(vm: Vm) -> frozenset[str]:
-    """Return the names of the VM's mirrors."""
-    return _subjects(needs_of(vm), MIRROR)
-
-
-@lru_cache(maxsize=1 << 14)
-def _subjects(needs: frozenset[str], beginning: str) -> frozenset[str]:
-    return frozenset(each.removeprefix(beginning) for each in needs if each.startswith(beginning))
-
-
-def extended(vm: Vm, more: Collection[str]) -> Vm:
-    """Return the VM with additional needs."""
-    return _needing(vm, _listed(vm).union(more)) if more else vm
-
-
-def without(vm: Vm, needs: Iterable[str]) -> Vm:
-    """Return the VM without these needs."""
-    return _needing(vm, _listed(vm).difference(needs))
-
-
-def _needing(vm: Vm, needs: Iterable[str]) -> Vm:
-    return replace(vm, later=tuple(sorted((dict(vm.later) | {KEY: json.dumps(sorted(needs))}).items())))
-
-
-@lru_cache(maxsize=1 << 10)
-def of_cpu(cpu: str) -> frozenset[str]:
-    """Convert a CPU description (`MODEL -DISABLED +REQUIRED ...`) to requirements for a node.
-
-    Each required feature is a separate requirement, so that an error message can name the missing feature.
-    """
-    words = cpu.split()
-    model = " ".join(("cpu", *(word for word in words if not word.startswith("+"))))
-    return frozenset([model, *(f"cpu-feature {word[1:]}" for word in words if word.startswith("+"))] if words else [])
-
-
-def live_needs(vm: Vm) -> frozenset[str]:
-    """Return the additional requirements that the destination of a live migration must meet."""
-    return _of_cpus(dict(vm.later).get(CPU_KEY, "[]"))
-
-
-@lru_cache(maxsize=1 << 10)
-def _of_cpus(text: str) -> frozenset[str]:
-    return frozenset[str]().union(*map(of_cpu, _read(text)))
-
-
-@lru_cache(maxsize=1 << 14)
-def lacking(needs: frozenset[str], lacks: frozenset[str]) -> frozenset[str]:
-    """Return the VM requirements (`needs`) that a node does not meet. `lacks` is the node's report of what it lacks. Needs of
-    kind OWN are always returned, because only the VM's current node meets them.
-    """
-    return frozenset(each for each in needs if each in lacks or _kind(each) in lacks or _kind(each) == OWN)
-
-
-def bounded(lacks: Iterable[str]) -> frozenset[str]:
-    """Return the unmet VM requirements (needs) for this node's report.
-
-    If there are too many, return only their kinds. The node is then assumed to meet no requirement of those kinds.
-    """
-    found = frozenset(lacks)
-    return found if len(found) <= LACKS_MOST else frozenset(map(_kind, found))
-
-
-def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
-    """Return a copy of the VM for planning a live migration. Requirements of kind OWN are removed, and `more` is added."""
-    needs = needs_of(vm)
-    kept = {each for each in needs if _kind(each) != OWN and each != COPY} | more
-    return vm if kept == needs else _needing(replace(vm, later=tuple(each for each in vm.later if each[0] != CPU_KEY)), kept)
-
-
-def _kind(need: str) -> str:
-    return need.partition(" ")[0]

@@ -7,73 +7,47 @@ The origin is stored in `Vm.later`, together with the definition that it is abou
 without knowing the origin. The origin is then void.
 """
 
-import json
 from dataclasses import replace
-from functools import lru_cache
-from typing import NamedTuple
 
-from corolistener.core.model.later import Later
+from corolistener.core.model.later import changed, has
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import Origin, VmLater
 from corolistener.ids import NodeId
 
-KEY = "origin"
-SEEN_KEY = "disks"
-"""The key under which a hypervisor reports a fingerprint of the definition's disks. `stamped` turns this into an origin."""
 SHORT = 16
 """The number of characters of a checksum that an origin keeps."""
 
 
-class Origin(NamedTuple):
-    """`disks`: the fingerprint of the disks in the newest definition on `node`; '' if an operator allows any disks."""
-
-    node: NodeId
-    disks: str
-
-
-def seen(later: Later, disks: str) -> Later:
+def seen(later: VmLater, disks: str) -> VmLater:
     """Return `later` as a hypervisor reports it for a definition whose disks have the fingerprint `disks`."""
-    return tuple(sorted((*later, (SEEN_KEY, disks))))
+    return changed(later, disks=disks)
 
 
 def stamped(vm: Vm, node: NodeId, definition: str) -> Vm:
     """Return a VM that the hypervisor of `node` has reported, with its origin. `definition`: what the VM's row will name."""
-    disks = dict(vm.later).get(SEEN_KEY)
-    return vm if disks is None else replace(vm, later=_with(vm.later, node, definition, disks))
+    disks = vm.later.disks
+    return vm if disks is None else _with(vm, Origin(node, definition[:SHORT], disks))
 
 
 def with_any_disks(vm: Vm) -> Vm:
     """Return a VM that may start from its stored definition, even if the VM last had other disks."""
     found = of(vm)
-    return vm if found is None else replace(vm, later=_with(vm.later, found.node, vm.definition, ""))
+    return vm if found is None else _with(vm, found._replace(disks=""))
 
 
-@lru_cache(maxsize=1 << 12)
-def _with(later: Later, node: NodeId, definition: str, disks: str) -> Later:
-    kept = [pair for pair in later if pair[0] not in (KEY, SEEN_KEY)]
-    return tuple(sorted((*kept, (KEY, json.dumps([node, definition[:SHORT], disks])))))
+def _with(vm: Vm, origin: Origin) -> Vm:
+    return replace(vm, later=changed(vm.later, origin=origin, disks=None))
 
 
 def recorded(vm: Vm) -> bool:
     """Return whether the VM has an origin, even a void one. The rows that only older daemons have reported have no origin."""
-    return KEY in dict(vm.later)
+    return has(vm.later, "origin")
 
 
 def of(vm: Vm) -> Origin | None:
     """Return the origin of the VM's definition, or None if the origin is unknown or void."""
-    return _read(text, vm.definition[:SHORT]) if vm.later and (text := dict(vm.later).get(KEY)) else None
-
-
-@lru_cache(maxsize=1 << 14)
-def _read(text: str, definition: str) -> Origin | None:
-    try:
-        found = json.loads(text)
-    except (ValueError, RecursionError):
-        return None
-    match found:
-        case [int(node), str(about), str(disks), *_] if about == definition:
-            return Origin(NodeId(node), disks)
-        case _:
-            return None
+    found = vm.later.origin
+    return found if found is not None and found.definition == vm.definition[:SHORT] else None
 
 
 def is_at(vm: Vm, node: NodeId) -> bool:

@@ -8,11 +8,14 @@ of any partition that has lost quorum. So the highest version in a quorum contai
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
-from corolistener.core.model import needs, preferences, wish
+from corolistener.core.model import needs
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.later import Extra, Later
-from corolistener.core.model.vm import COPY_KEY, Vm
+from corolistener.core.model.later import AsWritten, Extra, Later, has
+from corolistener.core.model.preferences import Marks
+from corolistener.core.model.vm import Vm
+from corolistener.core.model.wish import TermWish
 from corolistener.ids import NodeId, VmName
 
 NO_NODE = NodeId(0)
@@ -57,6 +60,42 @@ def same_term(one: Version, other: Version) -> bool:
     return (one.seq, one.term, one.opener) == (other.seq, other.term, other.opener)
 
 
+class MoveId(NamedTuple):
+    """Tells a move from the VM's other moves: the row's `generation` and `to` while it lasts."""
+
+    generation: int
+    to: NodeId
+
+
+class UserJob(NamedTuple):
+    """A move that a user has begun, and the hypervisor's job that carries it out."""
+
+    move: MoveId
+    job: str
+
+
+@dataclass(frozen=True, slots=True)
+class RowLater:
+    """The type of `Placed.later`. Set fields with `later.changed`, not with `replace`.
+
+    - `wish`: what an operator wants of the VM (core/ledger/wishes).
+    - `adopted`: the ledger version to which the row was added, until the VM's node has stored that (core/ledger/adopted).
+    - `series`: a name for the ledger version that got the VM's first copy (core/ledger/copies).
+    - `cancelled_by`: the operator who has cancelled the move.
+    - `abandoned`: the move whose target must destroy what has arrived.
+    - `jobs`: the user's move. The format allows several, but no release writes more than one.
+    """
+
+    wish: TermWish | None = None
+    marks: Marks = Marks()
+    adopted: Version | None = None
+    series: str = ""
+    cancelled_by: str | None = None
+    abandoned: MoveId | None = None
+    jobs: tuple[UserJob, ...] = ()
+    written: AsWritten = AsWritten()
+
+
 @dataclass(frozen=True, slots=True)
 class Placed:
     """A ledger row that assigns `vm` to `node`.
@@ -79,7 +118,7 @@ class Placed:
     live: bool = True
     tried: tuple[NodeId, ...] = ()
     asked: bool = False
-    later: Later = ()
+    later: RowLater = RowLater()
 
     @property
     def relocatable(self) -> bool:
@@ -304,11 +343,11 @@ class Ledger:
             self.frozen.add(name)
         if row.to:
             self.moving.add(name)
-        if preferences.of(row.vm).failback or preferences.marks(row.later).home:
+        if row.vm.later.prefer.failback or row.later.marks.home:
             self.returning.add(name)
-        if COPY_KEY in dict(row.vm.later):
+        if has(row.vm.later, "copy"):
             self.copied.add(name)
-        if wish.KEY in dict(row.later):
+        if has(row.later, "wish"):
             self.wished.add(name)
         if needs.of_holds(row.vm):
             self.drifted.add(name)

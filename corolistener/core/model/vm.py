@@ -2,11 +2,9 @@
 
 from dataclasses import dataclass
 
-from corolistener.core.model.later import Later
+from corolistener.core.model.vm_later import NOTHING, VmLater
 from corolistener.ids import NodeId, VmName
 
-COPY_KEY = "copy"
-"""The key in `Vm.later` for the copy of the VM's belongings. Only the master writes it; no report changes it."""
 Refused = tuple[tuple[str, frozenset[VmName]], ...]
 """The reasons for which trial starts have failed on a node, each with its VMs."""
 
@@ -36,7 +34,7 @@ class Vm:
     nodes: frozenset[NodeId] | None = None
     definition: str = ""
     uuid: str = ""
-    later: Later = ()
+    later: VmLater = NOTHING
 
     def is_same(self, uuid: str) -> bool:
         """Return whether an instance with this UUID can be this VM. An unknown UUID matches any VM."""
@@ -47,7 +45,7 @@ class Vm:
 class Network:
     """What an active network of libvirt is on one node.
 
-    - `need`: how VMs name it (core/model/needs), such as `network default`.
+    - `need`: how VMs name it (core/model/need_texts), such as `network default`.
     - `devices`: the bridge, or the cards, through which it reaches other hosts.
     - `local`: its mode if it ends at the host (nat, route, open or isolated); else ''.
     """

@@ -3,9 +3,6 @@
 from enum import Enum
 from typing import NamedTuple
 
-KEY = "wish"
-"""The key in `Placed.later`."""
-
 
 class Goal(Enum):
     """The values are stored in the ledger."""
@@ -38,3 +35,12 @@ class Wish(NamedTuple):
         `asked`: its shutdown has begun. A revert, and a reboot on Xen, lose the label but call nothing off.
         """
         return bool(label) or asked or not self.labelled
+
+
+class TermWish(NamedTuple):
+    """A wish as a row stores it, with the ledger's term in which it counts."""
+
+    wish: Wish
+    seq: int
+    term: int
+    opener: str

@@ -6,7 +6,7 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
-from corolistener.core.model import needs
+from corolistener.core.model import need_texts, needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Goal
 from corolistener.core.operators import start_requests
@@ -42,7 +42,7 @@ def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission
         return start_requests.decided(s, row, StartRequest(name), admission)
     if disks := needs.own(row.vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', name)}` on {node}"
-        raise Refusal("disks", f"{name} would not start again, because its definition lacks {', '.join(disks)}: {mend}")
+        raise Refusal("disks", f"{name} would not start again, because its definition lacks {need_texts.listed(disks)}: {mend}")
     if any(not each.vm for each in storage.lost(s, row.vm, row.node)):
         mend = f"`{commands.about_vm('relocate', name)}` restarts it on another node"
         raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")

@@ -11,8 +11,10 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from corolistener.core.model.needs import MIRROR, free_name, lacking, mirrors_of, needs_of, own
+from corolistener.core.model.need_texts import free_name, mirror
+from corolistener.core.model.needs import first_lacking, lacking, mirrors_of, needs_of, own
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm_later import Need
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.ids import NodeId, VmName
 
@@ -131,10 +133,10 @@ class Mirrored(Constraint[frozenset[str]]):
         return frozenset[str]().union(*map(mirrors_of, vms))
 
     def excludes(self, wants: frozenset[str], room: Room) -> str | None:
-        return min((name for name in wants if MIRROR + name in room.lacks), default=None)
+        return min((name for name in wants if mirror(name) in room.lacks), default=None)
 
 
-class Needs(Constraint[frozenset[str]]):
+class Needs(Constraint[frozenset[Need]]):
     """The node must provide what the VMs' definitions require: bridges, files, a machine type (core/model/needs)."""
 
     obstacle = Obstacle.NEED
@@ -142,11 +144,11 @@ class Needs(Constraint[frozenset[str]]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         self._lacks = frozenset[str]().union(*(each.lacks for each in nodes))
 
-    def wants(self, vms: Sequence[Vm]) -> frozenset[str]:
-        return frozenset[str]().union(*(lacking(needs_of(vm), self._lacks) for vm in vms))
+    def wants(self, vms: Sequence[Vm]) -> frozenset[Need]:
+        return frozenset[Need]().union(*(lacking(needs_of(vm), self._lacks) for vm in vms))
 
-    def excludes(self, wants: frozenset[str], room: Room) -> str | None:
-        return min(lacking(wants, room.lacks), default=None)
+    def excludes(self, wants: frozenset[Need], room: Room) -> str | None:
+        return first_lacking(wants, room.lacks)
 
 
 class Trial(Constraint[frozenset[tuple[NodeId, str]]]):

@@ -2,10 +2,11 @@
 
 from dataclasses import replace
 
-from corolistener.core.model import needs, origin
+from corolistener.core.model import need_texts, needs, origin
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import copy_of, with_copy
 from corolistener.core.model.migration.outside import Mark
+from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
@@ -20,12 +21,13 @@ def advice(vm: Vm, node: str) -> str:
         return about_leaving(vm, mark)
     if last := needs.own(vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', vm.name)}` on {node}, or {force} starts it as defined"
-        return f"its definition does not have {', '.join(last)}: {mend}"
+        return f"its definition does not have {need_texts.listed(last)}: {mend}"
     if needs.own(vm, needs.SAVED):
         use = commands.virsh("start", vm.name)
-        return f"only {node} has {needs.SAVED}: there, `{use}` continues with it; {force} discards it and boots the VM"
+        saved = need_texts.of(Tie(needs.SAVED))
+        return f"only {node} has {saved}: there, `{use}` continues with it; {force} discards it and boots the VM"
     if data := needs.own(vm):
-        return f"only {node} has {', '.join(data)}: bring {node} back, or {_way_out(vm, force)}"
+        return f"only {node} has {need_texts.listed(data)}: bring {node} back, or {_way_out(vm, force)}"
     return ""
 
 
@@ -44,15 +46,17 @@ def _way_out(vm: Vm, force: str) -> str:
         return f"`{commands.about_vm('start --blank-state', vm.name)}` starts it {blank}"
     if needs.has_drifted(vm):
         return f"{force} starts it as it was defined before the hold, perhaps from outdated disks or state"
-    if all(each.startswith(needs.STATE) for each in needs.own(vm)):
+    if all(each.kind in needs.STATE for each in needs.own(vm)):
         return f"{force} starts it from the last copy, which may be outdated"
     return f"{force} starts it from its last stored definition, whose disks may be outdated"
 
 
 def blank_state(vm: Vm) -> str:
     """Return what a start on another node means for a VM whose state has no copy, or ''."""
-    state = needs.state_of(vm) if copy_of(vm) is None else []
-    return f"with blank state in place of {' and '.join(state)}; an encrypted disk may stay locked" if state else ""
+    if copy_of(vm) is not None or not needs.state_of(vm):
+        return ""
+    state = need_texts.listed(map(Tie, needs.state_of(vm)), " and ")
+    return f"with blank state in place of {state}; an encrypted disk may stay locked"
 
 
 def overruled(vm: Vm, blank: bool = False) -> Vm:
@@ -61,8 +65,8 @@ def overruled(vm: Vm, blank: bool = False) -> Vm:
     if blank:
         vm = with_copy(vm, None)
     freed = needs.migrating(vm)
-    if copy_of(vm) is not None and needs.COPY in needs.needs_of(vm):
-        freed = needs.extended(freed, [needs.COPY, *needs.state_of(vm)])
+    if copy_of(vm) is not None and needs.is_copied(vm):
+        freed = needs.with_copied(freed, needs.state_of(vm))
     if needs.has_drifted(vm):
         freed = needs.losing(freed, needs.DRIFTED)
     return replace(origin.with_any_disks(freed), nodes=nodes)

@@ -10,7 +10,7 @@ from corolistener.core.ledger import member_reports, state_disk, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
-from corolistener.core.model import needs
+from corolistener.core.model import need_texts, needs
 from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
@@ -48,7 +48,7 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
 
 def _too_old(protocol: int) -> frozenset[str]:
     """Return the needs that a member of this level does not meet, and does not know."""
-    return frozenset({needs.COPY}) if protocol < COPIES_SINCE else NONE
+    return frozenset({need_texts.COPIES}) if protocol < COPIES_SINCE else NONE
 
 
 def _unwritable(s: MirrorsScope) -> Collection[NodeId]:
@@ -70,13 +70,13 @@ def _cut_off(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
 
 
 def _taken(s: MirrorsScope, said: Inventory, quick: bool) -> frozenset[str]:
-    """Return the VM names that are already in use on a member, each as the unmet requirement `needs.free_name`.
+    """Return the VM names that are already in use on a member, each as the unmet requirement `need_texts.free_name`.
 
     A name from the ledger is in use if a different VM with that name runs or is defined on the member."""
     rows = s.replica.ledger.placements
     running = () if quick else (each.vm for each in said.instances)
     taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.is_same(vm.uuid)}
-    return frozenset(map(needs.free_name, taken.union(name for name, _ in said.blocked)))
+    return frozenset(map(need_texts.free_name, taken.union(name for name, _ in said.blocked)))
 
 
 def occupied(s: MirrorsScope, without: Collection[VmName] = ()) -> list[Placement]:

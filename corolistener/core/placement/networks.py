@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from corolistener.answers import vms as answers
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.needs import needs_of
+from corolistener.core.model.needs import resources_of
 from corolistener.core.model.vm import Network, Vm
 from corolistener.core.placement import planner
 from corolistener.ids import NodeId
@@ -30,7 +30,7 @@ def meanings(s: LedgerScope) -> Meanings:
 
 def of_vm(known: Meanings, vm: Vm) -> list[answers.Network]:
     """Return the networks that the VM uses."""
-    return [each for need in sorted(known.keys() & needs_of(vm)) for each in known[need]]
+    return [each for need in sorted(known.keys() & resources_of(vm)) for each in known[need]]
 
 
 def local(s: LedgerScope) -> list[answers.LocalNetwork]:
@@ -40,7 +40,7 @@ def local(s: LedgerScope) -> list[answers.LocalNetwork]:
         return []
     users = defaultdict[str, list[Vm]](list)
     for row in s.replica.ledger.placements.values():
-        for need in needs_of(row.vm) if row.on else ():
+        for need in resources_of(row.vm) if row.on else ():
             users[need].append(row.vm)
     return [_with_users(each, users[each["need"]]) for each in ending if users[each["need"]]]
 
@@ -49,7 +49,7 @@ def crossed(s: LedgerScope, placements: Iterable[planner.Placement]) -> list[ans
     """Return those of `local` that a VM would leave or enter by these placements."""
     ends = defaultdict[str, set[NodeId]](set)
     for each in placements:
-        for need in needs_of(each.vm):
+        for need in resources_of(each.vm):
             ends[need] |= {s.replica.ledger.placements[each.vm.name].node, each.node}
     return [each for each in local(s) if not ends[each["need"]].isdisjoint(each["nodes"])]
 

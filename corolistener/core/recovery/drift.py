@@ -13,6 +13,7 @@ from corolistener.core.model import needs, origin
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
 from corolistener.core.model.levels import DRIFT_SINCE
 from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.model.ties import Tie
 from corolistener.core.recovery import adoption
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId
@@ -33,13 +34,13 @@ def next_rows(s: RecoveryScope, now: Instant) -> Rows:
 
 def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: set[NodeId]) -> Placed | None:
     """Return the row with other ties, or None. `heard`: the nodes whose drift is current."""
-    if needs.DRIFTED in needs.loses(row.vm):
+    if needs.DRIFTED in needs.loses(row.vm).overruled:
         return _after_force(s, row)
     nodes = _unattended(s, row)
     if not nodes:
         return _on_member(s, row)
     ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
-    before = needs.needs_of(row.vm) & needs.OF_HOLDS
+    before = needs.OF_HOLDS.intersection(needs.own(row.vm))
     ties |= before & {needs.ENDED_ASTRAY}
     if needs.ASTRAY in before and any(tag_of(row.vm.name) in drifts[node].stopped for node in nodes):
         ties = {needs.ASTRAY} | (ties - {needs.DRIFTED})  # the keeper forgets the disks of an ended instance that is tied
@@ -50,7 +51,7 @@ def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: 
     return _with_ties(row, ties)
 
 
-def _with_ties(row: Placed, ties: Collection[str]) -> Placed:
+def _with_ties(row: Placed, ties: Collection[Tie]) -> Placed:
     return replace(row, vm=needs.extended(needs.attended(row.vm), ties))
 
 
@@ -92,11 +93,11 @@ def _unattended(s: RecoveryScope, row: Placed) -> list[NodeId]:
     return [node for node in nodes if not presence.here(s, node)]
 
 
-def _tie(row: Placed, node: NodeId, drift: Drift) -> str:
-    """Return the need that follows from a node's drift, or ''."""
+def _tie(row: Placed, node: NodeId, drift: Drift) -> Tie | None:
+    """Return the tie that follows from a node's drift, or None."""
     tag = tag_of(row.vm.name)
     if tag not in drift.changed:
-        return needs.UNWATCHED if drift.unknown else ""
+        return needs.UNWATCHED if drift.unknown else None
     if tag in drift.astray:
         return needs.ASTRAY
     if origin.is_elsewhere(row.vm, node):

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from corolistener.core.model import preferences
+from corolistener.core.model.later import changed
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.preferences import Marks
 from corolistener.core.model.rows import Placed
@@ -16,7 +17,7 @@ STAY = ("stay", "true")
 
 def marked(row: Placed, marks: Marks) -> Placed:
     """Return the row with these marks."""
-    return row if marks == preferences.marks(row.later) else replace(row, later=preferences.marked(row.later, marks))
+    return row if marks == row.later.marks else replace(row, later=changed(row.later, marks=marks))
 
 
 def displaced(s: RecoveryScope, row: Placed) -> Placed:
@@ -24,7 +25,8 @@ def displaced(s: RecoveryScope, row: Placed) -> Placed:
 
     A VM that has a home already keeps it, because a rolling reboot may move a VM several times.
     """
-    marks, closed = preferences.marks(row.later), s.replica.ledger.maintenance.get(row.node)
+    marks = row.later.marks
+    closed = s.replica.ledger.maintenance.get(row.node)
     planned = closed is not None and (closed.drained or bool(closed.incarnation)) and STAY not in closed.later
     home = marks.home if marks.home != row.node else NodeId(0)
     if not home and planned and s.config.vms.voluntary.returns and s.group.level >= VOLUNTARY_SINCE:
@@ -43,7 +45,7 @@ def ordered(s: RecoveryScope, row: Placed) -> Placed:
 def away_from(s: RecoveryScope, node: NodeId) -> list[Placed]:
     """Return the VMs whose home is this node."""
     rows = (s.replica.ledger.placements[name] for name in sorted(s.replica.ledger.returning))
-    return [row for row in rows if preferences.marks(row.later).home == node]
+    return [row for row in rows if row.later.marks.home == node]
 
 
 def staying(rows: Iterable[Placed]) -> tuple[Placed, ...]:
@@ -56,7 +58,7 @@ def outdated(s: RecoveryScope) -> tuple[Placed, ...]:
     found = []
     for name in sorted(s.replica.ledger.returning):
         row = s.replica.ledger.placements[name]
-        home, held, failures = preferences.marks(row.later)
+        home, held, failures = row.later.marks
         better = not held and preferences.score(row.vm, row.node) > preferences.score(row.vm, home)
         if home and not row.to and (home == row.node or better or s.entry(home) is None):
             found.append(marked(row, Marks(held=held and home == row.node, failures=failures)))

@@ -91,7 +91,7 @@ def _wanted(s: RecoveryScope) -> bool:
     for name in s.replica.ledger.returning:
         row = s.replica.ledger.placements[name]
         scores = preferences.of(row.vm).scores
-        if row.vm.together or preferences.marks(row.later).home or scores.get(row.node, 0) < max(scores.values(), default=0):
+        if row.vm.together or row.later.marks.home or scores.get(row.node, 0) < max(scores.values(), default=0):
             return True
     return s.config.vms.voluntary.balance != "off"
 
@@ -114,7 +114,7 @@ def _residents(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
     present = set(s.group.present)
     for row in s.replica.ledger.placements.values():
         if row.on and (node := row.to or row.node) in present:
-            home, held, _ = preferences.marks(row.later)
+            home, held, _ = row.later.marks
             fixed = bool(unmovable(s, row))
             yield row, Resident(row.vm if fixed else inputs.leaving(s, row), node, fixed, False, row.tried, home, held)
 
@@ -122,7 +122,7 @@ def _residents(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
 def _paced(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
     """Return the VM as an automatic plan sees it."""
     name, pacing = row.vm.name, s.planning.pacing
-    waits = name in pacing.back_off or preferences.marks(row.later).failures >= FAILURES_MOST
+    waits = name in pacing.back_off or row.later.marks.failures >= FAILURES_MOST
     return resident._replace(fixed=resident.fixed or waits, rests=resident.held or name in pacing.rests)
 
 
@@ -158,7 +158,7 @@ def _begun(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows
     for row in rows:
         to = choices.chosen(s.out, Placement(row.vm, first.to), first.cause)
         moved = replace(migration.move(s, row, to, live=True), tried=row.tried)
-        moving.append(homes.marked(moved, preferences.marks(row.later)))
+        moving.append(homes.marked(moved, row.later.marks))
     return Rows(placed=tuple(moving), extras=(agenda._replace(begun=True).row(),))
 
 
@@ -180,7 +180,7 @@ def _ended(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
     for name, source in first.vms:
         if (row := s.replica.ledger.placements.get(name)) is None:
             continue
-        marks = preferences.marks(row.later)
+        marks = row.later.marks
         if row.node == first.to:
             pacing.rests[name] = Instant(now + REST * hold_off_ms)
             marks = marks._replace(failures=0)
@@ -207,7 +207,7 @@ def cancelled(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM whose migration an operator cancels. If the move was automatic, it is not tried again."""
     agenda = agenda_of(s.replica.ledger)
     automatic = agenda.begun and not agenda.by and row.vm.name in dict(agenda.moves[0].vms)
-    return homes.marked(row, preferences.marks(row.later)._replace(failures=FAILURES_MOST)) if automatic else row
+    return homes.marked(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
 
 
 def released(s: RecoveryScope, names: Iterable[VmName], keep_held: bool = False) -> tuple[Placed, ...]:
@@ -216,7 +216,7 @@ def released(s: RecoveryScope, names: Iterable[VmName], keep_held: bool = False)
     for name in sorted(names):
         s.planning.pacing.back_off.pop(name, None)
         if (row := s.replica.ledger.placements.get(name)) is not None:
-            marks = preferences.marks(row.later)
+            marks = row.later.marks
             if (new := homes.marked(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
                 found.append(new)
     return tuple(found)

@@ -289,7 +289,7 @@ def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent
     if not config.releases and any(config.locked_ms(vm.storages) == UNTIL_BOOT for vm in vms):
         found.append(_gap(Lack.LOCKS))
     old = [node for node in targets if peers[node].protocol < CONSOLES_SINCE]
-    if old and any(each.startswith(needs.CONSOLE) for vm in vms for each in needs.loses(vm)):
+    if old and any(needs.loses(vm).consoles for vm in vms):
         found.append(_gap(Lack.CONSOLE, old))
     if lacking := _without_definition(s, vms):
         found.append(_gap(Lack.DEFINITION, lacking))

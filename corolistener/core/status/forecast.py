@@ -9,8 +9,9 @@ from corolistener.core.hold.shown import endangered, held_nodes
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
-from corolistener.core.model import needs
+from corolistener.core.model import need_texts, needs
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
 from corolistener.core.placement import inputs, networks, planner
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.placement.obstacles import Obstacle, Refusal, listed
@@ -129,5 +130,10 @@ def _placement(placement: planner.Placement, source: NodeId) -> Placement:
         "reason": reason.choice.value if reason is not None else "",
         "joined": reason.joined if reason is not None else "",
         "left_mib": reason.left_kib // 1024 if reason is not None else 0,
-        "loses": [each for each in needs.loses(placement.vm) if each != needs.DRIFTED],
+        "loses": _loses(placement.vm),
     }
+
+
+def _loses(vm: Vm) -> list[str]:
+    losses = needs.loses(vm)
+    return need_texts.of_losses(losses._replace(overruled=losses.overruled - {needs.DRIFTED}))

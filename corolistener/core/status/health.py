@@ -56,7 +56,7 @@ def _lost_uplinks(s: StatusScope, node: NodeId, most: int | None) -> list[LostUp
     report, users = s.group.peers[node].health, dict[str, list[str]]()
     cut_off = s.group.peers[node].cut_off
     for name, row in s.replica.ledger.placements.items() if cut_off else ():
-        for device in {cut_off[need] for need in needs.needs_of(row.vm) & cut_off.keys()}:
+        for device in {cut_off[need] for need in needs.resources_of(row.vm) & cut_off.keys()}:
             users.setdefault(device, []).extend([name] * (row.on and row.node == node))
     return [
         {"node": node, "device": device, "why": why, "count": len(users[device]), "vms": sorted(users[device])[:most]}

@@ -19,7 +19,8 @@ from corolistener.ids import NodeId, VmName
 
 def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
     """Return where a VM would like to run. `found`: the rules against which it runs."""
-    (scores, failback), marks = preferences.of(row.vm), preferences.marks(row.later)
+    scores, failback = preferences.of(row.vm)
+    marks = row.later.marks
     return {
         "prefer": [{"node": node, "score": scores[node]} for node in sorted(scores, key=lambda node: -scores[node])],
         "failback": failback,

@@ -11,7 +11,7 @@ from corolistener.core.mirrors import dependence
 from corolistener.core.model import arming
 from corolistener.core.model.migration import outside
 from corolistener.core.model.mirrors import shares_of
-from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
+from corolistener.core.model.needs import LAST_DISKS, first_lacking, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
@@ -86,7 +86,7 @@ def _plain(s: StatusScope, members: MemberReports) -> set[VmName]:
         report = reports.get(row.node) if len(reports) == 1 else None
         if report is None or report.state is not running or report.unkept or report.stuck or report.unmanaged or row.frozen:
             continue
-        if row.vm.storages <= shared and not (row.vm.later and lacking(needs_of(row.vm), lacks)):
+        if row.vm.storages <= shared and not (row.vm.later.needs and lacking(needs_of(row.vm), lacks)):
             found.add(name)
     return found - members.troubles.keys() - members.others.keys() - members.failed_trials.keys()
 
@@ -153,11 +153,11 @@ def lacks_of(row: Placed, members: MemberReports) -> list[Lack]:
     failed = members.failed_trials.get(row.vm.name, {})
     if not needs and not failed:
         return []
-    others = ((node, lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
+    others = ((node, first_lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
     found: list[Lack] = []
     for node, missing in others:
-        if missing:
-            found.append({"node": node, "need": min(missing)})
+        if missing is not None:
+            found.append({"node": node, "need": missing})
         elif node in failed:
             found.append({"node": node, "need": f"a successful trial start ({failed[node]})"})
     return found

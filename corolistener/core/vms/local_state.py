@@ -5,10 +5,11 @@ from enum import Enum
 
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.memo import LastSeen, Memo
-from corolistener.core.model.migration.belongings import Copies, Copy
+from corolistener.core.model.migration.belongings import Copies
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Version
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.actions import (
     EndIsolation,
     FetchCopy,

@@ -8,6 +8,7 @@ from corolistener.core.model import needs, origin
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Ledger, Placed
+from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Key, Vm
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
@@ -27,7 +28,7 @@ def described(report: Report, row: Placed | None, me: NodeId) -> Report:
     if row is None or not (report.unkept or report.unmanaged) or needs.own(vm, needs.LOCAL_DISK):
         return replace(report, vm=vm)
     older = needs.own(row.vm, needs.NEWEST) or _other_disks(replace(vm, definition=named), row.vm)
-    return replace(report, vm=needs.extended(vm, [needs.NEWEST] if older else []))
+    return replace(report, vm=needs.extended(vm, [Tie(needs.NEWEST)] if older else []))
 
 
 def _other_disks(vm: Vm, before: Vm) -> bool:
@@ -85,7 +86,8 @@ def _newer(
         vm = replace(vm, definition=row.vm.definition)
     report = described(replace(found, vm=vm, unkept=unkept.get(vm.name, "")), row, me)
     unsettled = () if _other_disks(report.vm, row.vm) else needs.own(row.vm, needs.LAST_DISKS)
-    return replace(report, vm=needs.extended(report.vm, [*unsettled, *[needs.SAVED] * asleep]))
+    memory = [Tie(needs.SAVED)] if asleep else []
+    return replace(report, vm=needs.extended(report.vm, [*unsettled, *memory]))
 
 
 def differs(vm: Vm, known: Vm) -> bool:

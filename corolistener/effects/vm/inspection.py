@@ -7,10 +7,12 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.core.model import mirrors, origin, preferences
-from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, MIRROR, TPM_STATE, VOLUME, extended, stored
+from corolistener.core.model import mirrors, need_texts, origin, preferences
+from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, TPM_STATE, stored, with_volumes
 from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
+from corolistener.core.model.ties import Tie, TieCause
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import Losses, Need
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
@@ -168,8 +170,8 @@ def survey(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
 
 def _uncopied(written: Content, live: Content, rules: Rules) -> str:
     """Return the state on this node that the cluster does not copy, in words."""
-    copied = {kind.need for content in (written, live) for kind in copied_places(content, rules)}
-    return " and ".join(sorted(set(_own_state(written, live, rules)) - copied))
+    copied = {Tie(kind.need) for content in (written, live) for kind in copied_places(content, rules) if kind.need}
+    return " and ".join(sorted(map(need_texts.of, set(_own_state(written, live, rules)) - copied)))
 
 
 def stamp_now(driver: Qemu, name: VmName) -> Stamp:
@@ -197,7 +199,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
             text = parsed.text
         rules = _with_pools(domain, rules, (*written.disks, *live.disks))
         vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
-        vm = extended(vm, _volumes((secure, now), rules.settings.volume_groups))
+        vm = with_volumes(vm, _volumes((secure, now), rules.settings.volume_groups))
         if text:
             vm = replace(vm, later=origin.seen(vm.later, fingerprint(written.data)))
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
@@ -258,9 +260,9 @@ def _path_of(pool_xml: str) -> str:
 
 
 def _volumes(texts: tuple[str, ...], groups: tuple[str, ...]) -> list[str]:
-    """Return the needs for the logical volumes to which only this VM writes."""
+    """Return the logical volumes to which only this VM writes."""
     places = (place for text in texts if groups for place in writable(text.encode()))
-    return [VOLUME + place for place in places if place.rpartition("/")[0] in groups]
+    return [place for place in places if place.rpartition("/")[0] in groups]
 
 
 def _autostart(domain: Domain) -> bool:
@@ -359,7 +361,7 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     unshared = [str(disk) for disk, storage in lies.items() if storage is None]
     local = next(iter(unshared), "") or written.bound or live.bound
     state = [_storage_of_state(place, rules) for place in _state(written, live).values()]
-    needs = (
+    needs: tuple[Need, ...] = (
         *written.needs,
         *_mirrors(disks, rules),
         *_own_state(written, live, rules),
@@ -390,18 +392,21 @@ def _storage_of_disk(disk: Disk, rules: Rules) -> str | None:
 
 def _mirrors(disks: tuple[Disk, ...], rules: Rules) -> list[str]:
     """Return the needs for the mirrors among these disks."""
-    return [MIRROR + name for name in map(rules.mirror_of, disks) if name]
+    return [need_texts.mirror(name) for name in map(rules.mirror_of, disks) if name]
 
 
-def _loses(written: Content, rules: Rules) -> list[str]:
+def _loses(written: Content, rules: Rules) -> Losses:
     """Return the media outside the shared storage, and the addresses of consoles."""
     local = (each for each in written.media if rules.share_of(each) is None)
-    return [MEDIUM + each.place for each in local if each.place] + [CONSOLE + each for each in written.consoles]
+    return Losses(media=frozenset(each.place for each in local if each.place), consoles=frozenset(written.consoles))
 
 
-def _own_disks(unshared: list[str], changed: list[str]) -> list[str]:
-    """Return the needs for local disks, and for disks that were changed only in the instance."""
-    return [f"{LOCAL_DISK} {each}" for each in unshared] + [f"{LAST_DISKS} (it ran {', '.join(changed)})"] * bool(changed)
+def _own_disks(unshared: list[str], changed: list[str]) -> list[Tie]:
+    """Return the ties for local disks, and for disks that were changed only in the instance."""
+    ties = [Tie(LOCAL_DISK, TieCause.PLACE, each) for each in unshared]
+    if changed:
+        ties.append(Tie(LAST_DISKS, TieCause.RAN, ", ".join(changed)))
+    return ties
 
 
 def _state(written: Content, live: Content) -> dict[Kind, Place]:
@@ -414,10 +419,13 @@ def _storage_of_state(place: Place, rules: Rules) -> str | None:
     return rules.share_of(disk)
 
 
-def _own_state(written: Content, live: Content, rules: Rules) -> list[str]:
-    """Return the needs for the state outside the shared storage. A need with a path is never met by a copy."""
-    own = {kind: place for kind, place in _state(written, live).items() if _storage_of_state(place, rules) is None}
-    return [kind.need if is_local(place) else f"{kind.need} in {place.path}" for kind, place in own.items()]
+def _own_state(written: Content, live: Content, rules: Rules) -> list[Tie]:
+    """Return the ties for the state outside the shared storage."""
+    ties = []
+    for kind, place in _state(written, live).items():
+        if kind.need and _storage_of_state(place, rules) is None:
+            ties.append(Tie(kind.need) if is_local(place) else Tie(kind.need, TieCause.PLACE, place.path))
+    return ties
 
 
 def copied_places(found: Content, rules: Rules) -> dict[Kind, Place]:

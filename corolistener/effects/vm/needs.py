@@ -10,7 +10,7 @@ from itertools import pairwise
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
-from corolistener.core.model.needs import of_cpu
+from corolistener.core.model.need_texts import of_cpu
 
 KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")

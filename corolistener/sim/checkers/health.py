@@ -11,7 +11,7 @@ doubt their network. No proof is available while the node holds.
 from collections.abc import Collection
 
 from corolistener.core.fencing.proofs import RESTART_MS
-from corolistener.core.ledger import adopted, sync
+from corolistener.core.ledger import sync
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import DISK_SINCE
@@ -66,7 +66,7 @@ def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:
 
 
 def _labelled(ledger: Ledger, node: NodeId) -> bool:
-    return not any(adopted.KEY in dict(row.later) for row in ledger.on(node))
+    return not any(row.later.adopted is not None for row in ledger.on(node))
 
 
 class Health:

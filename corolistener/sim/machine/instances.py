@@ -5,9 +5,11 @@ from dataclasses import dataclass, replace
 
 from corolistener.core.ledger.definitions import TEXT_MOST
 from corolistener.core.model import needs, origin, preferences
+from corolistener.core.model.later import changed
 from corolistener.core.model.migration.belongings import with_copy
 from corolistener.core.model.needs import stored
 from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import Defined, ObservedInstance
 from corolistener.core.protocol.requests import Policy
@@ -112,13 +114,12 @@ class Instance:
 
 def with_tpm(vm: Vm) -> Vm:
     """Return the VM as a hypervisor reports it if it has a TPM: without what the cluster has added to its row."""
-    return with_disks(needs.extended(needs.migrating(with_copy(vm, None)), [needs.TPM_STATE]))
+    return with_disks(needs.extended(needs.migrating(with_copy(vm, None)), [Tie(needs.TPM_STATE)]))
 
 
 def with_disks(vm: Vm) -> Vm:
     """Return the VM with a fingerprint of its disks, from which the cluster derives the origin of its definition."""
-    later = tuple(pair for pair in vm.later if pair[0] not in (origin.KEY, origin.SEEN_KEY))
-    return replace(vm, later=origin.seen(later, "disks"))
+    return replace(vm, later=changed(vm.later, origin=None, disks="disks"))
 
 
 def image_of(vm: Vm) -> VmName:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from corolistener.core.model import preferences
+from corolistener.core.model import need_texts, preferences
 from corolistener.core.model.config import (
     UNTIL_BOOT,
     CloudAddress,
@@ -21,8 +21,9 @@ from corolistener.core.model.config import (
     VoluntaryConfig,
 )
 from corolistener.core.model.mirrors import DIRECTORY
-from corolistener.core.model.needs import MIRROR, stored
+from corolistener.core.model.needs import stored
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.protocol.requests import Policy
 from corolistener.ids import NodeId, VmName
 from corolistener.settings.words import NONE, listed, milliseconds
@@ -245,8 +246,8 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
         return frozenset(listed(options.get(key, "")))
 
     policy = read_policy(words)
-    needed = [each.replace(":", " ") for each in names("needs")] + [MIRROR + each for each in names("mirrors")]
-    needs = stored(needed) if needed or "needs" in options else ()
+    needed = [each.replace(":", " ") for each in names("needs")] + [need_texts.mirror(each) for each in names("mirrors")]
+    needs = stored(needed) if needed or "needs" in options else NOTHING
     return Vm(
         name,
         gib_kib(options.get("memory", "4G")),

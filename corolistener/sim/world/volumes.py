@@ -25,7 +25,7 @@ class Volumes:
 
     def created(self, vm: Vm) -> Vm:
         """Return a new VM with its volume. A machine that is off will find the volume when it boots."""
-        vm = needs.extended(vm, [f"{needs.VOLUME}/dev/vg/{vm.name}"])
+        vm = needs.with_volumes(vm, [f"/dev/vg/{vm.name}"])
         self.all |= needs.volumes_of(vm)
         for node in (node for node, machine in self.world.machines.items() if not machine.powered):
             self.power_off(node)

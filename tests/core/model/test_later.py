@@ -6,22 +6,24 @@ from corolistener.core.model import needs
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.recovery import adoption
 from corolistener.ids import NodeId, VmName
+from corolistener.wire.later import OF_VM, pairs_of
 
 UNKNOWN = ("zone", '"east"')
-WEB = Vm(VmName("web"), 1024, 1, later=(*needs.stored(["its firmware variables"], "EPYC"), UNKNOWN))
+WEB = Vm(VmName("web"), 1024, 1, later=OF_VM.decode((*pairs_of(needs.stored(["its firmware variables"], "EPYC")), UNKNOWN)))
 
 
 def test_the_report_of_an_older_node_replaces_only_the_keys_that_it_knows() -> None:
     reported = replace(WEB, later=needs.stored(["bridge vmbr0"]))
     row = adoption._reported(Placed(WEB, NodeId(1), 1), NodeId(1), Report(reported, VmState.RUNNING, 1), True)
-    assert row.vm.later == (*reported.later, UNKNOWN)
+    assert pairs_of(row.vm.later) == (*pairs_of(reported.later), UNKNOWN)
 
 
 def test_a_report_without_keys_changes_nothing() -> None:
-    assert needs.updated(WEB.later, ()) == WEB.later
+    assert needs.updated(WEB.later, NOTHING) == WEB.later
 
 
 def test_a_migration_is_planned_with_the_unknown_keys() -> None:
-    assert needs.migrating(WEB).later == (*needs.stored([]), UNKNOWN)
+    assert pairs_of(needs.migrating(WEB).later) == (*pairs_of(needs.stored([])), UNKNOWN)

@@ -8,26 +8,29 @@ from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.model import needs, origin
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Ledger, Placed, Rows
+from corolistener.core.model.ties import Tie, TieCause
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm_later import NOTHING, Need
 from corolistener.core.placement import holds
 from corolistener.core.placement.planner import plan
 from corolistener.core.recovery.adoption import _as_edited, _reported
 from corolistener.core.vms import written
 from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
+from corolistener.wire.later import OF_VM
 
 N1, N2, WEB = NodeId(1), NodeId(2), VmName("web")
 
 
-def seen(definition: str, disks: str = "a", *needed: str) -> Vm:
+def seen(definition: str, disks: str = "a", *needed: Need) -> Vm:
     """Return the VM as a hypervisor reports it."""
     return Vm(WEB, 1, definition=definition, uuid="u", later=origin.seen(needs.stored(needed), disks))
 
 
-def row(last: NodeId | None, *needed: str) -> Placed:
+def row(last: NodeId | None, *needed: Need) -> Placed:
     """Return the row of a stopped VM on N1 whose last instance was on `last`."""
     vm = seen("old", "a", *needed)
-    return Placed(origin.stamped(vm, last, "old") if last else replace(vm, later=()), N1, 2, on=False)
+    return Placed(origin.stamped(vm, last, "old") if last else replace(vm, later=NOTHING), N1, 2, on=False)
 
 
 def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> list[Vm]:
@@ -64,26 +67,26 @@ def test_an_old_instance_does_not_bring_its_definition_back(state: VmState | Non
     assert _reported(row(N2), N1, report, False) == row(N2)
 
 
-@pytest.mark.parametrize(("disks", "needed"), [("a", ()), ("b", (needs.NEWEST,))])
+@pytest.mark.parametrize(("disks", "needed"), [("a", ()), ("b", (Tie(needs.NEWEST),))])
 def test_a_definition_that_cannot_be_stored_binds_the_vm_if_its_disks_differ(disks: str, needed: tuple[str, ...]) -> None:
     (vm,) = edited(row(N1), seen("long", disks), DefinitionStore(refused={WEB: "too long"})) or [row(N1).vm]
     assert (vm.definition, needs.own(vm)) == ("old", needed)
 
 
 def test_the_last_disks_are_settled_only_by_an_edit_of_the_disks() -> None:
-    waiting = row(N1, needs.LAST_DISKS)
-    assert [needs.own(vm) for vm in edited(waiting, seen("new"))] == [(needs.LAST_DISKS,)]
+    waiting = row(N1, Tie(needs.LAST_DISKS))
+    assert [needs.own(vm) for vm in edited(waiting, seen("new"))] == [(Tie(needs.LAST_DISKS),)]
     assert [needs.own(vm) for vm in edited(waiting, seen("new", "b"))] == [()]
 
 
 def test_an_operator_overrules_a_local_disk_however_long_its_path_is() -> None:
-    vm = replace(row(N1, f"{needs.LOCAL_DISK} /{'x' * 999}", "bridge b").vm, nodes=frozenset({N1}))
+    vm = replace(row(N1, Tie(needs.LOCAL_DISK, TieCause.PLACE, "x" * 999), "bridge b").vm, nodes=frozenset({N1}))
     other = [Capacity(N2, 8, 1)]
-    assert plan(other, [], [vm]).owed[0].refusals[0].subject.startswith(needs.LOCAL_DISK)
+    assert plan(other, [], [vm]).owed[0].refusals[0].subject.startswith("its local disk")
     assert plan(other, [], [holds.overruled(vm)]).placements
     assert needs.needs_of(holds.overruled(vm)) == {"bridge b"}
 
 
 @pytest.mark.parametrize("text", ["", "{", "7", "[1]", '["1", "old", "a"]', "[" * 50_000])
 def test_an_unreadable_origin_is_unknown(text: str) -> None:
-    assert origin.of(Vm(WEB, 1, definition="old", later=((origin.KEY, text),))) is None
+    assert origin.of(Vm(WEB, 1, definition="old", later=OF_VM.decode((("origin", text),)))) is None

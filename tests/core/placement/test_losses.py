@@ -7,7 +7,8 @@ from itertools import combinations
 
 import pytest
 
-from corolistener.core.model.needs import free_name, stored
+from corolistener.core.model.need_texts import free_name
+from corolistener.core.model.needs import stored
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement import losses
 from corolistener.core.placement.layout import Layout

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.model import needs
-from corolistener.core.model.later import Later
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement.inputs import choose, what_if
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.placement.planner import plan
@@ -14,6 +14,7 @@ from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
+from corolistener.wire.later import OF_VM
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 BEGIN = ("nodes 3", "vms boots=never watchdog=off agents", "boot", "settle")
@@ -57,7 +58,7 @@ def test_too_many_or_too_long_needs_are_ignored() -> None:
 
 @pytest.mark.parametrize("text", ["", "{", "7", "null", '{"a": 1}', '[1, ["x"]]', "[" * 50_000])
 def test_what_another_version_wrote_does_no_harm(text: str) -> None:
-    later: Later = (("needs", text), ("other", "x"))
+    later = OF_VM.decode((("needs", text), ("other", "x")))
     assert needs.needs_of(Vm(WEB, 1, later=later)) == frozenset()
 
 
@@ -79,7 +80,7 @@ def test_the_planner_passes_over_a_node_that_lacks_something() -> None:
     assert placed.reason.passed == (Refusal(Obstacle.NEED, 1, "bridge a"),)
     (owed,) = plan([big], [], [vm]).owed
     assert owed.refusals == (Refusal(Obstacle.NEED, 1, "bridge a"),)
-    assert plan([big], [], [replace(vm, later=())]).owed == (), "an older daemon reports no needs for its VMs"
+    assert plan([big], [], [replace(vm, later=NOTHING)]).owed == (), "an older daemon reports no needs for its VMs"
 
 
 # -- the cluster

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from corolistener.core.model import preferences
 from corolistener.core.model.needs import needs_of, stored
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement.constraints import Limit
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.placement.planner import Placement, Plan, due, plan
@@ -54,7 +55,7 @@ VM_FIELDS = {
     "nodes": ("nodes", _ids),
     "prefer": (
         "later",
-        lambda text: preferences.stamped((), (tuple(map(int, each.split(":"))) for each in _words(text)), False),
+        lambda text: preferences.stamped(NOTHING, (tuple(map(int, each.split(":"))) for each in _words(text)), False),
     ),
 }
 
@@ -161,7 +162,7 @@ def vms(draw: st.DrawFn, names: Sequence[str]) -> list[Vm]:
             together=draw(st.just(frozenset()) | GROUPS),
             apart=draw(st.just(frozenset()) | GROUPS),
             nodes=draw(st.none() | st.frozensets(st.sampled_from(NODES))),
-            later=preferences.stamped(draw(st.just(()) | NEEDS.map(stored)), draw(SCORES).items(), False),
+            later=preferences.stamped(draw(st.just(NOTHING) | NEEDS.map(stored)), draw(SCORES).items(), False),
         )
         for name in some
     ]

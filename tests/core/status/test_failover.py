@@ -6,6 +6,7 @@ from itertools import combinations
 import pytest
 
 from corolistener.core.model import needs
+from corolistener.core.model.vm_later import Losses
 from corolistener.core.status import failover
 from corolistener.core.status.failover import Lack
 from corolistener.core.status.vms import Selection
@@ -144,7 +145,7 @@ def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover(
 
 def test_the_plan_names_what_a_vm_loses_and_who_cannot_adapt_its_console() -> None:
     teller = cluster("2 device=1", DOG)
-    later = needs.stored((), loses=["medium /var/lib/seed.iso", "console 192.0.2.7"])
+    later = needs.stored((), loses=Losses(media=frozenset({"/var/lib/seed.iso"}), consoles=frozenset({"192.0.2.7"})))
     teller.w.vm_world.create(replace(read_vm("b", ()), later=later), NodeId(1))
     teller.play(["settle"])
     planned = core(teller, 1).plan(frozenset([1]), False)

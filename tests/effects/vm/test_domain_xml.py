@@ -6,7 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.core.model.needs import needs_of
+from corolistener.core.model.needs import TPM_STATE, VARIABLES, needs_of
+from corolistener.core.model.ties import Tie
+from corolistener.core.model.vm_later import Need
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.domain_xml import canonical, content, copy_element, merged, optional_media, policy_of, vm_element
 from corolistener.effects.vm.inspection import Rules, judge
@@ -229,7 +231,7 @@ NEEDED = {
 }
 
 
-def judged_needs(nvram: str) -> tuple[frozenset[str], frozenset[str]]:
+def judged_needs(nvram: str) -> tuple[frozenset[Need], frozenset[str]]:
     found = content(MANY.format(nvram=nvram))
     vm, why = judge(VmName("web"), found, found, Rules(VmSettings("qemu:///system", Manage.SHARED, DECLARED), ME, POOLS), "")
     assert (vm.nodes, why) == (None, ""), "it is in the cluster's care, and may be migrated to any node"
@@ -238,10 +240,10 @@ def judged_needs(nvram: str) -> tuple[frozenset[str], frozenset[str]]:
 
 def test_what_a_definition_needs_from_a_node() -> None:
     assert judged_needs("/var/lib/libvirt/qemu/nvram/web.fd") == (
-        NEEDED | {"its firmware variables", "its TPM state"},
+        NEEDED | {Tie(VARIABLES), Tie(TPM_STATE)},
         frozenset(),
     )
-    assert judged_needs("/srv/shared/web.fd") == (NEEDED | {"its TPM state"}, {"/srv/shared"})
+    assert judged_needs("/srv/shared/web.fd") == (NEEDED | {Tie(TPM_STATE)}, {"/srv/shared"})
     assert content(frame()).needs == ("file /dev/kvm",)
 
 

@@ -64,7 +64,7 @@ def test_a_shared_volume_group_may_be_called_mirror():
 
 def test_no_limit_drops_a_mirror():
     many = [f"{kind} {number}" for kind in ("bridge", "its", "mirror") for number in range(needs.NEEDS_MOST + 1)]
-    assert dict(needs.stored(many))[needs.KEY].count(needs.MIRROR) == needs.NEEDS_MOST + 1
+    assert len(needs.stored(many).needs.mirrors) == needs.NEEDS_MOST + 1
 
 
 def test_a_volume_group_called_mirror_is_a_share():

@@ -10,7 +10,7 @@ import pytest
 from lab.cluster import Cluster
 from lab.hypervisor import domain_xml
 
-from corolistener.core.model.needs import live_needs, needs_of
+from corolistener.core.model.needs import live_needs, needs_of, resources_of
 from corolistener.core.protocol.events import Result
 from corolistener.effects.vm import needs, node_capacity
 from corolistener.effects.vm.needs import on_disk
@@ -91,9 +91,7 @@ def test_a_network_or_a_cpu_is_missing(qemu: Qemu) -> None:
             vm = qemu.vm("typical")
             await qemu.start(vm)
             await qemu.see(vm, SUSPENDED, 1)
-            own = next(each for each in qemu.told.instances[vm.name].vm.later if each[0] == "needs")[1]
-            assert '"machine pc-' in own
-            machine = next(each for each in own.split('"') if each.startswith("machine "))
+            (machine,) = (each for each in resources_of(qemu.told.instances[vm.name].vm) if each.startswith("machine pc-"))
             gone = {"cpu qemu64 +svm +vmx", "cpu no-such-model"}  # no CPU has both features
             gone |= {"network default", "filter clean-traffic"}  # this libvirt has no drivers for them
             qemu.effect_.need(frozenset({machine, "cpu qemu64 -svm", *gone}))

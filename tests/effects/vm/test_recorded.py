@@ -3,10 +3,12 @@
 from dataclasses import replace
 
 from corolistener.core.model import needs
-from corolistener.core.model.migration.belongings import Copy, with_copy
+from corolistener.core.model.migration.belongings import with_copy
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.effects.vm.recorded import Copied, Recorded
@@ -25,7 +27,7 @@ def entry(in_libvirt: Vm, in_ledger: Vm) -> Entry:
 
 
 def test_a_definition_and_other_disks_count_once_the_row_has_them() -> None:
-    for changed in (replace(VM, definition="new"), needs.extended(VM, [needs.LAST_DISKS])):
+    for changed in (replace(VM, definition="new"), needs.extended(VM, [Tie(needs.LAST_DISKS)])):
         assert entry(changed, VM) == BEFORE
         assert entry(changed, changed).stamp == NEW
 

@@ -7,13 +7,14 @@ from corolistener.core.model import origin
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.effects.vm.connections import Lines, Told
 from corolistener.effects.vm.domain_xml import VM
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.effects.vm.upkeep import Upkeep
 
-DB = origin.stamped(Vm("db", 1024, uuid="u", definition="d", later=origin.seen((), "disks")), 2, "d")
+DB = origin.stamped(Vm("db", 1024, uuid="u", definition="d", later=origin.seen(NOTHING, "disks")), 2, "d")
 REVERT = Told("lifecycle", "db", event=libvirt.VIR_DOMAIN_EVENT_STOPPED, detail=libvirt.VIR_DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT)
 
 

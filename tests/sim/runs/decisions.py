@@ -5,6 +5,7 @@ move into a class of their own. Therefore:
 - An action is written as its name, followed by its field values without the field names.
 - Messages, changes and requests are identified by their type number in the wire format, which never changes.
 - A table of renames translates action names and enum values back to their former spelling.
+- The `later` of a VM and of its row is written in its stored form.
 - Tickets are omitted, because they only identify requests. So is `NeedsId`, which only `plan` reads.
 """
 
@@ -16,12 +17,14 @@ from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from functools import cache
 
+from corolistener.core.model.rows import RowLater
+from corolistener.core.model.vm_later import VmLater
 from corolistener.core.protocol.actions import Action
 from corolistener.core.protocol.log_codes import Note
 from corolistener.ids import NeedsId, NodeId, Ticket
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.runs.seeds import Plan, Played
-from corolistener.wire import ring
+from corolistener.wire import later, ring
 
 NUMBERS: dict[type, str] = {
     **{kind: f"message {number}" for number, kind in ring.TYPES.items()},
@@ -54,6 +57,8 @@ def values(value: object, renames: Mapping[str, str]) -> Iterator[str]:
     kind = type(value)
     if isinstance(value, Enum):
         yield renames.get(str(value.value), str(value.value))
+    elif isinstance(value, VmLater | RowLater):
+        yield from values(later.pairs_of(value), renames)
     elif isinstance(value, tuple | list):
         yield "["
         for each in value:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from corolistener.core.model.vm_later import NOTHING
 from corolistener.errors import ConfigError
 from corolistener.sim.faults import registry
 from corolistener.sim.runs import seeds
@@ -34,7 +35,7 @@ def test_an_unknown_word_is_refused(command: str) -> None:
 
 def test_lists_durations_and_none() -> None:
     vm = read_vm("a", ["together=none", "apart=x,y", "nodes=none", "prefer=none"])
-    assert (vm.together, vm.apart, vm.nodes, vm.later) == (frozenset(), {"x", "y"}, None, ())
+    assert (vm.together, vm.apart, vm.nodes, vm.later) == (frozenset(), {"x", "y"}, None, NOTHING)
     options = read_options(["hold-off=500ms", "watchdog=none", "boots=2min"])
     assert (options.voluntary.hold_off_ms, options.watchdog_ms, options.boots_after_ms) == (500, 0, 120_000)
     assert str(registry.entry("at 1.5s cut n1 n2 for 1min")) == "at 1500ms cut n1 n2 for 60000ms"

@@ -3,25 +3,12 @@
 The cluster keeps a copy of them. The core sees only its checksum, because the content is secret.
 """
 
-import json
 from dataclasses import dataclass, replace
-from functools import lru_cache
 
-from corolistener.core.model.vm import COPY_KEY, Vm
+from corolistener.core.model.later import changed
+from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm_later import Copy
 from corolistener.ids import NodeId, VmName
-
-
-@dataclass(frozen=True, slots=True)
-class Copy:
-    """The newest copy that a majority has stored.
-
-    - `node`: the node whose own files are at least as new as the copy. Any other node has only leftovers.
-    - `moving`: True if that node may have removed the records from libvirt, for a live migration.
-    """
-
-    sha256: str
-    node: NodeId
-    moving: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,29 +40,12 @@ class Copies:
 
 def copy_of(vm: Vm) -> Copy | None:
     """Return the copy that the VM's row names, or None."""
-    text = dict(vm.later).get(COPY_KEY)
-    return _read(text) if text else None
-
-
-@lru_cache(maxsize=1 << 12)
-def _read(text: str) -> Copy | None:
-    try:
-        found = json.loads(text)
-    except (ValueError, RecursionError):
-        return None
-    match found:
-        case [str(sha256), int(node), bool(moving), *_]:
-            return Copy(sha256, NodeId(node), moving)
-        case _:
-            return None
+    return vm.later.copy
 
 
 def with_copy(vm: Vm, copy: Copy | None) -> Vm:
     """Return the VM with this copy, or without any."""
-    later = [pair for pair in vm.later if pair[0] != COPY_KEY]
-    if copy is not None:
-        later.append((COPY_KEY, json.dumps([copy.sha256, copy.node, copy.moving])))
-    return replace(vm, later=tuple(sorted(later)))
+    return replace(vm, later=changed(vm.later, copy=copy))
 
 
 def are_elsewhere(vm: Vm, node: NodeId) -> bool:

@@ -1,6 +1,6 @@
 """The mark in the row of a VM that has migrated out of the cluster, or may have (safety rule 55).
 
-A mark is stored as a need that begins with LAST_DISKS. So an earlier release records it too, and starts the VM only by force.
+A mark is stored as a tie of the kind LAST_DISKS. So an earlier release records it too, and starts the VM only by force.
 """
 
 from dataclasses import dataclass, replace
@@ -8,6 +8,7 @@ from enum import Enum
 
 from corolistener.core.model import needs
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.ties import Tie, TieCause
 from corolistener.core.model.vm import Vm
 from corolistener.ids import Instant
 
@@ -16,13 +17,14 @@ RETURN = "return"
 
 
 class Mark(Enum):
-    """The values are stored in the ledger."""
-
-    MAY_HAVE_LEFT = f"{needs.LAST_DISKS} (it may have migrated out of the cluster)"
-    LEFT = f"{needs.LAST_DISKS} (it has migrated out of the cluster)"
+    MAY_HAVE_LEFT = "may-have-left"
+    LEFT = "left"
 
 
-MARKS = {each.value: each for each in Mark}
+TIES = {
+    Mark.LEFT: Tie(needs.LAST_DISKS, TieCause.LEFT),
+    Mark.MAY_HAVE_LEFT: Tie(needs.LAST_DISKS, TieCause.MAY_HAVE_LEFT),
+}
 
 
 class Passage(Enum):
@@ -51,16 +53,16 @@ class Emigration:
 
 
 def mark_of(vm: Vm) -> Mark | None:
-    for need in needs.own(vm, needs.LAST_DISKS):
-        if need in MARKS:
-            return MARKS[need]
-    return None
+    ties = needs.own(vm, needs.LAST_DISKS)
+    if not ties:
+        return None
+    return next((mark for mark, tie in TIES.items() if tie in ties), None)
 
 
 def marked(vm: Vm, mark: Mark | None) -> Vm:
     """Return the VM with only this mark."""
-    plain = needs.without(vm, MARKS)
-    return plain if mark is None else needs.extended(plain, [mark.value])
+    plain = needs.without(vm, TIES.values())
+    return plain if mark is None else needs.extended(plain, [TIES[mark]])
 
 
 def differs_only_in_mark(old: Placed | None, new: Placed) -> bool:

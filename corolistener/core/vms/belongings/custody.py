@@ -7,9 +7,10 @@ leftover never becomes a copy, and a restore never undoes what a copy has record
 from corolistener.core.ledger import copies, replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.migration.belongings import Copy, are_elsewhere, copy_of
+from corolistener.core.model.migration.belongings import are_elsewhere, copy_of
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, SaveCopy
 from corolistener.core.protocol.events import BelongingsChanged, Outcome, Result
 from corolistener.core.protocol.outbox import Owner

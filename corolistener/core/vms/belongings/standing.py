@@ -5,9 +5,10 @@ from dataclasses import replace
 from corolistener.core.membership import presence
 from corolistener.core.model import needs, origin
 from corolistener.core.model.levels import COPIES_SINCE
-from corolistener.core.model.migration.belongings import Copies, Copy, CopyOffer, are_elsewhere, copy_of
+from corolistener.core.model.migration.belongings import Copies, CopyOffer, are_elsewhere, copy_of
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms.belongings import fetching
@@ -126,7 +127,7 @@ def described(s: VmsScope, report: Report) -> Report:
     if row is None or not report.vm.later:
         return report
     why = "" if custody is None else _tie(s, custody)
-    copied = needs.COPY in needs.needs_of(row.vm) or (custody is not None and custody.saved)
+    copied = needs.is_copied(row.vm) or (custody is not None and custody.saved)
     vm = needs.with_state(report.vm, copied and not why, why)
     return report if vm is report.vm else replace(report, vm=vm)
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from xml.etree.ElementTree import Element
 
 from corolistener.core.model import needs
+from corolistener.core.model.ties import TieKind
 
 LIBVIRT = "/var/lib/libvirt"
 RECORD = ".xml"
@@ -39,14 +40,14 @@ class Kind:
 
     - `name`: its directory in a copy. For records, libvirt's calls begin with this word.
     - `place`: where the VM with this XML has it, or None.
-    - `need`: set for files that must be in place before a start (core/model/needs). A live migration carries these.
+    - `need`: set for files that must be in place before a start (core/model/ties). A live migration carries these.
       Without it, the files are records: libvirt must be told about them, and does not migrate them.
     - `intact`: whether a file with this name and content is whole.
     """
 
     name: str
     place: Callable[[Element], Place | None]
-    need: str = ""
+    need: TieKind | None = None
     intact: Callable[[str, bytes], bool] = lambda name, data: bool(data)
 
 

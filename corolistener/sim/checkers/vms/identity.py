@@ -3,10 +3,8 @@
 The checks use the real state of the hypervisors, and the newest ledger that any node has in memory or on disk.
 """
 
-import json
 from collections.abc import Collection
 
-from corolistener.core.ledger import adopted
 from corolistener.core.model.rows import Ledger, Placed, Rows, Version
 from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
@@ -66,11 +64,10 @@ def missed_adoption(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
 
 def _awaits_store(row: Placed, node: NodeId, heard: Version) -> bool:
     """Return whether the row is the VM's first, on this node, and newer than what the node has reported as stored."""
-    mark = dict(row.later).get(adopted.KEY)
+    mark = row.later.adopted
     if mark is None or row.generation != 1 or row.node != node:
         return False
-    seq, term, index = json.loads(mark)
-    return (heard.seq, heard.term) != (seq, term) or heard.index <= index
+    return (heard.seq, heard.term) != (mark.seq, mark.term) or heard.index <= mark.index
 
 
 def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:

@@ -6,6 +6,7 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.transfer import Counters, Progress
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
+from corolistener.wire.later import OF_ROW
 
 MIB, GIB, TIMEOUT_MS = 1 << 20, 1 << 30, 60_000
 
@@ -72,6 +73,6 @@ def test_the_target_of_a_large_vm_gets_time_to_prepare():
 
 
 def test_a_cancellation_belongs_to_one_move():
-    row = Placed(Vm("a", 1), 1, to=2, later=(("other", "1"),))
+    row = Placed(Vm("a", 1), 1, to=2, later=OF_ROW.decode((("other", "1"),)))
     assert moves.cancelled(moves.cancel(row, 'o"p')) == 'it was cancelled by o"p'
     assert moves.cleared(moves.cancel(row, "op")) == row
