@@ -1092,6 +1092,12 @@ CATALOGUE: dict[str, Entry] = {
         "Let the guest obey the power button, or install QEMU's guest agent. For a slow guest, raise `vms.shutdown_timeout_s`.",
         fields=("vm", "why"),
     ),
+    "vm-start-refused": Entry(
+        WARNING,
+        "This node has told libvirt's hook to refuse the start, the restore or the incoming migration of a VM.",
+        "Remove the cause that the line names, or use `corolistener vm start` or `corolistener vm migrate`.",
+        fields=("vm", "operation", "why"),
+    ),
     "vm-start-slow": Entry(
         WARNING,
         "A VM's start has taken a minute. It continues until its process has made no progress for 100 s.",

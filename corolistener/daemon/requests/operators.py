@@ -168,6 +168,13 @@ class Operators:
         With `operation`: "migrate" and the `generation` in the VM's label, root's question asks for a move to this node.
         """
         name, uuid, disks = requests.start_in(request.args)
+        answer = await self._judge_start(request, name, uuid, disks)
+        if not answer["may"] and request.session.peer.uid == 0:  # the hook runs as root, and other users could flood the log
+            operation = request.args.get("operation", "prepare")
+            self.node.log.say("vm-start-refused", vm=name, operation=operation, why=answer["why"])
+        return answer
+
+    async def _judge_start(self, request: Request, name: VmName, uuid: str, disks: tuple[str, ...]) -> MayStart:
         sharing = tuple[VmName, ...]()
         if self.guarded is not None:
             self.guarded.asked(name)

@@ -38,6 +38,8 @@ class Target:
         self.reread = []
         self.progress = []
         self.stepped = []
+        self.logged = []
+        self.log = SimpleNamespace(say=lambda code, **fields: self.logged.append((code, fields)))
         self.config = SimpleNamespace(me=2, vms=SimpleNamespace(activation=False))
         self.vms = SimpleNamespace(expect=self.expect, hypervisor=SimpleNamespace(landed=self.reread.append))
         self.incoming = SimpleNamespace(
@@ -133,6 +135,18 @@ def test_each_refusal_reaches_the_hook(target, party):
     setattr(target, party, "no")
     assert target.refusal("migrate") == "no"
     assert not target.defined
+
+
+@pytest.mark.parametrize("operation", ["migrate", "prepare", "restore"])
+def test_each_refusal_is_logged_once(target, operation):
+    why = target.refusal(operation, sharing=("db",))
+    assert target.logged == [("vm-start-refused", {"vm": "web", "operation": operation, "why": why})]
+
+
+def test_neither_a_consent_nor_the_question_of_another_user_is_logged(target):
+    assert target.refusal("prepare", uid=1000)
+    assert not target.refusal("migrate")
+    assert not target.logged
 
 
 def test_the_move_of_another_job_admits_nothing(target):
