@@ -7,16 +7,13 @@ guest can write any header to its raw disk.
 import contextlib
 import glob
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import image_use
+from corolistener.integrations.libvirt_hook.refusals import refuse
 from corolistener.integrations.libvirt_hook.sources import paths_of
-
-REFUSED = 3
-"""The hook fails only for this exit status, so that a broken Python prevents no start."""
 
 
 def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
@@ -33,8 +30,7 @@ def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
             if path.startswith("/dev/") and (link := images.get(os.path.realpath(path))):  # a share may hang
                 why = f"{link} holds a qcow2 image, {harm}"
                 mend = f"give virt-install `--disk {link},cache=none,driver.type=qcow2,bus=virtio`, or use `virsh edit`"
-                print(f"corolistener: {domain.findtext('name')} does not start: {why}; {mend}", file=sys.stderr)
-                sys.exit(REFUSED)
+                refuse(f"{domain.findtext('name')} does not start: {why}; {mend}")
 
 
 def _marked(marks: str) -> Iterator[str]:

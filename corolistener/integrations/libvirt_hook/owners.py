@@ -20,7 +20,7 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import libvirt_conf
-from corolistener.integrations.libvirt_hook import formats, sharing
+from corolistener.integrations.libvirt_hook import formats, refusals, sharing
 from corolistener.integrations.libvirt_hook.sources import ids_of, label_of, paths_of
 
 
@@ -118,4 +118,4 @@ def _reported(path: str) -> Iterator[None]:
     except (FileNotFoundError, PermissionError):
         pass  # libvirt cannot change that file either
     except (OSError, LookupError, subprocess.CalledProcessError) as error:
-        syslog.syslog(syslog.LOG_ERR, f"corolistener: QEMU's user may lose access to {path!r}: {error}")
+        refusals.log(syslog.LOG_ERR, f"QEMU's user may lose access to {path!r}: {error}")

@@ -49,7 +49,7 @@ class Host:
         managed_list.keep_storages(str(root), ["pool:in-test"])
         monkeypatch.setenv("PATH", str(root), prepend=":")
         monkeypatch.setattr(owners, "os", SimpleNamespace(**vars(os) | {"stat": self.stat, "chown": self.chown}))
-        monkeypatch.setattr(owners.syslog, "syslog", lambda _, line: self.logged.append(line))
+        monkeypatch.setattr(owners.refusals, "log", lambda _, line: self.logged.append(line))
 
     def stat(self, path):
         name = os.path.basename(path)

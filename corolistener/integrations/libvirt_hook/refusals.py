@@ -1,0 +1,23 @@
+"""How the hook refuses, and logs. `virsh migrate --p2p` can hide a refusal from the user, so syslog gets it too."""
+
+import sys
+import syslog
+from typing import NoReturn
+
+from corolistener.host.mounts.tables import printable
+
+REFUSED = 3
+"""The hook fails only for this exit status, so that a broken Python prevents no start."""
+
+
+def log(priority: int, text: str) -> None:
+    """Write one line to syslog, under the name that `journalctl -t corolistener` finds."""
+    syslog.openlog("corolistener", facility=syslog.LOG_DAEMON)
+    syslog.syslog(priority, printable(text))
+
+
+def refuse(text: str) -> NoReturn:
+    """Exit, so that libvirt's operation fails with this line."""
+    print(f"corolistener: {printable(text)}", file=sys.stderr)
+    log(syslog.LOG_WARNING, text)
+    sys.exit(REFUSED)
