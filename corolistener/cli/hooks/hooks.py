@@ -14,15 +14,15 @@ from corolistener.cli.common import libvirt_defaults, session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager, vmmanager_link
 from corolistener.effects.vm.managed_list import NAME
-from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
+from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
 from corolistener.settings.schema import PATH, Settings, shipped_hook
 
 ACTIONS = ("list", "run", "install", "status", "restore-libvirt", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
-MISREADS = "static_owners"
-"""The text by which to tell the hook of 0.4.0, which reads qemu.conf otherwise than libvirt."""
+CURRENT = "libvirt_hook.calls"
+"""The text that the hooks up to 0.6.0 lack."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
 """The marker line that identifies our libvirt hook.
 
@@ -118,11 +118,11 @@ def install(settings: Settings, directory: Path) -> bool:
 
 
 def renew(config: str | None) -> None:
-    """Update an earlier release's hook of this daemon, which does less for the owners of disks. `check` reports a failure."""
+    """Update an earlier release's hook of this daemon, which does less for the disks. `check` reports a failure."""
     place = Path(DIRECTORY, QEMU.hook)
     with contextlib.suppress(ConfigError):
         found = _found(place) or ""
-        if MARK not in found or (GIVES in found and PROTECTS in found and MISREADS not in found):
+        if MARK not in found or CURRENT in found:
             return
         settings = session.load(config)
         if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:

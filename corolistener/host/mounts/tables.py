@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
-ROW = re.compile(rb"(\d+) (\d+) [^ ]+ [^ ]+ ([^ ]+) .*? - ([^ ]+) ([^ ]*) (.*)")
+ROW = re.compile(rb"(\d+) (\d+) [^ ]+ [^ ]+ ([^ ]+) ([^ ]+).*? - ([^ ]+) ([^ ]*) (.*)")
 """A line of mountinfo (proc(5)). The source may be empty."""
 ESCAPE = re.compile(rb"\\([0-7]{3})")
 OPTION = re.compile(rb'(?:"[^"]*"|[^,])+')
@@ -17,7 +17,10 @@ AUTOMOUNT = frozenset({"x-systemd.automount", "comment=systemd.automount"})
 
 
 class Mount(NamedTuple):
-    """A row of a table. `point` is '' for the root. Only the kernel's rows have a `number`, and that of their `parent`."""
+    """A row of a table. `point` is '' for the root. Only the kernel's rows have a `number`, and that of their `parent`.
+
+    The kernel's `options` are those of the file system, and `flags` those of this one mount.
+    """
 
     number: str = ""
     point: str = ""
@@ -25,6 +28,7 @@ class Mount(NamedTuple):
     options: tuple[str, ...] = ()
     source: str = ""
     parent: str = ""
+    flags: tuple[str, ...] = ()
 
     @property
     def remote(self) -> bool:
@@ -41,8 +45,10 @@ def mounted(mountinfo: str) -> list[Mount]:
     """Return the kernel's mounts, also the covered ones."""
     found = []
     for row in filter(None, map(ROW.fullmatch, _lines(mountinfo))):
-        number, parent, point, kind, source, options = row.groups()
-        found.append(Mount(_text(number), _point(point), _text(kind), _options(options), _text(source), _text(parent)))
+        number, parent, point, flags, kind, source, options = row.groups()
+        found.append(
+            Mount(_text(number), _point(point), _text(kind), _options(options), _text(source), _text(parent), _options(flags))
+        )
     return found
 
 

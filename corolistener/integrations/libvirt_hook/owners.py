@@ -4,9 +4,6 @@ When an instance ends, libvirt gives its images to root, although the VM may run
 that guest's writes. libvirt does it between the hook's calls `stopped` and `release`, and passes over a read-only file. So each
 shared image of a managed VM is mounted read-only over itself for that moment. A local file must not be: libvirt counts its
 users in an extended attribute, and with SELinux, a count that it could not lower refuses the next start.
-
-Arguments: the hook's operation, the list of managed VMs, the record of this VM's mounts, the directory of qemu.conf, and
-that of the mirrors' marks. An installed hook of an earlier release omits the last.
 """
 
 import contextlib
@@ -20,30 +17,28 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import libvirt_conf
-from corolistener.integrations.libvirt_hook import formats, refusals, sharing
-from corolistener.integrations.libvirt_hook.sources import ids_of, label_of, paths_of
+from corolistener.integrations.libvirt_hook import formats, protection, refusals, sharing
+from corolistener.integrations.libvirt_hook.sources import ids_of, is_written, label_of, paths_of, tops_of, variables_of
 
 
 def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "") -> None:
+    """The entry of an earlier release's hook, which stays installed until the next daemon starts. See `calls.main`."""
     if operation == "release":
-        unprotect(record)
+        protection.release_noted(record)
         return
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
-    if operation == "start" and marks:
-        formats.refuse_harmful(domain, libvirt, marks)
-    dynamic = libvirt_conf.changes_owners(f"{libvirt}/qemu.conf")
-    if operation == "start" and not dynamic:
+    if operation == "start":
+        if marks:
+            formats.refuse_harmful(domain, libvirt, marks)
         give_devices(domain, libvirt)
-    elif operation == "stopped" and dynamic and _is_managed(domain, managed):
-        shared = sharing.directories(managed, libvirt)
-        for path, label in dict(_images(domain, libvirt)).items():
-            with _reported(path):
-                if sharing.is_shared(path, shared):
-                    protect(path, label, record)
+    elif operation == "stopped":
+        protect_images(domain, managed, libvirt, record)
 
 
 def give_devices(domain: Element, libvirt: str) -> None:
     """Give the block devices to QEMU's user, for a host with `dynamic_ownership = 0`. udev makes each anew for root."""
+    if _changes_owners(libvirt):
+        return
     for source in domain.iterfind("devices/disk//source"):
         label = label_of(domain, source)
         if not label or "file" in source.attrib:
@@ -54,37 +49,48 @@ def give_devices(domain: Element, libvirt: str) -> None:
                     os.chown(path, ids_of(label)[0], -1)
 
 
-def protect(path: str, label: str, record: str) -> None:
-    """Make an image read-only on this node. Raises OSError, LookupError, CalledProcessError."""
+def protect_images(domain: Element, managed: str, libvirt: str, record: str = "") -> None:
+    """Make the shared images of a managed VM read-only on this node. Only an earlier release's hook needs a `record`."""
+    if not _changes_owners(libvirt) or not is_managed(domain, managed):
+        return
+    shared = sharing.directories(managed, libvirt)
+    for path, label in dict(_images(domain, libvirt)).items():
+        with _reported(path):
+            if sharing.is_shared(path, shared):
+                _protect(path, label, record)
+
+
+def release_images(domain: Element, libvirt: str) -> None:
+    """Undo `protect_images`. An image that was left protected may have become a backing file since."""
+    sources = [source for disk in filter(is_written, domain.iterfind("devices/disk")) for source in disk.iter("source")]
+    sources += variables_of(domain)
+    protection.release(path for source in sources for path in paths_of(source, libvirt))
+
+
+def _changes_owners(libvirt: str) -> bool:
+    return libvirt_conf.changes_owners(f"{libvirt}/qemu.conf")
+
+
+def _protect(path: str, label: str, record: str) -> None:
+    """Raises OSError, LookupError, CalledProcessError."""
     look = os.stat(path)
     if not stat.S_ISREG(look.st_mode):
         return  # a device node is local to its host
+    real = os.path.realpath(path)
+    if protection.is_read_only(real):
+        return
     if look.st_uid == 0:  # libvirt has undone the labels of a start that failed while it set them
         with contextlib.suppress(PermissionError):
             os.chown(path, *ids_of(label))
-    real = os.path.realpath(path)
-    os.makedirs(os.path.dirname(record), exist_ok=True)
-    with open(record, "ab") as mounts:
-        subprocess.run(["mount", "--no-mtab", "--bind", "--read-only", real, real], check=True)
-        mounts.write(os.fsencode(real) + b"\0")
-
-
-def unprotect(record: str) -> None:
-    """Undo `protect` for all images in the record."""
-    with contextlib.suppress(FileNotFoundError), open(record, "rb") as mounts:
-        for path in mounts.read().split(b"\0")[:-1]:
-            subprocess.run(["umount", "--lazy", "--internal-only", "--no-canonicalize", path], check=False)
-        os.unlink(record)
+    if record:
+        protection.note(real, record)
+    protection.protect(real)
 
 
 def _images(domain: Element, libvirt: str) -> Iterator[tuple[str, str]]:
     """Yield each path that libvirt would give to root, with its label. libvirt leaves backing files alone."""
-    written = filter(_is_given_back, domain.iterfind("devices/disk"))
-    sources = [source for disk in written for place in ("source", "source/dataStore/source") for source in disk.iterfind(place)]
-    for nvram in domain.iterfind("os/nvram"):
-        sources += nvram.findall("source") or [Element("source", file=nvram.text or "")]
-    sources += [Element("source", file=each.get("path", "")) for each in domain.iterfind("os/varstore")]
-    for source in sources:
+    sources = [source for disk in filter(_is_given_back, domain.iterfind("devices/disk")) for source in tops_of(disk)]
+    for source in (*sources, *variables_of(domain)):
         if label := label_of(domain, source):
             for path in paths_of(source, libvirt):
                 yield path, label
@@ -94,10 +100,10 @@ def _is_given_back(disk: Element) -> bool:
     """libvirt deletes the overlay of a transient disk instead. A mount would prevent that, and so the next start."""
     if disk.find("transient") is not None and any(".TRANSIENT" in each.get("file", "") for each in disk.iterfind("source")):
         return False
-    return disk.find("readonly") is None and disk.find("shareable") is None
+    return is_written(disk) and disk.find("shareable") is None
 
 
-def _is_managed(domain: Element, managed: str) -> bool:
+def is_managed(domain: Element, managed: str) -> bool:
     """Return whether the VM may run on another node. The label counts too, because the list lags behind an arrival."""
     if domain.find("metadata/{urn:corolistener:copy:1}*") is not None:
         return True

@@ -10,6 +10,24 @@ from xml.etree.ElementTree import Element
 LABEL = "seclabel[@model='dac']"
 
 
+def is_written(disk: Element) -> bool:
+    """Return whether the guest can write to a <disk>. libvirt marks every CD-ROM as read-only."""
+    return disk.find("readonly") is None
+
+
+def tops_of(disk: Element) -> list[Element]:
+    """Return each <source> that takes the writes to a disk: its image, and that image's data file."""
+    return [*disk.iterfind("source"), *disk.iterfind("source/dataStore/source")]
+
+
+def variables_of(domain: Element) -> list[Element]:
+    """Return a <source> for each file with variables of the firmware."""
+    sources = [Element("source", file=each.get("path", "")) for each in domain.iterfind("os/varstore")]
+    for nvram in domain.iterfind("os/nvram"):
+        sources += nvram.findall("source") or [Element("source", file=nvram.text or "")]
+    return sources
+
+
 def label_of(domain: Element, source: Element) -> str:
     """Return USER:GROUP to which libvirt would give this disk, or '' if it leaves the owner alone. A plus marks a number."""
     label = domain.find(f"{LABEL}[@relabel='yes']")

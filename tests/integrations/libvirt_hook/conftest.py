@@ -17,7 +17,7 @@ LABEL = "<seclabel model='dac' relabel='yes'><imagelabel>+64:+65</imagelabel></s
 BOOT = """
 mount -t tmpfs -o size=64k,nr_inodes=64 run /run
 mkdir -p /run/libvirt/qemu /run/corolistener
-mount -t tmpfs share /srv
+mount -t tmpfs share "$1/a share"
 touch "$1/dev/null"
 mount --bind /dev/null "$1/dev/null"
 mount --rbind "$1/dev" /dev
@@ -26,19 +26,16 @@ exec cat
 """
 
 
-def disk(path, more=""):
-    return f"<devices><disk><source file='{path}'/>{more}</disk></devices>"
-
-
 class Machine:
-    """A mount namespace. /srv is its shared storage, and the cluster manages `web` and `db`."""
+    """A mount namespace. The cluster manages `web` and `db`. In a definition, @ stands for the share, where scripts run."""
 
     def __init__(self, root, pid, log):
         self.root = root
+        self.share = root / "a share"
         self.pid = pid
         self._log = log
         managed_list.keep(str(root), ["web", "db"])
-        managed_list.keep_storages(str(root), ["/srv"])
+        managed_list.keep_storages(str(root), [str(self.share)])
 
     def path(self, path):
         return Path(f"/proc/{self.pid}/root{path}")
@@ -48,15 +45,17 @@ class Machine:
 
     def sh(self, script):
         return subprocess.run(
-            self.inside("sh", "-ec", script), stdout=subprocess.PIPE, text=True, check=True, timeout=60
+            self.inside("sh", "-ec", f"cd '{self.share}'; {script}"), stdout=subprocess.PIPE, text=True, check=True, timeout=60
         ).stdout
 
     def hook(self, operation, body="", vm="web", program=HOOK, **changed):
         """Return the hook's exit status and standard error."""
         places = {"MANAGED": self.root / managed_list.NAME, "LIBVIRT": self.root, "PACKAGE": TESTS.parent}
         places |= {"PYTHON": os.path.realpath(sys.executable), **changed}
-        environment = {"PATH": os.environ["PATH"]} | {f"COROLISTENER_{name}": str(path) for name, path in places.items()}
-        xml = f"<domain><name>{vm}</name><uuid>1234</uuid>{LABEL}{body}</domain>"
+        environment = {"PATH": os.environ["PATH"]} | {
+            f"COROLISTENER_{name}": str(path).replace("@", str(self.share)) for name, path in places.items()
+        }
+        xml = f"<domain><name>{vm}</name><uuid>1234</uuid>{LABEL}{body}</domain>".replace("@", str(self.share))
         words = self.inside(program, vm, operation)
         done = subprocess.run(words, input=xml, env=environment, capture_output=True, text=True, timeout=60, check=False)
         assert not done.stdout
@@ -76,6 +75,7 @@ class Machine:
 def machine(tmp_path):
     privileged.require()
     (tmp_path / "dev").mkdir()
+    (tmp_path / "a share").mkdir()
     words = ["unshare", "--mount", "--propagation=private", "sh", "-ec", BOOT, "sh", tmp_path]
     with (
         subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder,

@@ -1,4 +1,4 @@
-"""Which images the hook protects, and which devices it gives to QEMU. mount, umount and chown are stand-ins."""
+"""Which images the hook protects, and which devices it gives to QEMU. The mounts and chown are stand-ins."""
 
 import io
 import os
@@ -8,20 +8,11 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-from gate import TESTS
 
 from corolistener.effects.vm import managed_list
-from corolistener.integrations.libvirt_hook import owners
+from corolistener.integrations.libvirt_hook import calls, owners, protection
 
 LABEL = "<seclabel model='dac' relabel='yes'><imagelabel>+64:+65</imagelabel></seclabel>"
-MOUNT = """#!/bin/sh
-for path; do :; done
-case "${0##*/} $*" in
-    *broken) exit 32 ;;
-    mount*--bind*--read-only*) : >"$path.protected" ;;
-    umount*--lazy*) rm "$path.protected" ;;
-esac
-"""
 
 
 def disk(source="file='@/a'", more=""):
@@ -37,17 +28,16 @@ class Host:
         self.share = root / "a share"
         self.owners = {}
         self.logged = []
+        self.mounts = set()
         self.share.mkdir()
         for name in ("a", "b", "a.TRANSIENT", "broken", "device", "../local"):
             (self.share / name).touch()
-        for name in ("mount", "umount"):
-            (root / name).write_text(MOUNT)
-            (root / name).chmod(0o755)
         (root / "storage").mkdir()
         (root / "storage/in-test.xml").write_text(f"<pool><target><path>{self.share}</path></target></pool>")
         managed_list.keep(str(root), ["web"])
         managed_list.keep_storages(str(root), ["pool:in-test"])
-        monkeypatch.setenv("PATH", str(root), prepend=":")
+        monkeypatch.setattr(protection, "protect", self.protect)
+        monkeypatch.setattr(protection, "release", self.mounts.difference_update)
         monkeypatch.setattr(owners, "os", SimpleNamespace(**vars(os) | {"stat": self.stat, "chown": self.chown}))
         monkeypatch.setattr(owners.refusals, "log", lambda _, line: self.logged.append(line))
 
@@ -55,6 +45,11 @@ class Host:
         name = os.path.basename(path)
         mode = stat.S_IFBLK if name == "device" else os.stat(path).st_mode
         return SimpleNamespace(st_mode=mode, st_uid=self.owners.get(name, (0, 0))[0])
+
+    def protect(self, path):
+        if path.endswith("broken"):
+            raise subprocess.CalledProcessError(32, "mount")
+        self.mounts.add(path)
 
     def chown(self, path, *ids):
         self.owners[os.path.basename(path)] = ids
@@ -64,10 +59,11 @@ class Host:
 
     def call(self, operation, body=""):
         self.monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(self.xml(body))))
-        owners.main(operation, str(self.root / managed_list.NAME), str(self.root / "protected/web.mounts"), str(self.root))
+        root = str(self.root)
+        calls.main(operation, f"{root}/{managed_list.NAME}", f"{root}/protected/web.mounts", root, root)
 
     def protected(self):
-        return sorted(each.stem for each in self.root.rglob("*.protected"))
+        return sorted(map(os.path.basename, self.mounts))
 
 
 @pytest.fixture
@@ -91,6 +87,8 @@ def host(tmp_path, monkeypatch):
 def test_what_libvirt_would_give_to_root_is_protected(host, body):
     host.call("stopped", body)
     assert host.protected() == ["a"]
+    host.call("release", body)
+    assert not host.protected()
 
 
 def test_all_else_is_left_alone(host):
@@ -104,13 +102,13 @@ def test_all_else_is_left_alone(host):
 
 def test_a_failure_spares_no_other_image_and_a_release_frees_all(host):
     host.owners["b"] = (7, 7)
-    host.call("stopped", "".join(disk(f"file='@/{name}'") for name in ("missing", "broken", "a", "b")))
+    body = "".join(disk(f"file='@/{name}'") for name in ("missing", "broken", "a", "b"))
+    host.call("stopped", body)
     assert host.protected() == ["a", "b"]
     assert (host.owners["a"], host.owners["b"]) == ((64, 65), (7, 7))
     assert len(host.logged) == 1
-    host.call("release")
+    host.call("release", body)
     assert not host.protected()
-    assert not (host.root / "protected/web.mounts").exists()
 
 
 @pytest.mark.parametrize("sign", ["uuid", "disk", "label", "no list", "none"])
@@ -135,22 +133,3 @@ def test_without_dynamic_ownership_only_devices_change_their_owner(host):
     host.call("stopped", body)
     assert host.owners == {"device": (64, -1)}
     assert not host.protected()
-
-
-@pytest.mark.parametrize("ending", ["release", "prepare"])
-def test_the_shipped_hook_begins_and_ends_the_protection(host, ending):
-    managed_list.keep(str(host.root), [])
-    places = {
-        "MANAGED": host.root / managed_list.NAME,
-        "RUN": host.root,
-        "LIBVIRT": host.root,
-        "PYTHON": sys.executable,
-        "PACKAGE": TESTS.parent,
-    }
-    environment = os.environ | {f"COROLISTENER_{name}": str(path) for name, path in places.items()}
-    xml = host.xml(disk() + "<metadata><copy xmlns='urn:corolistener:copy:1'/></metadata>")
-    xml = xml.replace(b"+64:+65", f"+{os.getuid()}:+{os.getgid()}".encode())
-    for operation, protected in (("stopped", ["a"]), (ending, [])):
-        words = [TESTS.parent / "vmmgr_hooks/libvirt/qemu", "web", operation]
-        subprocess.run(words, input=xml, env=environment, check=True, timeout=60)
-        assert host.protected() == protected

@@ -8,9 +8,9 @@ WARNING = r"<28>.{15} corolistener: "
 """The facility daemon, the priority warning, the time and our tag."""
 
 
-@pytest.mark.parametrize("broken", [{}, {"PYTHON": "/nowhere"}, {"PACKAGE": "/srv"}], ids=["daemon", "python", "package"])
+@pytest.mark.parametrize("broken", [{}, {"PYTHON": "/nowhere"}, {"PACKAGE": "@"}], ids=["daemon", "python", "package"])
 def test_a_refusal_for_want_of_an_answer_is_logged(machine, broken):
-    machine.sh("mkdir /srv/corolistener; echo 'def (' >/srv/corolistener/__init__.py")
+    machine.sh("mkdir corolistener; echo 'def (' >corolistener/__init__.py")
     status, said = machine.hook("migrate", **broken)
     [line] = machine.logged()
     assert status == 1

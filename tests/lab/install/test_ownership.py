@@ -101,9 +101,9 @@ def test_the_hook_takes_the_first_of_two_values_as_libvirt_does():
         assert not [line for line in checked(n1) if "dynamic_ownership" in line]
 
         hook = n1.path(HOOK).read_text()
-        n1.path(HOOK).write_text(hook.replace("owners stopped", "static_owners || owners stopped"))
+        n1.path(HOOK).write_text(hook.replace("libvirt_hook.calls", "libvirt_hook.owners"))
         n1.kill_daemon()
-        wait_for(lambda: n1.path(HOOK).read_text() == hook, "the next daemon renews the hook of 0.4.0")
+        wait_for(lambda: n1.path(HOOK).read_text() == hook, "the next daemon renews the hook of an earlier release")
 
 
 def test_a_host_of_an_earlier_init_works_beside_hosts_with_the_default():
@@ -161,7 +161,8 @@ def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: P
         assert about_disks(n1).startswith(f"error    vms: {LUN}: web does not start here")
 
         made.install_hooks()
-        n1.path(HOOK).write_text(n1.path(HOOK).read_text().replace("give_devices", "as_in_an_earlier_release"))
+        earlier = n1.path(HOOK).read_text().replace("libvirt_hook.calls", "libvirt_hook.owners")
+        n1.path(HOOK).write_text(earlier.replace("give_devices", "as_in_an_earlier_release"))
         assert about_disks(n1).endswith("`corolistener hooks install` [disk-unusable]")
         n1.kill_daemon()
         wait_for(lambda: "give_devices" in n1.path(HOOK).read_text(), "the next daemon has renewed the hook")

@@ -1,0 +1,27 @@
+"""The entry of libvirt's hook. Standard input has the VM's XML."""
+
+import sys
+from xml.etree import ElementTree
+
+from corolistener.integrations.libvirt_hook import formats, owners, protection
+
+
+def main(operation: str, managed: str, record: str, libvirt: str, marks: str) -> None:
+    """Do the work of one operation of the hook. Exits with `refusals.REFUSED` if that operation must fail.
+
+    - `managed`: the list of managed VMs.
+    - `record`: the file in which a release up to 0.6.0 has noted this VM's mounts.
+    - `libvirt`: the directory of qemu.conf.
+    - `marks`: the directory of the mirrors' marks.
+    """
+    if operation == "release":
+        protection.release_noted(record)
+    domain = ElementTree.parse(sys.stdin.buffer).getroot()
+    match operation:
+        case "start":
+            formats.refuse_harmful(domain, libvirt, marks)
+            owners.give_devices(domain, libvirt)
+        case "stopped":
+            owners.protect_images(domain, managed, libvirt)
+        case "release":
+            owners.release_images(domain, libvirt)

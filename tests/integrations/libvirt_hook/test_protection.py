@@ -1,0 +1,114 @@
+"""The shipped hook makes and removes real mounts, with the mount table as its only record."""
+
+import subprocess
+
+import pytest
+from gate import TESTS
+
+from corolistener.host.mounts import tables
+
+EARLIER = "bd1d9186"
+"""The commit of 0.6.0, which noted its mounts in /run."""
+FILL = {
+    "blocks": "yes 2>&1 >/run/log | grep -q 'No space'",
+    "inodes": "touch $(seq -f /run/%g 64) 2>&1 | grep -c 'No space'",
+}
+
+
+def disk(name, more=""):
+    return f"<devices><disk><source file='@/{name}'/>{more}</disk></devices>"
+
+
+def mounts(machine):
+    """Return the names of the files that have a mount over them."""
+    points = (each.point for each in tables.mounted(f"/proc/{machine.pid}/mountinfo"))
+    return sorted(each.removeprefix(f"{machine.share}/") for each in points if each.startswith(f"{machine.share}/"))
+
+
+@pytest.fixture
+def host(machine):
+    machine.sh("touch a b; ln -s a link")
+    return machine
+
+
+@pytest.fixture(scope="module")
+def earlier(tmp_path_factory):
+    """The hook and the package of 0.6.0."""
+    top = tmp_path_factory.mktemp("earlier")
+    words = ["git", "archive", EARLIER, "corolistener", "vmmgr_hooks"]
+    archive = subprocess.run(words, cwd=TESTS.parent, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip("this checkout lacks the history")
+    subprocess.run(["tar", "-x"], cwd=top, input=archive.stdout, check=True)
+    return {"program": top / "vmmgr_hooks/libvirt/qemu", "PACKAGE": top}
+
+
+@pytest.mark.parametrize("lacking", FILL)
+def test_a_protection_and_its_end_need_no_room(host, lacking):
+    host.sh(FILL[lacking])
+    assert host.hook("stopped", disk("link")) == (0, "")
+    assert "Read-only" in host.sh("chown 0 a 2>&1 || :")
+    assert host.hook("release", disk("link")) == (0, "")
+    assert not mounts(host)
+
+
+@pytest.mark.parametrize("calls", ["prepare", "stopped release"])
+def test_a_protection_that_libvirtd_has_left_ends_with_its_next_calls(host, calls):
+    host.hook("stopped", disk("a"))
+    for operation in calls.split():
+        host.hook(operation, disk("a"))
+    assert not mounts(host)
+
+
+def test_it_ends_also_if_the_image_has_become_a_backing_file(host):
+    host.hook("stopped", disk("a"))
+    host.hook("prepare", disk("b", "<backingStore><source file='@/a'/></backingStore>"))
+    assert not mounts(host)
+
+
+def test_two_vms_stop_at_once(host):
+    host.hook("stopped", disk("a"))
+    host.hook("stopped", disk("b"), vm="db")
+    host.hook("release", disk("a") + disk("b", "<readonly/>"))
+    assert mounts(host) == ["b"]
+    host.hook("release", disk("b"), vm="db")
+    assert not mounts(host)
+
+
+@pytest.mark.parametrize("options", ["rw", "ro", "ro,nosuid,nodev,noexec,nodiratime,relatime"])
+def test_the_mount_of_a_user_stays(host, options):
+    host.sh(f"mount --bind -o {options} a a")
+    for operation in ("stopped", "release", "prepare"):
+        host.hook(operation, disk("a") + disk("b"))
+    assert mounts(host) == ["a"]
+    assert host.sh("findmnt -no VFS-OPTIONS a").startswith(options)
+
+
+def test_a_mount_that_has_not_got_the_mark_is_undone_at_once(host):
+    program = """#!/bin/sh\nfor path; do :; done; exec /bin/mount --bind -o ro "$path" "$path"\n"""
+    (host.root / "mount").write_text(program)
+    (host.root / "mount").chmod(0o755)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", str(host.root), prepend=":")
+        host.hook("stopped", disk("a"))
+    assert not mounts(host)
+    assert "may lose access" in host.logged()[0]
+
+
+@pytest.mark.parametrize("at_release", [True, False], ids=["all along", "until the release"])
+@pytest.mark.parametrize("parts", ["program", "PACKAGE", "program PACKAGE"])
+def test_parts_of_an_earlier_release_leave_nothing_behind(host, earlier, parts, at_release):
+    old = {part: earlier[part] for part in parts.split()}
+    host.hook("stopped", disk("a"), **old)
+    assert mounts(host) == ["a"]
+    host.hook("release", disk("a"), **(old if at_release else {}))
+    assert not mounts(host)
+    assert not list(host.path("/run/corolistener/protected").iterdir())
+
+
+@pytest.mark.parametrize("lacking", FILL)
+def test_an_earlier_hook_gets_no_mount_that_it_would_never_release(host, earlier, lacking):
+    host.sh(FILL[lacking])
+    host.hook("stopped", disk("a"), program=earlier["program"])
+    assert not mounts(host)
+    assert "No space left" in host.logged()[0]
