@@ -1,1 +1,1 @@
-"""What libvirt's hook (vmmgr_hooks/libvirt/qemu) does about the owners of disks. It needs only the standard library."""
+"""What libvirt's hook (vmmgr_hooks/libvirt/qemu) does about the disks of a VM. It needs only the standard library."""

@@ -3,7 +3,7 @@
 import sys
 from xml.etree import ElementTree
 
-from corolistener.integrations.libvirt_hook import formats, owners, protection
+from corolistener.integrations.libvirt_hook import formats, owners, protection, resume
 
 
 def main(operation: str, managed: str, record: str, libvirt: str, marks: str) -> None:
@@ -21,6 +21,8 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str) ->
         case "start":
             formats.refuse_harmful(domain, libvirt, marks)
             owners.give_devices(domain, libvirt)
+        case "started" if owners.is_managed(domain, managed):
+            resume.refuse_unwritable(domain, libvirt)
         case "stopped":
             owners.protect_images(domain, managed, libvirt)
         case "release":
