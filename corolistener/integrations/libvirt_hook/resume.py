@@ -7,12 +7,15 @@ Only a definite answer refuses. If the check fails or hangs, the migration goes 
 """
 
 import errno
+import itertools
 import json
 import os
+import re
 import select
 import signal
 import stat
 import syslog
+from collections.abc import Iterator
 from pathlib import Path
 from shlex import quote
 from typing import NamedTuple, NoReturn
@@ -28,6 +31,9 @@ STATUS = "/run/libvirt/qemu"
 LIMIT_S = 5
 """libvirt answers no question about the VM while its hook runs."""
 DRBD_MAJOR = 147
+QEMU = "{http://libvirt.org/schemas/domain/qemu/1.0}"
+FILE = re.compile(r"(?:^|,)file=(/(?:[^,]|,,)*)")
+UNWRITTEN = re.compile(r"(?:^|,)(?:(?:auto-)?read-?only|snapshot|media=cdrom)")
 
 
 class Qemu(NamedTuple):
@@ -68,7 +74,20 @@ def _written(domain: Element, libvirt: str) -> list[str]:
     sources = [source for disk in filter(is_written, domain.iterfind("devices/disk")) for source in tops_of(disk)]
     sources += variables_of(domain)
     paths = [path for source in sources if "fdgroup" not in source.attrib for path in paths_of(source, libvirt)]
-    return paths + [each.text for each in domain.iterfind("os/loader[@type='pflash'][@readonly='no']") if each.text]
+    paths += [each.text for each in domain.iterfind("os/loader[@type='pflash'][@readonly='no']") if each.text]
+    return [*paths, *_drives(domain)]
+
+
+def _drives(domain: Element) -> Iterator[str]:
+    """Yield the file of each `-drive` in <qemu:commandline> that is certainly written."""
+    words = [each.get("value", "") for each in domain.iterfind(f"{QEMU}commandline/{QEMU}arg")]
+    if "-snapshot" in words:
+        return
+    for word, text in itertools.pairwise(words):
+        if word != "-drive" or UNWRITTEN.search(text):
+            continue
+        if found := FILE.search(text):
+            yield found[1].replace(",,", ",")
 
 
 def _asked(qemu: Qemu, paths: list[str]) -> str:

@@ -19,6 +19,11 @@ def disk(source=f"file='{IMAGE}'", more=""):
     return f"<devices><disk><source {source}/>{more}</disk></devices>"
 
 
+def arguments(*words):
+    elements = "".join(f"<arg value='{word}'/>" for word in words)
+    return f"<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'>{elements}</commandline>"
+
+
 @contextlib.contextmanager
 def instance(machine, script=":", job="migration in"):
     """`script` runs as root, and its mounts are QEMU's alone. QEMU's user owns the files `a` and `b`."""
@@ -75,8 +80,9 @@ def test_the_ids_are_those_of_qemu(machine):
         f"<devices><disk><source file='/run/vms/b'><dataStore><source file='{IMAGE}'/></dataStore></source></disk></devices>",
         f"<os><nvram>{IMAGE}</nvram></os>",
         f"<os><loader type='pflash' readonly='no'>{IMAGE}</loader></os>",
+        arguments("-drive", f"if=none,file={IMAGE},format=raw"),
     ],
-    ids=["last disk", "shareable", "volume", "data-file", "nvram", "flash"],
+    ids=["last disk", "shareable", "volume", "data-file", "nvram", "flash", "argument"],
 )
 def test_all_that_the_guest_writes_is_checked(machine, body):
     (machine.root / "storage").mkdir()
@@ -89,6 +95,8 @@ def test_what_qemu_only_reads_or_does_not_open_is_not(machine):
     unopened = disk(f"file='{IMAGE}' fdgroup='x'") + disk(f"protocol='rbd' name='{IMAGE}'") + disk("file='/run/vms/c'")
     flash = f"<os><loader type='pflash' readonly='yes'>{IMAGE}</loader></os>"
     assert not refusal(machine, "chmod 444 a; touch c; chmod 0 c", disk(more="<readonly/>") + backed + unopened + flash)
+    for options in ("readonly=on", "read-only=on", "snapshot=on", "media=cdrom"):
+        assert not refusal(machine, "chmod 444 a", arguments("-drive", f"file={IMAGE},{options}"))
 
 
 @pytest.mark.parametrize(
