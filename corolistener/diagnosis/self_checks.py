@@ -15,6 +15,7 @@ KINDS = {
     findings.LOCKS: (WARNING, "cannot rely on the locks of a share"),
     findings.VOLUMES: (WARNING, "has a problem with volumes"),
     findings.MIRROR_FULL: (WARNING, "is short of room on a mirror"),
+    findings.RUN_FULL: (WARNING, "is short of room for runtime files"),
     findings.AGENT: (WARNING, "cannot use a fence agent"),
 }
 """The level and the headline of each code."""

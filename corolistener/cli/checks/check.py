@@ -393,6 +393,7 @@ CHECKS = (
     Check(vmmanager.TOPIC, vmmanager.look, "the daemon"),
     Check(xapi.TOPIC, xapi.look),
     Check("places", _writable, grave=True),
+    Check("room", host.run_room),
     Check("room", host.replaceable),
     Check(shared_settings.TOPIC, shared_settings.look, "the daemon"),
     Check("key", _key),

@@ -15,6 +15,7 @@ from shlex import quote
 import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import local_s
+from corolistener.core.model import findings as codes
 from corolistener.host.mounts import tables
 from corolistener.host.weak_watchdog import virtual
 from corolistener.settings.schema import shipped
@@ -22,6 +23,13 @@ from corolistener.settings.schema import shipped
 NEEDED, LITTLE = 1 << 20, 64 << 20
 """Thresholds for free disk space, in bytes. NEEDED is enough for a few versions of corosync.conf or the ledger. Below LITTLE,
 `check` warns that the disk is nearly full."""
+RUN = "/run"
+RUN_SHARE = 0.1
+RUN_BYTES = 256 << 20
+RUN_INODES = 10_000
+"""/run is nearly full if less than RUN_SHARE is free, and also less than these amounts."""
+INODES_NEEDED = 16
+"""About as many as the start of one VM takes."""
 UNIT, COROSYNC = "corolistener.service", "corosync.service"
 SYSTEMD = Path("/run/systemd/system")
 """This directory exists only on a machine that was booted with systemd."""
@@ -53,6 +61,36 @@ def room(what: str, path: str, found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "room", f"only {free / (1 << 20):.0f} MiB are free for {what}", path)
     else:
         yield Finding(OK, "room", f"{what} can be written", path)
+
+
+def run_room(found: Found) -> Iterator[Finding]:
+    """Check the blocks and inodes of /run, and of the daemon's run directory if that is elsewhere. Nothing is written."""
+    places: dict[int, str] = {}
+    for path in filter(os.path.isdir, (RUN, found.settings.paths.run)):
+        places.setdefault(os.stat(path).st_dev, path)
+    for path in places.values():
+        yield _run_finding(path, os.statvfs(path))
+
+
+def _run_finding(path: str, look: os.statvfs_result) -> Finding:
+    """A file system without a limit reports a total of 0."""
+    free = look.f_bavail * look.f_frsize
+    few_bytes = free < RUN_BYTES and look.f_bavail < RUN_SHARE * look.f_blocks
+    few_inodes = look.f_favail < min(RUN_INODES, RUN_SHARE * look.f_files)
+    no_bytes = few_bytes and free < NEEDED
+    no_inodes = few_inodes and look.f_favail < INODES_NEEDED
+    if few_inodes and (no_inodes or not no_bytes):
+        left = f"{look.f_favail} of {look.f_files} inodes are free"
+        search = f"du -x --inodes {quote(path)} | sort -n"
+    elif few_bytes:
+        left = f"{free >> 20} of {look.f_blocks * look.f_frsize >> 20} MiB are free"
+        search = f"du -xah {quote(path)} | sort -h"
+    else:
+        return Finding(OK, "room", "it has room", path)
+    mend = f"delete what fills it (`{search}`), or enlarge it"
+    if no_bytes or no_inodes:
+        return Finding(ERROR, "room", f"{left}, so VMs and services may fail to start: {mend}", path, code=codes.RUN_FULL)
+    return Finding(WARNING, "room", f"only {left}: {mend}", path, code=codes.RUN_FULL)
 
 
 def _unwritable(path: str) -> str:

@@ -36,7 +36,8 @@ def _reported(finding: Finding) -> NodeFinding:
     if finding.fenced:
         subject = f"{subject} {finding.fenced}"
     text = f"{finding.path or finding.topic}: {finding.text}"
-    harmless = finding.code == findings.HOOK and finding.level != ERROR  # QEMU's VMs fail over without the hook
+    # QEMU's VMs fail over without the hook, and while /run has a little room.
+    harmless = finding.code in (findings.HOOK, findings.RUN_FULL) and finding.level != ERROR
     blocks = bool(finding.code) and not harmless and finding.code != findings.MIRROR_FULL  # the other copy is as full
     return NodeFinding(
         finding.code or findings.OTHER, _short(subject), _short(text), blocks, finding.vm, NodeId(finding.fenced)

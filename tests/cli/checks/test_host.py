@@ -8,7 +8,7 @@ import pytest
 from effects.conffiles import make_read_only, mount_small
 from effects.conftest import in_mounts_of_its_own
 
-from corolistener.cli.checks import host
+from corolistener.cli.checks import host, report
 from corolistener.cli.checks.findings import Finding, Found
 from corolistener.settings.schema import Cluster, Settings
 
@@ -49,6 +49,30 @@ def test_room(tmp_path: Path) -> None:
 
 def test_a_directory_that_does_not_exist_yet(tmp_path: Path) -> None:
     assert list(host.room("state", str(tmp_path / "none"), FOUND)) == []
+
+
+@pytest.mark.parametrize(
+    ("mib", "inodes", "level", "words"),
+    [
+        ((100, 11), (1000, 101), "ok", "it has room"),
+        ((100_000, 300), (10**6, 20_000), "ok", "it has room"),
+        ((0, 0), (0, 0), "ok", "it has room"),
+        ((100, 9), (1000, 900), "warning", "only 9 of 100 MiB are free: delete what fills it (`du -xah /run"),
+        ((100, 90), (1000, 99), "warning", "only 99 of 1000 inodes are free: delete what fills it (`du -x --inodes /run"),
+        ((100, 0), (1000, 99), "error", "0 of 100 MiB are free, so VMs"),
+        ((100, 9), (1000, 0), "error", "0 of 1000 inodes are free, so VMs"),
+    ],
+)
+def test_the_room_in_run(
+    monkeypatch: pytest.MonkeyPatch, mib: tuple[int, int], inodes: tuple[int, int], level: str, words: str
+) -> None:
+    """Each pair has the total and the free amount."""
+    look = os.statvfs_result((1 << 20, 1 << 20, *mib, mib[1], *inodes, inodes[1], 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: look)
+    finding = next(host.run_room(FOUND))
+    assert (finding.level, finding.text[: len(words)]) == (level, words)
+    reported = [(each.code, each.blocks) for each in report.of([finding], None).findings]
+    assert reported == {"ok": [], "warning": [("run-full", False)], "error": [("run-full", True)]}[level]
 
 
 def replaceable(path: Path) -> list[Finding]:
