@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
-ROW = re.compile(rb"(\d+) (\d+) [^ ]+ [^ ]+ ([^ ]+) ([^ ]+).*? - ([^ ]+) ([^ ]*) (.*)")
+ROW = re.compile(rb"(\d+) (\d+) [^ ]+ [^ ]+ ([^ ]+) ([^ ]++).*? - ([^ ]+) ([^ ]*) (.*)")
 """A line of mountinfo (proc(5)). The source may be empty."""
 ESCAPE = re.compile(rb"\\([0-7]{3})")
 OPTION = re.compile(rb'(?:"[^"]*"|[^,])+')

@@ -27,3 +27,5 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str) ->
             owners.protect_images(domain, managed, libvirt)
         case "release":
             owners.release_images(domain, libvirt)
+        case _:
+            pass

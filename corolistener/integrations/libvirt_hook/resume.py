@@ -184,4 +184,5 @@ def _explained(code: int | None, real: str, qemu: Qemu, mount: tables.Mount) -> 
             return denied
         case errno.EPERM:
             return f"the file is protected against changes; run `chattr -ia {quote(real)}`"
-    return ""
+        case _:
+            return ""
