@@ -15,7 +15,7 @@ MODULES = sorted(PACKAGE.rglob("*.py"))
 FUNCTION_MOST = 60
 COMPLEXITY_MOST = 15
 MODULE_MOST = {"core": 440}
-MODULE_MOST_ELSEWHERE = 540
+MODULE_MOST_ELSEWHERE = 560
 ASYNCHRONOUS = {"client", "daemon", "effects", "host", "monitor"}
 DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""

@@ -6,8 +6,10 @@ send back why it has failed, or ''.
 
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
+from functools import partial
 
 from corolistener.core.model.migration import moves
+from corolistener.core.model.reports import OutgoingJob
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import InstanceChanged
@@ -16,7 +18,8 @@ from corolistener.core.vms.user_moves import Incoming
 from corolistener.ids import NodeId
 
 FRESH_MS = 1500
-"""The time in which the source notices a new job, and this node clears what an earlier attempt has left."""
+"""The time in which the source notices a new job."""
+ATTEMPTS = 3
 REPORT_MS = 20_000
 CONSENT_MS = 40_000
 """The source waits up to 30 s for the volumes and mirrors of the target."""
@@ -72,11 +75,28 @@ class Arrival:
     def migrate(self) -> Steps:
         """Answer the operation `migrate`. A migration of the cluster's looks like a user's until its row is here."""
         incoming = self._incoming
-        if incoming.is_users():
+        why = ""
+        for _ in range(ATTEMPTS):
             yield Wait(REPORT_MS, lambda: not incoming.awaited())
-            yield Wait(FRESH_MS)
-        if incoming.is_users():
-            return (yield from self._follow())
+            if incoming.is_users() and not incoming.source_checks_job():
+                yield Wait(FRESH_MS)
+            if not incoming.is_users():
+                return (yield from self._admit())
+            job = incoming.job
+            why = yield from self._follow()
+            if not why or job is None:
+                return why
+            yield Wait(FRESH_MS, partial(self._is_outdated, job))
+            if not self._is_outdated(job):
+                break
+        return why
+
+    def _is_outdated(self, job: OutgoingJob) -> bool:
+        """Return whether the source had reported the job of an earlier attempt."""
+        return not self._incoming.is_users() or self._incoming.job not in (None, job)
+
+    def _admit(self) -> Steps:
+        incoming = self._incoming
         if why := (yield CheckStart()):
             return why
         if incoming.has_former_name():

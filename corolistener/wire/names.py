@@ -56,7 +56,8 @@ NAMES: dict[type, str | Shape] = {
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: (
-        "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent? has_run?"
+        "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent? "
+        "has_run? memory?"
     ),
     reports.OutgoingJob: "id why transient paused",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
@@ -140,7 +141,7 @@ NAMES: dict[type, str | Shape] = {
     requests.DrillRequest: "node means passed at text",
     requests.FenceRequest: "node",
     requests.ForgetRequest: "name",
-    requests.CancelRequest: "name",
+    requests.CancelRequest: "name stop?",
     requests.AcceptLossRequest: "",
     requests.ServiceRequest: "paused",
 }

@@ -66,7 +66,7 @@ CASES = {
     "the source of a user's migration gives way at once": Case(
         "nodes 3; vms progress",
         "fault user-migrates n3 a; advance 5s",
-        (user_moves, "on_source", lambda instance, target, now: Target.DESTROY if instance.consent else target),
+        (user_moves, "on_source", lambda instance, target, now: Target.DESTROY if instance.move.consent else target),
         "node 2 destroys a",
     ),
     "the last host of a shutdown loses its quorum": Case(

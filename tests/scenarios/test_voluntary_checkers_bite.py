@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.core.model.reports import Report, VmState
 from corolistener.core.placement import balance, board, inputs
-from corolistener.core.recovery import calm, homes, voluntary
+from corolistener.core.recovery import calm, homes, migration, voluntary
 from corolistener.sim.runs import script
 
 STORIES = Path(__file__).parent / "placement"
@@ -17,10 +18,14 @@ def _any_part(on: board.Board, *_: object) -> tuple[int, int]:
     return 0, 3 - min(on.nodes_of(0))
 
 
+def _runs(report: Report) -> bool:
+    return report.state is VmState.RUNNING
+
+
 SABOTAGES = {
     "is on a node that is not a member": ("not-during-a-panic-or-a-recovery", [(calm, "obstacle", lambda s: "")]),
     "after the members have changed": ("failback", [(calm, "opens_at", lambda s: 0)]),
-    "by a restart": ("three-failures", [(voluntary, "unmovable", lambda s, row: "")]),
+    "by a restart": ("three-failures", [(voluntary, "unmovable", lambda s, row: ""), (migration, "can_migrate", _runs)]),
     "after 3 failures": ("three-failures", [(homes, "marked", lambda row, marks: row)]),
     "it swings": (
         "automatic-balance",

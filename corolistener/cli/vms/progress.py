@@ -28,6 +28,11 @@ def _is_steady(vm: Vm) -> bool:
     return not (vm["wish"] or vm["ending"] or vm["asleep"])
 
 
+def _rests(vm: Vm) -> bool:
+    """Return whether the VM is in its place, and its user has paused it."""
+    return vm["to"] is None and vm["state"] == "suspended" and vm["pause"] == "user"
+
+
 class _OneVm:
     """An operation on one VM. `before` is the VM's state before the request."""
 
@@ -94,6 +99,16 @@ class Stopping(_OneVm):
         return f"{self.name} is off"
 
 
+class CancellingStop(_OneVm):
+    """`vm stop --cancel`."""
+
+    def begun(self, node: int) -> str:
+        return f"the stop of {self.name} is being cancelled"
+
+    def done(self, daemon: Client, node: int) -> str:
+        return f"the stop of {self.name} is cancelled; if its guest has begun to shut down, it finishes that and stays off"
+
+
 class Moving(_OneVm):
     """`vm migrate` and `vm relocate`."""
 
@@ -111,7 +126,13 @@ class Moving(_OneVm):
         self.moved |= vm["to"] is not None
         if vm["node"] == self.before["node"]:
             return 1 if self.moved and vm["to"] is None else None
-        return super().status(vm)
+        return 0 if _rests(vm) else super().status(vm)
+
+    def done(self, daemon: Client, node: int) -> str:
+        vm = session.find_vm(daemon, self.name) if _rests(self.before) else None
+        if vm is not None and _rests(vm):
+            return f"{self.name} is on {vm_text.called(self.names, node)}, and stays paused; resume it before a save or a dump"
+        return super().done(daemon, node)
 
 
 class Cancelling(_OneVm):

@@ -1,5 +1,7 @@
 """Functions that draw conclusions from the members' reports about their VMs."""
 
+from collections.abc import Container
+
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.levels import DIVERGED_SINCE
 from corolistener.core.model.migration import moves
@@ -26,6 +28,11 @@ def lag_of(s: LedgerScope, row: Placed) -> Trouble | None:
     peer = s.group.peers.get(row.node) if row.to else None
     troubles = peer.inventory.troubles if peer is not None else ()
     return next((each for each in troubles if each.name == row.vm.name and each.lag), None)
+
+
+def has_handed_over(s: LedgerScope, row: Placed) -> bool:
+    """Return whether the source reports that the migration of this move has succeeded."""
+    return knows(s, row.vm.name, row.node) and row.vm.name in s.group.peers[row.node].inventory.migrated
 
 
 def fails_anywhere(s: LedgerScope, row: Placed, source: Report | None) -> bool:
@@ -76,7 +83,7 @@ def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
     return bool(row.to or row.frozen) or not row.on or (given_up and node == row.node)
 
 
-def free(s: LedgerScope, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
+def free(s: LedgerScope, row: Placed, node: NodeId, lost: Container[NodeId]) -> bool:
     """Return True if the node reports no instance of the VM, or is proven to run nothing (the node is in `lost`)."""
     return node in lost or released(s, row, node)
 

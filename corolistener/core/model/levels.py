@@ -83,3 +83,5 @@ USER_MOVES_SINCE = 8
 """The first level that follows a migration that a user has begun (core/vms/user_moves)."""
 UPKEEP_SINCE = 9
 """The first level that scrubs mirrors, reads the source of a rebuild, and keeps a copy offline (core/model/upkeep)."""
+MOVES_SINCE = 9
+"""The first level that migrates a paused VM, checks a user's job before its consent, and cancels a stop."""

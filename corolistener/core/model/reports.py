@@ -43,6 +43,22 @@ class VmState(OpenEnum):
     SUSPENDED = "suspended"
 
 
+class SourceMemory(OpenEnum):
+    """What has become of the memory on the source of a live migration."""
+
+    PENDING = ""
+    CHECKING = "checking"
+    """The migration has failed, the instance is suspended, and the hypervisor is being asked how far it has come."""
+    KEPT = "kept"
+    """The last page was never sent, so the guest has not run on the target."""
+    SENT = "sent"
+    """The last page may have been sent."""
+    OUTDATED = "outdated"
+    """The guest of a user's move has run on the target. The instance here must end, even if libvirt resumes it."""
+    HANDED_OVER = "handed-over"
+    """The migration has succeeded, and the instance here is gone."""
+
+
 UNKNOWN_JOB = "unknown"
 """The id of a job whose options the hypervisor does not show."""
 
@@ -77,6 +93,7 @@ class Report:
     - `ending`: True if the member has asked the guest to shut down, and still expects that.
     - `job`: a migration that the member has not begun. `consent`: the id of the job that may go on (safety rule 53).
     - `has_run`: True if the member has seen the instance run at the end of its migration to there.
+    - `memory`: what the source of a migration knows about the instance's memory.
     """
 
     vm: Vm
@@ -94,6 +111,7 @@ class Report:
     job: OutgoingJob | None = None
     consent: str = ""
     has_run: bool = False
+    memory: SourceMemory = SourceMemory.PENDING
 
 
 @dataclass(frozen=True, slots=True)

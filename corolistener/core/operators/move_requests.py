@@ -4,7 +4,7 @@ from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
 from corolistener.core.model.migration import moves
-from corolistener.core.model.reports import VmState
+from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
@@ -14,21 +14,20 @@ from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import BalanceRequest
 from corolistener.core.recovery import calm, homes, migration, voluntary
 from corolistener.core.recovery.agenda import Agenda, agenda_of
-from corolistener.ids import NodeId
+from corolistener.ids import NodeId, VmName
 
 
-def moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
+def moved(
+    s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission, by_user: bool = False
+) -> tuple[Placed, ...]:
     """Return the rows that move a VM, and the VMs of its node that must be together with it. Raises Refusal.
 
     `live` is about the named VM. The others always migrate live, because the operator has not asked for their restart.
+    `by_user`: a user has begun this migration, and may have begun those of the others too.
     """
     name, others = row.vm.name, inputs.companions(s, row)
-    for each in others:
-        if why := voluntary.unmovable(s, each):
-            free = commands.about_vm("set --together ''", name)
-            raise Refusal(
-                "immovable", f"{name} must be with {each.vm.name}, which cannot be migrated: {why}; `{free}` parts them"
-            )
+    taken = [each for each in others if not (by_user and _goes_by_itself(s, each, to))]
+    _require_movable(s, name, taken)
     if to:
         vms = [inputs.leaving(s, row) if live else row.vm, *(inputs.leaving(s, each) for each in others)]
         stopped = () if live else inputs.with_instance(s, [row])
@@ -44,14 +43,33 @@ def moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Adm
             return moved(s, row, planned.placements[0].node, live, admission)
         admission.move(row, planned.placements[0].node)
         to = choices.chosen(s.out, planned.placements[0], "ordered")
-    return tuple(homes.ordered(s, migration.move(s, each, to, live or each is not row)) for each in (row, *others))
+    return tuple(homes.ordered(s, migration.move(s, each, to, live or each is not row)) for each in (row, *taken))
+
+
+def _require_movable(s: OperatorsScope, name: VmName, companions: list[Placed]) -> None:
+    for each in companions:
+        if why := voluntary.unmovable(s, each, ordered=True):
+            free = commands.about_vm("set --together ''", name)
+            raise Refusal(
+                "immovable", f"{name} must be with {each.vm.name}, which cannot be migrated: {why}; `{free}` parts them"
+            )
+
+
+def _goes_by_itself(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
+    """Return whether a VM is on its way to the node, or a user has begun a migration for which a hook will ask."""
+    if row.to:
+        return row.to == to
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    return report is not None and report.job is not None and not report.job.why
 
 
 def followed(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Admission) -> tuple[Placed, ...]:
     """Like `moved`, for a migration that a user has begun (safety rule 53). Raises Refusal."""
     if why := migration.busy(s, row) or inputs.immovable(s, row, job) or _unfollowed(s, row, to, job):
         raise Refusal("refused", why)
-    first, *others = moved(s, row, to, True, admission)
+    if row.to:
+        return (moves.with_job(row, job),)
+    first, *others = moved(s, row, to, True, admission, by_user=True)
     return moves.with_job(first, job), *others
 
 
@@ -60,7 +78,7 @@ def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
     instead = f"use `{commands.about_vm('migrate', row.vm.name)}`"
     if report is None or report.job is None or report.job.id != job or to == row.node:
         return f"{presence.called(s, row.node)} reports no such migration; try again"
-    if not row.on or report.state is not VmState.RUNNING or report.pause:
+    if not row.on or not migration.can_migrate(report) or report.pause == Pause.ASLEEP.value:
         return "it is not running; resume it first"
     if storage.hangs(s, row):
         return "its storage hangs"

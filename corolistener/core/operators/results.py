@@ -35,6 +35,7 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
+from corolistener.core.recovery import migration
 from corolistener.ids import Instant, NodeId
 
 FOLLOWED_MOST = 256
@@ -53,7 +54,7 @@ def granted(s: OperatorsScope, grant: Granted) -> None:
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
         each.was_on = each.before is not None and may_be_on(s, each.before)
-        each.ran = each.before is not None and _runs(s, each.before)
+        each.ran = each.before is not None and _lives(s, each.before)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
 
 
@@ -128,7 +129,7 @@ def _vm(
     if row.frozen:
         return f"{request.name} is frozen: it {row.frozen}"
     if isinstance(request, CancelRequest):
-        return _cancelled(s, row, each.where)
+        return _not_stopped(s, row) if request.stop else _cancelled(s, row, each.where)
     if isinstance(request, MoveRequest):
         return _moved(s, each, row, each.before.node)
     if isinstance(request, RestartRequest):
@@ -139,6 +140,12 @@ def _vm(
 def _runs(s: OperatorsScope, row: Placed) -> bool:
     report = member_reports.report_of(s, row.vm.name, row.node)
     return row.on and not row.to and report is not None and report.state is VmState.RUNNING
+
+
+def _lives(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether the VM runs, or its user has paused it."""
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    return row.on and not row.to and report is not None and migration.can_migrate(report)
 
 
 def _runs_on(s: OperatorsScope, row: Placed) -> bool:
@@ -211,7 +218,7 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
     if _lost_on_the_way(s, each, row, source):
         why = "it has ended on the way" if presence.here(s, source) else f"{presence.called(s, source)} is lost"
         return f"{name} was not migrated: {why}, so it boots on {presence.called(s, row.node)}"
-    if not _runs(s, row):
+    if not _lives(s, row):
         return _hopeless(s, row)
     if row.node != each.where and not each.stranded:
         return f"{name} runs on {presence.called(s, row.node)}, not on {presence.called(s, each.where)}"
@@ -236,6 +243,14 @@ def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     return Done(row.node)
 
 
+def _not_stopped(s: OperatorsScope, row: Placed) -> Result:
+    """A stop is cancelled when the VM's node no longer takes the guest's end for its own doing."""
+    if wishes.goal_of(s, row) is Goal.STOP or not row.on:
+        return f"the stop of {row.vm.name} was not cancelled: a later command stops it, or {UNSTORED}"
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    return None if report is not None and report.ending else Done(row.node)
+
+
 def _cancelled(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     name = row.vm.name
     if row.to and not moves.cancelled(row):
@@ -244,7 +259,7 @@ def _cancelled(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
         return f"the migration of {name} has not ended: {why}" if (why := hung(s, row)) else None
     if row.node != source:
         return f"the migration of {name} was not cancelled in time: {name} is on {presence.called(s, row.node)}"
-    return Done(source) if _runs(s, row) else _hopeless(s, row)
+    return Done(source) if _lives(s, row) else _hopeless(s, row)
 
 
 def _hopeless(s: OperatorsScope, row: Placed) -> str | None:

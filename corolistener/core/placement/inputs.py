@@ -16,7 +16,7 @@ from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.wish import Goal
-from corolistener.core.placement import planner, storage
+from corolistener.core.placement import paused, planner, storage
 from corolistener.core.placement.obstacles import Obstacle, Refusal, explained
 from corolistener.core.placement.planner import Placement, Plan, Unplaced
 from corolistener.core.protocol import commands
@@ -166,8 +166,8 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
         return ""
     if report.unmanaged:
         return f"it is not managed any more: {report.unmanaged}"
-    if report.pause == Pause.USER.value:
-        return f"its user has suspended it, and `{commands.about_vm('start', row.vm.name)}` resumes it"
+    if report.pause == Pause.USER.value and (why := paused.obstacle(row.vm, s.group.level, s.config.vms.migration.latched)):
+        return f"its user has suspended it, and {why}; `{commands.about_vm('start', row.vm.name)}` resumes it"
     if others := knowledge.sharers(s, row.vm):
         return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"
     if report.job is not None and report.job.id == job:

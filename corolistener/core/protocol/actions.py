@@ -294,23 +294,31 @@ class MarkVm:
 
 @dataclass(frozen=True, slots=True)
 class LatchVm:
-    """Close or release the latch (safety rule 54). A release fails unless the guest runs and stays. Lane `vm:NAME`."""
+    """Close or release the latch (safety rule 54). Lane `vm:NAME`.
+
+    - `job`: the user's job for which the latch is closed. The action fails if the instance has another one, or none.
+    - `vouched`: True if the guest has never run on the target. Otherwise a release fails if the last page may have been sent.
+    """
 
     ticket: Ticket
     name: VmName
     closed: bool
     uuid: str = ""
+    job: str = ""
+    vouched: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class MigrateVm:
-    """Live-migrate a running instance to the hypervisor at `address`. It stays suspended there if `paused`. Lane `vm:NAME`.
+    """Live-migrate an instance to the hypervisor at `address`. It stays suspended there if `paused`. Lane `vm:NAME`.
 
     - `watched`: True if the core watches the progress, so that the action needs no timeout.
     - `throttle`: the first step and each further step, in percent, by which the hypervisor slows a guest that changes its
       memory too fast. The throttle ends with the migration. Empty for no throttle.
     - `bandwidth_mib`: the limit in MiB/s, or 0. `via`: the target's address for the memory, if that is not `address`.
     - `copy`: a copy of the VM's belongings. The records that it has may be removed, because libvirt does not migrate them.
+    - `keeps_pause`: True if a pause by the VM's user must last on the target.
+    - `pressed`: False if a press of the power button that the label records must be forgotten.
     """
 
     ticket: Ticket
@@ -326,6 +334,8 @@ class MigrateVm:
     bandwidth_mib: int = 0
     via: str = ""
     copy: str = ""
+    keeps_pause: bool = False
+    pressed: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -444,6 +444,14 @@ class MigratedAway:
 
 
 @dataclass(frozen=True, slots=True)
+class ArrivalEnded:
+    """The instance of an incoming migration has ended. Precedes the cause of that end. Not sent if `ran` is unknown."""
+
+    name: VmName
+    ran: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Defined:
     """The definition text of a VM that runs or belongs here, from the hypervisor. `definition`: its SHA-256."""
 
@@ -620,7 +628,9 @@ class CorosyncReloaded:
     """corosync has read its file again, or has tried to. All nodes of the ring do this together, each with its own file."""
 
 
-HypervisorEvent = Listed | InstanceChanged | MigratedAway | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked
+HypervisorEvent = (
+    Listed | InstanceChanged | MigratedAway | ArrivalEnded | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked
+)
 
 Event = (
     RingChanged
@@ -666,6 +676,7 @@ Event = (
     | AddressesSeen
     | StartAsked
     | MigratedAway
+    | ArrivalEnded
     | DefinitionsListed
     | HypervisorLost
     | WatchdogArmed

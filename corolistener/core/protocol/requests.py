@@ -72,9 +72,10 @@ class MoveRequest:
 
 @dataclass(frozen=True, slots=True)
 class CancelRequest:
-    """Abort the VM's live migration, so that the VM stays on its node."""
+    """Abort the VM's live migration, so that the VM stays on its node. If `stop` is True, withdraw its stop instead."""
 
     name: VmName
+    stop: bool = False
 
 
 @dataclass(frozen=True, slots=True)

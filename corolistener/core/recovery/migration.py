@@ -14,7 +14,7 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
-from corolistener.core.model.levels import PAUSED_SINCE
+from corolistener.core.model.levels import MOVES_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
@@ -27,7 +27,8 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes, restarts
 from corolistener.core.recovery.planning import REPORT_LAG_MS
 from corolistener.core.recovery.scope import RecoveryScope
-from corolistener.core.vms import outages, user_moves
+from corolistener.core.vms import move_table, outages
+from corolistener.core.vms.move_table import Destination, Ending, Source
 from corolistener.ids import Instant, NodeId, VmName
 
 PARALLEL_MOVES = 2
@@ -62,36 +63,57 @@ def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Pla
 
 
 def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+    """Return the next row of a moving VM, or None to wait."""
     here = member_reports.report_of(s, row.vm.name, row.node)
-    if member_reports.free(s, row, row.node, lost):
-        return _tied(s, row, lost, now) or _left(s, row, lost, now)
-    if row.asked and here is not None and here.state is VmState.RUNNING and not here.stuck:
+    source = move_table.source_of(s, row, lost)
+    destination = move_table.destination_of(s, row, lost)
+    if source is not Source.GONE and not row.live:
+        return _not_shut_down(s, row, here, lost, now)
+    if row.asked and _sends_again(here):
         # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
         return replace(row, asked=False)
-    if here is None or here.state is None or not member_reports.free(s, row, row.to, lost):
+    ending = move_table.ending(source, destination)
+    if ending is Ending.WAIT:
         return None
-    # A migration in flight may still complete on the target node, even after that node was proven to run nothing.
-    if not (here.stuck if row.live else row.to in lost):  # in a move that is not live, `stuck` is from an earlier migration
-        return None
+    if ending is Ending.AT_TARGET:
+        return _told(s, replace(_on(row, row.to), vm=needs.attended(row.vm)))
+    if destination is Destination.SUSPENDED:
+        return _unresumed(s, row, lost, now)
+    if source is Source.GONE and (tied := _tied(s, row, lost, now)) is not None:
+        return tied
     if (again := asked(s, row, lost, now)) is not row:
         return again
-    return _not_moved(s, row, here, lost, now)
+    if source is Source.GONE:
+        return _vanished(s, row, lost, now)
+    assert here is not None
+    return _not_moved(s, row, here, ending, lost, now)
+
+
+def _sends_again(here: Report | None) -> bool:
+    return here is not None and can_migrate(here) and not here.stuck
+
+
+def _not_shut_down(s: RecoveryScope, row: Placed, here: Report | None, lost: set[NodeId], now: Instant) -> Placed | None:
+    """End a move that is not live if its target is lost before the guest has shut down."""
+    if here is None or here.state is None or row.to not in lost:
+        return None
+    return _not_moved(s, row, here, Ending.AT_SOURCE if here.state is VmState.RUNNING else Ending.BOOT, lost, now)
 
 
 def _tied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the row that restarts a VM on its node, if it was shut down for a move and its last state cannot be copied."""
-    if row.live or row.node in lost or not needs.state_of(row.vm) or not member_reports.free(s, row, row.to, lost):
+    if row.live or row.node in lost or not needs.state_of(row.vm):
         return None
     why = dict(s.group.peers[row.node].inventory.belongings.failed).get(row.vm.name)
-    return _not_moved(s, row, Report(row.vm, None, stuck=why), lost, now) if why else None
+    return _not_moved(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now) if why else None
 
 
-def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], now: Instant) -> Placed:
+def _not_moved(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost: set[NodeId], now: Instant) -> Placed:
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
     why = moves.cancelled(row) or here.stuck or f"{presence.called(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
-    if row.live and not _is_current(s, row, here):
+    if row.live and ending is Ending.BOOT:
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
     elif member_reports.fails_anywhere(s, row, here):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)
@@ -99,16 +121,8 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
         s.planning.back_off(row.vm.name, Instant(now + AGAIN_MS))
     if row.to not in lost:
         s.planning.failed_to.setdefault(row.vm.name, set()).add(row.to)
-    anew = row.generation if _is_current(s, row, here) else row.generation + 1
+    anew = row.generation + 1 if ending is Ending.BOOT else row.generation
     return replace(row, to=NodeId(0), live=True, asked=False, generation=anew)
-
-
-def _is_current(s: RecoveryScope, row: Placed, here: Report) -> bool:
-    """Return whether the memory on the source fits the disks. While it was suspended, the VM may have run on the target."""
-    if here.state is not VmState.SUSPENDED or not row.live or row.to not in s.group.present:
-        return here.state is VmState.RUNNING
-    paused = s.group.level >= PAUSED_SINCE
-    return paused and row.vm.name in s.group.peers[row.to].inventory.unresumed
 
 
 def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
@@ -129,22 +143,14 @@ def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
     return row if _waited(s, row, now) else None
 
 
-def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
-    """Return the new row of a moving VM that no longer has an instance on its old node, or None to wait.
+def _unresumed(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+    """Return the next row of a VM whose only instance is suspended on the target, or None to wait.
 
-    A suspended instance on the new node may have received only part of its memory. The master waits, because a complete
-    instance starts to run soon. If the instance stays suspended, the master restarts the VM. The master also waits if neither
-    node reports an instance, because the new node's report may be late.
+    That instance may have received only part of its memory. The master waits, because a complete instance starts to run soon.
     """
     there = member_reports.report_of(s, row.vm.name, row.to)
-    if member_reports.free(s, row, row.to, lost):
-        again = asked(s, row, lost, now)
-        return _vanished(s, row, lost, now) if again is row else again
-    if there is None or there.state is None:
-        return None
-    if user_moves.has_arrived(row, there):
-        return _told(s, replace(_on(row, row.to), vm=needs.attended(row.vm)))
-    if moves.is_abandoned(row):
+    assert there is not None
+    if moves.is_abandoned(row) or _is_users_again(s, row, there):
         return None
     if row.node not in lost:
         if not _waited(s, row, now):
@@ -154,6 +160,13 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
     elif there.pause not in PASSING and not _waited(s, row, now):
         return None  # the instance is complete, and its resume may be in flight
     return _restarted_on_target(s, row) or _abandoned(s, row)
+
+
+def _is_users_again(s: RecoveryScope, row: Placed, there: Report) -> bool:
+    """Return whether a job keeps the instance paused after a user's migration has succeeded, such as a snapshot."""
+    if not moves.job_of(row) or there.pause not in PASSING or s.group.level < MOVES_SINCE:
+        return False
+    return member_reports.has_handed_over(s, row)
 
 
 def _abandoned(s: RecoveryScope, row: Placed) -> Placed:
@@ -176,7 +189,7 @@ def _vanished(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) ->
         node = row.to if restarts.source_has_deleted(s, row) or needs.has_drifted(row.vm) else row.node
         return replace(_on(row, node), generation=row.generation + 1)
     why = f"its newest data has not reached {presence.called(s, row.to)}"
-    return _restarted_on_target(s, row) or _not_moved(s, row, Report(row.vm, None, stuck=why), lost, now)
+    return _restarted_on_target(s, row) or _not_moved(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now)
 
 
 def _restarted_on_target(s: RecoveryScope, row: Placed) -> Placed | None:
@@ -219,10 +232,15 @@ def _shut_down(s: RecoveryScope, row: Placed) -> bool:
 # -- starting moves
 
 
+def can_migrate(report: Report) -> bool:
+    """Return whether the instance runs, or its user has paused it. `inputs.immovable` knows further obstacles."""
+    return report.state is VmState.RUNNING or (report.state is VmState.SUSPENDED and report.pause == Pause.USER.value)
+
+
 def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
-    """Return the row that moves a VM to node `to`. A VM that is not running, or whose storage hangs, is started on `to`."""
+    """Return the row that moves a VM to node `to`. A VM that cannot migrate, or whose storage hangs, is started on `to`."""
     instance = member_reports.report_of(s, row.vm.name, row.node)
-    live = live and instance is not None and instance.state is VmState.RUNNING and not storage.hangs(s, row)
+    live = live and instance is not None and can_migrate(instance) and not storage.hangs(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
     return replace(moves.cleared(homes.displaced(s, wishes.cleared(row))), to=to, live=live, asked=False, tried=())
 
@@ -333,9 +351,14 @@ def busy(s: RecoveryScope, row: Placed) -> str:
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
     if wishes.ends(s, row):
         return "it is being restarted"
-    if report is not None and _resumes(s, row, report):
+    if report is not None and (_resumes(s, row, report) or _is_woken(s, row, report)):
         return "it is about to be resumed"
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
+
+
+def _is_woken(s: RecoveryScope, row: Placed, report: Report) -> bool:
+    """A move would delete the wish of a `vm start`, and leave the VM paused."""
+    return report.pause == Pause.USER.value and wishes.goal_of(s, row) is Goal.RUN
 
 
 def _resumes(s: RecoveryScope, row: Placed, report: Report) -> bool:

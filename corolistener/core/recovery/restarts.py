@@ -9,6 +9,7 @@ from corolistener.core.model import needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.rows import Placed
 from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.core.vms import move_table
 
 
 def is_choosy(row: Placed) -> bool:
@@ -20,7 +21,7 @@ def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the target has the VM's data. The source must have no instance, or be proven off."""
     if not is_choosy(row) or source_has_deleted(s, row):
         return True
-    if row.node in s.group.present and _has_not_run_on_target(s, row):
+    if row.node in s.group.present and move_table.has_never_run(s, row):
         return False  # the source's files are newer than any copy, and QEMU writes the variables only when it resumes
     return not needs.own(row.vm) or _is_handed_over(s, row)
 
@@ -40,9 +41,5 @@ def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
     if not row.live or row.node not in s.group.present:
         return False
     reported = row.vm.name in s.group.peers[row.node].inventory.migrated
-    succeeded = reported and not moves.job_of(row)  # the source never learns the result of a user's job
+    succeeded = reported and not moves.job_of(row)  # an older source only guesses the result of a user's job
     return succeeded or row.node not in member_reports.defining(s, row)
-
-
-def _has_not_run_on_target(s: RecoveryScope, row: Placed) -> bool:
-    return row.live and row.vm.name in s.group.peers[row.to].inventory.unresumed

@@ -126,15 +126,19 @@ def _paced(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
     return resident._replace(fixed=resident.fixed or waits, rests=resident.held or name in pacing.rests)
 
 
-def unmovable(s: RecoveryScope, row: Placed) -> str:
-    """Return why a VM cannot be migrated live now, or ''. `migration.move` would restart such a VM."""
+def unmovable(s: RecoveryScope, row: Placed, ordered: bool = False) -> str:
+    """Return why a VM cannot be migrated live now, or ''. `migration.move` would restart such a VM.
+
+    A paused VM moves only if that is `ordered`, because it can migrate only once before its next resume.
+    """
     if row.frozen or row.to:
         return f"it {row.frozen or 'is moving'}"
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:
         return "it does not run"
     why = "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)
-    return why or ("" if report.state is VmState.RUNNING else "it is suspended")
+    able = migration.can_migrate(report) if ordered else report.state is VmState.RUNNING
+    return why or ("" if able else "it is suspended")
 
 
 def rows_after(s: RecoveryScope, moves: Sequence[GroupMove]) -> Rows:

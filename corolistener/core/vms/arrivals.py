@@ -10,9 +10,9 @@ from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.protocol.events import LOCKED_OUT, Outcome
-from corolistener.core.vms.instance import Instance
-from corolistener.core.vms.parts.move import Arrival
+from corolistener.core.protocol.events import LOCKED_OUT, ArrivalEnded, ObservedInstance, Outcome
+from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.parts.move import ArrivalStage
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
@@ -41,8 +41,8 @@ def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
     """Forget what was known about a move that is over, or that this node has not watched all the time."""
     if row.to != s.me or s.instances.unadmitted or behind(s, now):
         instance.move.lose_sight()
-    if moves.job_of(row):
-        instance.move.lose_sight()  # libvirt resumes it, so a pause has come later
+    if row.node == s.me and not row.to and not instance.busy:
+        instance.move.stop_arriving()  # no further report follows if it has arrived paused
     if instance.move.handed_over and not instance.move.has_tried(row):
         instance.move.forget_hand_over()
         s.instances.turn += 1
@@ -66,9 +66,36 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     source = member_reports.report_of(s, name, row.node)
     if source is not None and (source.stuck or (source.state is not None and not source.generation)):
         return False  # the migration has failed, or a user has started the VM there again
-    if instance.move.arrival is Arrival.WATCHED and s.config.vms.migration.latched:
+    if instance.move.arrival is ArrivalStage.WATCHED and s.config.vms.migration.latched:
         return True
-    return member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated
+    return member_reports.has_handed_over(s, row)
+
+
+def seen(s: VmsScope, observed: ObservedInstance) -> None:
+    """Take note of an instance that `Instances` has just recorded. In a user's move, it may run from now on."""
+    row = s.replica.ledger.row_of(observed.vm)
+    if row is not None and row.to == s.me and moves.job_of(row):
+        s.instances.vms[observed.vm.name].move.leave_to_user()
+        if observed.vm.name in s.instances.unresumed:
+            resumes(s, observed.vm.name)
+
+
+def ended(s: VmsScope, event: ArrivalEnded, now: Instant) -> None:
+    """Take note of whether the instance of a user's move has run before its end. No report need have shown a short run."""
+    row = s.replica.ledger.placements.get(event.name)
+    if row is None or row.to != s.me or not moves.job_of(row):
+        return
+    if not event.ran:
+        _take_back(s, event.name)
+        return
+    instance = s.instances.vms.setdefault(event.name, Instance(row.vm, definition=row.vm.definition))
+    if instance.operation in (Operation.SUSPEND, Operation.DESTROY):
+        return  # either may have destroyed it, which libvirt reports like a user's stop
+    if instance.state is None:
+        instance.failures.await_cause(ran=False, now=now)
+    else:
+        instance.move.run()
+    s.instances.turn += 1
 
 
 def resumes(s: VmsScope, name: VmName) -> None:
@@ -81,7 +108,12 @@ def resumes(s: VmsScope, name: VmName) -> None:
 
 def concluded(s: VmsScope, name: VmName, outcome: Outcome) -> None:
     """Take back a resume that an image lock has prevented. A latched source may hold that lock, and can then go on."""
-    if LOCKED_OUT in outcome.facts and name in s.instances.resuming:
+    if LOCKED_OUT in outcome.facts:
+        _take_back(s, name)
+
+
+def _take_back(s: VmsScope, name: VmName) -> None:
+    if name in s.instances.resuming:
         s.instances.unresumed.add(name)
         s.instances.turn += 1
 
@@ -92,8 +124,6 @@ def begun(s: VmsScope, moving: Set[VmName]) -> None:
     s.instances.unresumed &= ledger.moving
     s.instances.resuming &= ledger.moving
     for name in ledger.moving - moving:
-        if moves.job_of(ledger.placements[name]):
-            continue  # it may run here unseen
         instance = s.instances.vms.get(name)
         if ledger.placements[name].to == s.me and s.instances.known and (instance is None or not instance.there):
             s.instances.unresumed.add(name)

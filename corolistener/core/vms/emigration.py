@@ -53,14 +53,26 @@ def hypervisor_lost(s: VmsScope) -> None:
 
 
 def migrated(s: VmsScope, event: MigratedAway) -> None:
-    """Take note of a complete migration, unless it belongs to a move between members."""
+    """Take note of a complete migration: that of a move between members, or one out of the cluster."""
     row = s.replica.ledger.placements.get(event.name)
     if row is None:
         return
     marked = outside.mark_of(row.vm) or mark_for(s, row)
     if row.to and row.live and not marked and not _was_idle(s, event.name):
+        _hand_over(s, row, event)
         return
     _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Passage.DONE))
+
+
+def _hand_over(s: VmsScope, row: Placed, event: MigratedAway) -> None:
+    """A migration that this process has begun itself counts when its call returns."""
+    if row.node != s.me or not row.vm.is_same(event.uuid) or event.generation != row.generation:
+        return
+    instance = s.instances.vms.setdefault(event.name, Instance(row.vm, definition=row.vm.definition))
+    if not instance.risky and not instance.move.handed_over:
+        instance.move.begin(row, instance.move.consent)
+        instance.move.hand_over()
+        s.instances.turn += 1
 
 
 def concluded(s: VmsScope, instance: Instance, outcome: Outcome) -> None:

@@ -4,6 +4,7 @@ from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.placement import paused
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import outages, pauses, user_moves, written
 from corolistener.core.vms.instance import Instance, Operation, Target
@@ -139,11 +140,12 @@ def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
     if user_moves.is_over(instance, row) or user_moves.has_lost_target(s, row):
         return _dropped(instance, row) or "it was interrupted"
-    if instance.state is VmState.SUSPENDED:
+    able = instance.rests and not paused.obstacle(row.vm, s.group.level, s.config.vms.migration.latched)
+    if instance.state is VmState.SUSPENDED and not able:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}
         why = reasons.get(instance.pause.cause, "")
         return "" if instance.busy else f"it is suspended: {why}" if why else "it is suspended"
-    if instance.state is not VmState.RUNNING or instance.migrating:  # core/vms/transfers watches an earlier process's job
+    if instance.state is None or instance.migrating:  # core/vms/transfers watches an earlier process's job
         return ""
     return _dropped(instance, row) or instance.immovable or _unreachable(s, row)
 

@@ -8,9 +8,10 @@ from corolistener.core.model.config import Timing
 from corolistener.core.model.migration.transfer import Latch, Transfer
 from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.wish import Goal
 from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
 from corolistener.core.vms.parts.failures import CAUSE_MS, Failures, Stop
-from corolistener.core.vms.parts.move import Arrival, Move
+from corolistener.core.vms.parts.move import ArrivalStage, Move
 from corolistener.core.vms.parts.pause import PauseState
 from corolistener.ids import Instant, Ticket
 
@@ -53,6 +54,7 @@ class Shutdown:
     - `pressed_at`: when the power button was last pressed. `presses` counts the presses that have succeeded.
     - `lapsed`: True if the guest has had its time since then, so that no command waits for its end.
     - `ignored`: True if the press can explain no end any more, and must be removed from the instance's label.
+    - `goal`: the operator's last wish that this node has seen during the shutdown; None if it has another reason.
     """
 
     since: Instant | None = None
@@ -60,6 +62,7 @@ class Shutdown:
     presses: int = 0
     lapsed: bool = False
     ignored: bool = False
+    goal: Goal | None = None
 
 
 @dataclass(slots=True)
@@ -124,7 +127,7 @@ class Instance:
         """Return the fields that a report of the hypervisor may change."""
         ends = (self.ended, self.failures.stopped_at)
         pauses = (self.pause.cause, self.pause.labelled, self.pause.troubles)
-        arrival = (self.move.arriving, self.move.arrival is Arrival.HAS_RUN)
+        arrival = (self.move.arriving, self.move.arrival is ArrivalStage.HAS_RUN)
         seen = (self.vm, self.state, self.generation, self.unmanaged, self.let_go, self.immovable, self.migrating)
         return (*seen, self.job, arrival, self.doubt, self.unsure, self.definition, ends, pauses)
 
@@ -208,6 +211,11 @@ class Instance:
         return self.state is VmState.SUSPENDED and self.pause.cause in (Pause.BUSY, Pause.STARTING)
 
     @property
+    def rests(self) -> bool:
+        """Return True if the VM's user has paused the instance."""
+        return self.state is VmState.SUSPENDED and self.pause.cause is Pause.USER
+
+    @property
     def notes(self) -> bool:
         """Return True if the instance must be labelled "suspended by this node", to inform the next daemon process."""
         return self.unheard and self.state is VmState.SUSPENDED and self.pause.cause is Pause.CALL and self.quiet
@@ -236,7 +244,9 @@ class Instance:
             self.failures.explain()
         if operation is Operation.SUSPEND:
             self.pause.suspend()
-        self.unheard = self.unheard and operation is not Operation.RESUME
+        if operation is Operation.RESUME:
+            self.pause.may_run()
+            self.unheard = False
         self.ticket, self.operation, self.started = ticket, operation, generation
 
     def end(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
@@ -275,7 +285,8 @@ class Instance:
         self.move.forget_hand_over()
         match self.operation:
             case Operation.START:
-                self.state, self.generation = VmState.SUSPENDED, self.started
+                self.state = VmState.SUSPENDED
+                self.generation = self.started
                 self.pause.attribute(Pause.CALL)
             case Operation.RESUME:
                 self.state = VmState.RUNNING
@@ -308,13 +319,14 @@ class Instance:
 
     def gone(self) -> None:
         """Reset the fields that describe the instance, because it no longer exists."""
-        if self.has_job(self.move.consent) and not (self.move.stuck or self.doubt):
-            self.move.hand_over()
         self.move.gone()
         self.pause.gone()
         self.job = None
         self.latch = None
-        self.state, self.generation, self.rogue, self.doubt = None, 0, False, False
+        self.state = None
+        self.generation = 0
+        self.rogue = False
+        self.doubt = False
         self.unheard = self.unsure = self.migrating = False
         self.fresh = 0
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""
@@ -370,6 +382,8 @@ class Instance:
                 if operation in (Operation.SUSPEND, Operation.DESTROY) and self.operation not in (operation, Operation.DESTROY)
                 else None
             )
+        if operation is Operation.MARK and self.migrating:
+            return None  # it would wait for the job, and the latch for that job would wait behind it
         if operation is Operation.SHUT_DOWN and now < self.press_at:
             return None
         if target is Target.RUN and operation is not Operation.MARK and now < self.failures.again_at:
@@ -391,7 +405,8 @@ class Instance:
             case Target.DESTROY:
                 return self._toward_destroy()
             case Target.MOVE:
-                return Operation.MIGRATE if self.state is VmState.RUNNING and not self.migrating else None
+                able = self.state is VmState.RUNNING or self.rests
+                return Operation.MIGRATE if able and not self.migrating else None
             case Target.END:
                 return self._toward_end()
             case _:

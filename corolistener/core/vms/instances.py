@@ -15,7 +15,6 @@ from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.vms import pauses
 from corolistener.core.vms.instance import Instance, Shutdown
 from corolistener.core.vms.parts.failures import Stop
-from corolistener.core.vms.parts.move import Arrival
 from corolistener.ids import Instant, NodeId, VmName
 
 TIMING, NEVER = Timing(), Instant(0)
@@ -199,6 +198,7 @@ class Instances:
                 resumable = bool(each.generation) or each.pause is Pause.NODE or each.reverted
                 instance.unsure = each.state is VmState.SUSPENDED and resumable
                 instance.move.lose_sight()
+                instance.pause.may_run()
 
     def seen(
         self,
@@ -235,6 +235,8 @@ class Instances:
         instance.job = observed.job
         pauses.noticed(instance, was, observed, steady and now >= self.young_until, now, timing)
         _follow_arrival(instance, was, observed.vm.name in coming, steady)
+        if observed.migrating or observed.state is VmState.RUNNING:
+            instance.move.forget_check()
         if not observed.generation:  # a user has started the VM here again
             instance.move.forget_hand_over()
         if (observed.vm.name, observed.vm.definition) in replicated:
@@ -249,6 +251,7 @@ class Instances:
 
     def _appears(self, instance: Instance, observed: ObservedInstance, now: Instant) -> None:
         """The former daemon process, or the source of a migration, may have pressed the power button of a new instance."""
+        instance.pause.appear()
         if observed.ending:
             instance.shutdown = Shutdown(pressed_at=now)
         if observed.latched and observed.generation:
@@ -327,10 +330,12 @@ def _follow_arrival(instance: Instance, was: VmState | None, coming: bool, stead
     move = instance.move
     if coming and instance.state is VmState.RUNNING:
         move.run()
-    elif coming and instance.state is VmState.SUSPENDED and (was is None or move.arriving):
-        move.arrive(watched=steady and (was is None or move.arrival is Arrival.WATCHED))
-    else:
+    elif not coming or instance.state is not VmState.SUSPENDED:
         move.stop_arriving()
+    elif was is None:
+        move.arrive()
+    if not steady:
+        move.lose_sight()
 
 
 def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Timing) -> None:

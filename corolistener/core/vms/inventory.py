@@ -12,14 +12,25 @@ from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import addresses
 from corolistener.core.model.levels import CHANGES_SINCE
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.reports import MISSED, NO_INVENTORY, Inventory, InventoryChange, Pause, Report, Trouble, VmState
+from corolistener.core.model.reports import (
+    MISSED,
+    NO_INVENTORY,
+    Inventory,
+    InventoryChange,
+    Pause,
+    Report,
+    SourceMemory,
+    Trouble,
+    VmState,
+)
 from corolistener.core.model.rows import Ledger, Placed, Version, same_term
+from corolistener.core.placement import paused
 from corolistener.core.protocol.actions import Multicast
-from corolistener.core.vms import emigration, unlisted, written
+from corolistener.core.vms import emigration, latches, unlisted, written
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.parts.move import Arrival
+from corolistener.core.vms.parts.move import ArrivalStage
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -213,7 +224,9 @@ def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
 
 
 def _tpm_kept(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
-    return tuple(name for name in _migrated(instances, ledger) if instances.vms[name].move.tpm_kept)
+    """libvirt deletes the state only with the definition."""
+    migrated = _migrated(instances, ledger)
+    return tuple(name for name in migrated if instances.vms[name].move.tpm_kept or name in instances.defined)
 
 
 def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
@@ -257,13 +270,23 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         immovable="" if instance.unmanaged or instance.transfer is not None else _immovable(instance),
         job=None if instance.risky else instance.job,
         consent=instance.move.consent,
-        has_run=instance.move.arrival is Arrival.HAS_RUN,
+        has_run=instance.move.arrival is ArrivalStage.HAS_RUN,
+        memory=_memory(instance),
     )
 
 
+def _memory(instance: Instance) -> SourceMemory:
+    """A guest that its user has paused can wait for the end of a job that outlasts its failure."""
+    waits = instance.rests and instance.sending and bool(instance.move.stuck)
+    return SourceMemory.CHECKING if waits or latches.is_unclear(instance) else instance.move.memory
+
+
 def _immovable(instance: Instance) -> str:
-    """A move would restart a suspended VM, and it would find the storage as full as here."""
-    return "it is suspended until its storage has room" if instance.pause.cause is Pause.NO_SPACE else instance.immovable
+    if instance.pause.cause is Pause.NO_SPACE:  # a move would restart it, and it would find the storage as full as here
+        return "it is suspended until its storage has room"
+    if instance.rests and instance.pause.from_birth:
+        return paused.about_second_migration(instance.vm.name)
+    return instance.immovable
 
 
 def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:

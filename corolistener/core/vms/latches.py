@@ -1,15 +1,16 @@
 """Closes the latch for a user's migration, and releases it after any migration that has failed early (safety rule 54).
 
 `MigrateVm` closes the latch itself, and `ResumeVm` may release it. A latch that stayed would stop the guest after a snapshot.
+The release of a suspended instance succeeds only if its last page was never sent, so its outcome also tells the source that.
 """
 
-from corolistener.core.ledger import member_reports
 from corolistener.core.model.migration.transfer import Latch
-from corolistener.core.model.reports import VmState
+from corolistener.core.model.reports import SourceMemory, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import LatchVm
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms import move_table
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -20,25 +21,44 @@ RETRY_MS = 1000
 def closed_for(s: VmsScope, instance: Instance, job: str) -> Latch | None:
     """Close the latch for a user's job. Return None until the hypervisor has answered."""
     if instance.latch is None or instance.latch.job != job:
-        instance.latch = Latch(job, _ask(s, instance, closed=True))
+        instance.latch = Latch(job, _ask(s, instance, closed=True, job=job))
     return instance.latch if instance.latch.ticket is None else None
 
 
-def release_if_idle(s: VmsScope, instance: Instance, now: Instant) -> None:
-    """Release the latch of a guest that runs although its migration is over. So QEMU has never sent its last page."""
-    if any(now >= at for at in due(s, instance)):
-        instance.latch = Latch(ticket=_ask(s, instance, closed=False))
+def is_unclear(instance: Instance) -> bool:
+    """Return whether a migration has failed, and only the hypervisor knows whether the suspended instance has sent all."""
+    if instance.state is not VmState.SUSPENDED or instance.busy or instance.sending:
+        return False
+    return bool(instance.move.stuck) and instance.move.memory is SourceMemory.PENDING
+
+
+def release(s: VmsScope, instance: Instance, now: Instant) -> None:
+    """Release the latch after a migration, if that is due."""
+    if not any(now >= at for at in due(s, instance)):
+        return
+    latch = instance.latch = instance.latch or Latch()
+    latch.job = ""
+    latch.ticket = _ask(s, instance, closed=False, vouched=instance.rests and latch.vouched and not instance.move.stuck)
 
 
 def due(s: VmsScope, instance: Instance) -> list[Instant]:
-    """Return when the latch may be released."""
+    """Return when the latch may be released. A guest that runs after its migration has never sent its last page."""
     latch = instance.latch
-    if latch is None or latch.ticket is not None or not s.instances.known:
+    if (latch is not None and latch.ticket is not None) or not s.instances.known:
         return []
-    if instance.state is not VmState.RUNNING or instance.doubt or instance.sending or instance.ticket is not None:
+    if instance.doubt or instance.sending or instance.ticket is not None:
         return []
+    if is_unclear(instance):
+        return [Instant(0)]
+    return [latch.retry_at] if latch is not None and _is_needless(s, instance, latch) else []
+
+
+def _is_needless(s: VmsScope, instance: Instance, latch: Latch) -> bool:
     row = s.replica.ledger.row_of(instance.vm)
-    return [latch.retry_at] if row is None or not row.to or instance.move.stuck else []
+    stays = row is None or not row.to
+    if instance.state is VmState.RUNNING:
+        return stays or bool(instance.move.stuck)
+    return stays and instance.rests and latch.vouched  # its user must be able to resume it
 
 
 def follow(s: VmsScope, instance: Instance, row: Placed) -> None:
@@ -46,17 +66,16 @@ def follow(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.latch is None or row.node != s.me or not row.to or not row.live:
         return
     instance.latch.followed = True
-    answered = row.asked and member_reports.released(s, row, row.to)
-    instance.latch.vouched = answered and row.vm.name in s.group.peers[row.to].inventory.unresumed
+    instance.latch.vouched = row.asked and move_table.destination_of(s, row) is move_table.Destination.NEVER_RAN
 
 
 def yields_to_resume(instance: Instance) -> bool:
     return instance.latch is not None and instance.latch.vouched
 
 
-def _ask(s: VmsScope, instance: Instance, closed: bool) -> Ticket:
+def _ask(s: VmsScope, instance: Instance, closed: bool, job: str = "", vouched: bool = False) -> Ticket:
     ticket = s.out.ticket(Owner.LATCHES)
-    s.out.do(LatchVm(ticket, instance.vm.name, closed, instance.vm.uuid))
+    s.out.do(LatchVm(ticket, instance.vm.name, closed, instance.vm.uuid, job, vouched))
     return ticket
 
 
@@ -68,6 +87,8 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
             continue
         s.instances.turn += 1
         latch.ticket = None
+        if not latch.job and is_unclear(instance):
+            instance.move.check(kept=outcome.result is Result.DONE)
         if outcome.result is not Result.DONE:
             latch.error = outcome.why or outcome.result.value
             latch.retry_at = Instant(now + RETRY_MS)

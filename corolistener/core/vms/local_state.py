@@ -264,6 +264,7 @@ class Belongings:
     - `abroad`: the VMs with a copy that are not at rest on this node.
     - `forgotten`: those of them that have left the ledger, until cleared.
     - `arrived`: the UUIDs of the migrating VMs that run here, and have a receipt.
+    - `clearing`: the UUID of each VM whose `ClearLeftovers` is in flight.
     """
 
     custodies: dict[VmName, Custody] = field(default_factory=dict)
@@ -277,4 +278,5 @@ class Belongings:
     departed: dict[str, Vm] = field(default_factory=dict)
     abroad: dict[str, Vm] = field(default_factory=dict)
     forgotten: dict[str, Vm] = field(default_factory=dict)
+    clearing: dict[Ticket, str] = field(default_factory=dict)
     arrived: set[str] = field(default_factory=set)

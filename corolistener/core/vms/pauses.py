@@ -8,6 +8,7 @@ from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, PAUSED_BY_REVERT, ObservedInstance, Outcome
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.parts.move import ArrivalStage
 from corolistener.core.vms.parts.pause import HOLD_MS
 from corolistener.ids import Instant
 
@@ -89,6 +90,8 @@ def _new_failure(instance: Instance, was: VmState | None, had: Pause, late: bool
 def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) -> bool:
     """Return True if the VM's user requested the pause: the pause began while this node had a lease, and this node did not
     request it."""
+    if instance.move.arrival is ArrivalStage.BY_USER and had is not Pause.USER:
+        return steady and not instance.pause.ours
     if was is VmState.SUSPENDED:
         return had is Pause.USER
     return was is VmState.RUNNING and steady and not instance.pause.ours and instance.operation is not Operation.MIGRATE

@@ -17,6 +17,7 @@ from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import NO_NODE, Placed
 from corolistener.core.protocol.events import (
     AddressesSeen,
+    ArrivalEnded,
     DefinitionSeen,
     HypervisorEvent,
     HypervisorLost,
@@ -102,18 +103,14 @@ def seen(
                 rogues.note_revert(s, each)
             s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
             for each in observed:
+                arrivals.seen(s, each)
                 emigration.seen(s, each, now)
-        case InstanceChanged(name, observed, by_user):
-            if observed is None:
-                emigration.gone(s, name, by_user)
-                s.instances.gone(name, by_user, now, s.config.timing)
-            else:
-                standing.seen(s, observed)
-                rogues.note_revert(s, observed)
-                s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
-                emigration.seen(s, observed, now)
+        case InstanceChanged():
+            _changed(s, event, coming, steady, now)
         case MigratedAway():
             emigration.migrated(s, event)
+        case ArrivalEnded():
+            arrivals.ended(s, event, now)
         case HypervisorLost():
             emigration.hypervisor_lost(s)
             s.instances.lost()
@@ -123,7 +120,7 @@ def seen(
             s.instances.addressed(addresses)
         case StartAsked():
             activation.start_asked(s, event, now)
-    if isinstance(event, InstanceChanged | DefinitionSeen | MigratedAway):
+    if isinstance(event, InstanceChanged | DefinitionSeen | MigratedAway | ArrivalEnded):
         rogues.judge(s, False, (event.name,))
         s.instances.confine(before, event.name)
     else:
@@ -131,6 +128,19 @@ def seen(
         s.instances.swept.clear()
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
         s.standing.hold(unlisted.responsible(s))
+
+
+def _changed(s: VmsScope, event: InstanceChanged, coming: set[VmName], steady: bool, now: Instant) -> None:
+    observed = event.instance
+    if observed is None:
+        emigration.gone(s, event.name, event.by_user)
+        s.instances.gone(event.name, event.by_user, now, s.config.timing)
+        return
+    standing.seen(s, observed)
+    rogues.note_revert(s, observed)
+    s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
+    arrivals.seen(s, observed)
+    emigration.seen(s, observed, now)
 
 
 def reconcile(s: VmsScope, now: Instant) -> None:
@@ -272,7 +282,7 @@ def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: In
             _reconcile_one(s, name, instance, given, now)
         elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
             operations.carry_out(s, name, instance, operation, None, now)
-        latches.release_if_idle(s, instance, now)
+        latches.release(s, instance, now)
         instances.reports.pop(name, None)
         if not _rests(s, instance):
             instances.restless.add(name)

@@ -4,10 +4,10 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Wish
-from corolistener.core.vms import user_moves
+from corolistener.core.vms import move_table
 from corolistener.core.vms.belongings import receipts
 from corolistener.core.vms.instance import Instance, Operation, Target
-from corolistener.core.vms.parts.move import Arrival
+from corolistener.core.vms.parts.move import ArrivalStage
 from corolistener.ids import NodeId
 
 
@@ -105,14 +105,14 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
     if me == placed.node:
         if not placed.live:
             return Target.END
-        if instance.state is VmState.SUSPENDED and other is not None and user_moves.has_run(placed, other):
+        if instance.state is VmState.SUSPENDED and other is not None and move_table.has_run(placed, other):
             return Target.DESTROY
         return Target.KEEP if instance.move.has_tried(placed) else Target.MOVE
     return _on_target(instance, placed, other)
 
 
 def _on_target(instance: Instance, placed: Placed, other: Report | None) -> Target:
-    has_run = instance.move.arrival is Arrival.HAS_RUN
+    has_run = instance.move.arrival is ArrivalStage.HAS_RUN
     if other is not None and other.state is not VmState.RUNNING and has_run and moves.job_of(placed):
         return Target.KEEP  # the source gives way
     failed = moves.is_abandoned(placed) if other is None else bool(other.stuck)

@@ -2,15 +2,14 @@
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
-from corolistener.core.model.levels import USER_MOVES_SINCE
+from corolistener.core.model.levels import MOVES_SINCE, USER_MOVES_SINCE
 from corolistener.core.model.migration import moves
-from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
+from corolistener.core.model.reports import OutgoingJob, Pause, Report, SourceMemory, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import InstanceChanged, ObservedInstance
 from corolistener.core.vms import latches
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Target
-from corolistener.core.vms.parts.move import Departure
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
@@ -56,7 +55,7 @@ def on_source(instance: Instance, target: Target, now: Instant) -> Target:
         move.spare()
     elif target is Target.DESTROY:
         move.outdate()
-    if move.departure is not Departure.OUTDATED:
+    if move.memory is not SourceMemory.OUTDATED:
         return target
     destroy_at = move.doom(Instant(now + CONFIRM_MS))
     if target is Target.SUSPEND and not instance.quiet:
@@ -74,6 +73,8 @@ def obstacle(s: VmsScope, row: Placed) -> str:
         return f"its migration has failed: {source.stuck}"
     if row.asked or source is None or source.consent != moves.job_of(row):
         return f"{presence.called(s, row.node)} has not confirmed this migration; try again"
+    if row.vm.uuid in s.belongings.clearing.values():
+        return "this node is still removing what the VM has left here; try again"
     return "the watchdog of this node is not armed yet" if device.holds_back(s) else ""
 
 
@@ -142,9 +143,13 @@ class Incoming:
         if row is None or not self.is_users() or self.refusal():
             return ""
         instance = s.instances.vms.get(self.name)
-        if row.to or (instance is not None and instance.there):
+        if (row.to and not moves.yields_to_user(row, s.me)) or (instance is not None and instance.there):
             return "its last move has not ended"
         return "" if self.job else f"it belongs on {presence.called(s, row.node)}, which reports no migration"
+
+    def source_checks_job(self) -> bool:
+        """Return whether the source asks libvirt before its consent. An older one may consent to a job that has just ended."""
+        return self._s.group.level >= MOVES_SINCE
 
     def has_failed(self, job: str) -> bool:
         """Return whether it is useless to wait for the move with this job."""
@@ -164,17 +169,3 @@ class Incoming:
         row = self.row
         assert row is not None
         return InstanceChanged(self.name, ObservedInstance(row.vm, VmState.SUSPENDED, row.generation, pause=Pause.STARTING))
-
-
-# -- the target's report
-
-
-def has_run(row: Placed, there: Report) -> bool:
-    """Return whether the VM is known to have run on the target, so that the source's memory and state are outdated."""
-    return there.state is VmState.RUNNING or (there.has_run and bool(moves.job_of(row)))
-
-
-def has_arrived(row: Placed, there: Report) -> bool:
-    """Return whether the target's memory is current. virsh returns before the move ends, so its user may have paused it."""
-    by_user = there.pause in (Pause.USER.value, Pause.BUSY.value)
-    return there.state is VmState.RUNNING or (by_user and has_run(row, there))

@@ -39,6 +39,7 @@ from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.recorded import Recorded
 from corolistener.effects.vm.reports import reverts
+from corolistener.effects.vm.reports.incoming import Incoming
 from corolistener.effects.vm.reports.migrated import Migrated
 from corolistener.effects.vm.reports.sights import Announced, has_other_status, same_instance, suspended_in, written_paths
 from corolistener.effects.vm.settings import VmSettings
@@ -117,6 +118,7 @@ class Hypervisor:
         self.managed: Mapping[str, Placed] = {}
         self.recorded = Recorded(me, self._driver.folders, lambda: (self._sights if self._listed else None, self.managed))
         self.migrated = Migrated(observe, lambda uuid: uuid in self.managed)
+        self._incoming = Incoming(observe)
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
@@ -149,6 +151,7 @@ class Hypervisor:
         while True:
             self._life += 1
             self._lost.clear()
+            self._incoming.forget_all()
             lines = self._opened = Lines(self._settings.uri, in_this_loop(partial(self._hear, self._life)))
             try:
                 await self._until_lost(self._serve(lines))
@@ -253,6 +256,7 @@ class Hypervisor:
         name = VmName(news.name)
         self._upkeep.hear(news)
         self.migrated.hear(news)
+        self._incoming.hear(news)
         match news.kind:
             case "closed":
                 silent = news.detail == libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE
@@ -277,6 +281,7 @@ class Hypervisor:
 
     def hooked(self, name: VmName) -> None:
         """Take note that libvirt's hook asks whether the VM may start."""
+        self._incoming.forget(name)  # a late report would be taken for one about the new instance
         if (was := self._sights.get(name)) is None:
             return
         if self._ends.deleted(name, was.observed is not None):

@@ -32,7 +32,7 @@ from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines
 from corolistener.effects.vm.drivers import latch, preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
-from corolistener.effects.vm.meanings import Meaning, meaning_of
+from corolistener.effects.vm.meanings import Job, Meaning, meaning_of
 from corolistener.effects.vm.starting import (
     Text,
     about_memory,
@@ -234,6 +234,8 @@ def mark(call: Call, action: MarkVm) -> Outcome:
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.active(domain):
             raise EffectError("MarkVm", "the VM has no instance on this node")
+        if call.driver.job(action.name) == Job.MIGRATION.value:
+            return Outcome(Result.SUPERSEDED)  # libvirt would keep this call waiting for 30 s
         write_label(domain, action.generation, action.suspended, action.ending)
     return DONE
 

@@ -8,14 +8,14 @@ import libvirt
 
 from corolistener.core.model import needs
 from corolistener.core.model.migration.transfer import Counters
-from corolistener.core.model.reports import VmState
+from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.actions import (
     LatchVm,
     MigrateVm,
     SteerMigration,
 )
 from corolistener.core.protocol.events import MIGRATED_BEFORE, TPM_KEPT, Outcome, Result
-from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Domain, code, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.inspection import DEFINITION
@@ -30,7 +30,6 @@ from corolistener.effects.vm.starting import (
 )
 from corolistener.errors import EffectError
 from corolistener.host.hypervisor import domain_log
-from corolistener.ids import VmName
 
 MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
 MIGRATE = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER
@@ -67,9 +66,7 @@ def _migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
                 return TAKEN_AWAY
             raise EffectError("MigrateVm", "the VM has no instance on this node")
         call.step("MigrateVm")
-        # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
-        label = domain_xml.content(domain.XMLDesc(0))
-        write_label(domain, label.generation, ending=label.ending)
+        _relabel(call, action, domain)
         written = domain.XMLDesc(DEFINITION | MIGRATABLE)
         unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
         parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))
@@ -99,23 +96,35 @@ def _migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
     return Outcome(Result.DONE, facts=tuple(facts))
 
 
+def _relabel(call: Call, action: MigrateVm, domain: Domain) -> None:
+    """Write the label that the target gets. The definition may have changed since the VM started."""
+    label = domain_xml.content(domain.XMLDesc(0))
+    rests = action.keeps_pause and meaning_of(*call.driver.state(domain)).pause is Pause.CALL
+    call.step("MigrateVm")  # if the pause is the cluster's, its suspend has cancelled this call
+    write_label(domain, label.generation, Pause.USER.value if rests else "", label.ending and action.pressed)
+
+
 def latch(call: Call, action: LatchVm) -> Outcome:
-    """Close or release the latch. The core's view may be stale, so a release first asks libvirt."""
+    """Close or release the latch. The core's view may be stale, so this first asks libvirt."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.active(domain):
             raise EffectError("LatchVm", "the VM has no instance on this node")
-        if not action.closed and not _stays(call, domain):
+        if action.job and ((job := jobs.outgoing(action.name)) is None or job.id != action.job):
+            raise EffectError("LatchVm", "its migration has ended")
+        if not action.closed and not _stays(call, action, domain):
             raise EffectError("LatchVm", "its migration may be complete")
         call.step("LatchVm")
         call.driver.set_latch(domain, action.closed)
     return Outcome(Result.DONE)
 
 
-def _stays(call: Call, domain: Domain) -> bool:
-    """Return whether the guest runs after its migration's end. So the job must be read before the state."""
-    if call.driver.job(VmName(domain.name())) == Job.MIGRATION.value:
+def _stays(call: Call, action: LatchVm, domain: Domain) -> bool:
+    """Return whether the guest has not run elsewhere, and its migration is over. So the job must be read before the state."""
+    if call.driver.job(action.name) == Job.MIGRATION.value:
         return False
-    return meaning_of(*call.driver.state(domain)).state is VmState.RUNNING
+    if action.vouched or meaning_of(*call.driver.state(domain)).state is VmState.RUNNING:
+        return True
+    return call.driver.has_kept_memory(domain)
 
 
 def _undefine_keeping_tpm(domain: Domain) -> list[tuple[str, str]]:

@@ -51,6 +51,7 @@ class Hypervisor(GuestHost):
     ) -> None:
         super().__init__(node, heap, chance, executions, faults)
         self.reach = reach
+        self.carry_pause: Callable[[Instance, NodeId, Instance], None] = lambda source, node, arrived: None
 
     def disconnect(self) -> None:
         """Disconnect the daemon. The first job of each VM can still finish, even if it hangs now. The others are dropped."""
@@ -113,6 +114,9 @@ class Hypervisor(GuestHost):
             return
         if isinstance(action, LatchVm):
             self.latch(action, answer)
+            return
+        if isinstance(action, MarkVm) and self.migration(action.name) is not None:
+            self.heap.after(times.LATCH_MS, lambda: answer(Outcome(Result.SUPERSEDED)))
             return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
             self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
@@ -301,6 +305,7 @@ class Hypervisor(GuestHost):
     def _suspend(self, name: VmName, instance: Instance | None) -> None:
         if instance is not None and instance.arriving:
             del self.instances[name]  # otherwise the incoming instance would start running when the migration ends
+            self._tell_unresumed(instance)
         elif instance is not None and (instance.running or instance.pause in (Pause.BUSY, Pause.STARTING)):
             instance.labelled = instance.labelled and not instance.running
             self._halt(instance, Pause.CALL)
@@ -312,6 +317,7 @@ class Hypervisor(GuestHost):
             self._halt(instance)
             self._record_end(instance, Ending.CUT)
             del self.instances[action.name]
+            self._tell_unresumed(instance)
         if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
             self.define(action.name, "")
         self._stopped(action.name)
@@ -320,7 +326,7 @@ class Hypervisor(GuestHost):
 
     def _arrive(self, action: MigrateVm) -> bool:
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
-        if instance is None or not instance.running or other is None or action.name in other.instances or other.frozen:
+        if instance is None or not instance.can_migrate or other is None or action.name in other.instances or other.frozen:
             return False
         if instance.emigrates:
             return False
@@ -328,9 +334,11 @@ class Hypervisor(GuestHost):
             return False
         if not volumes_of(instance.vm) <= other.volumes or not self.belongings.hand_over(action.uuid, action.copy):
             return False
-        other.instances[action.name] = Instance(
-            instance.vm, generation=instance.generation, arriving=True, ending=instance.ending
-        )
+        arrived = other.instances[action.name] = Instance(instance.vm, generation=instance.generation, arriving=True)
+        arrived.ending = instance.ending and action.pressed
+        arrived.heard_in = None if other.listener is None else other.life
+        arrived.rests = not instance.running
+        arrived.labelled = arrived.rests and (action.keeps_pause or instance.labelled)
         other.changed(action.name)
         return True
 
@@ -339,24 +347,36 @@ class Hypervisor(GuestHost):
         With `vm-migrate-both`, the hypervisor also tries to resume that instance."""
         name, other = action.name, self.reach(action.to, False)
         arrived = other.instances.get(name) if other is not None else None
-        if other is None or arrived is None or not arrived.arriving or instance is None or not instance.running:
+        if other is None or arrived is None or not arrived.arriving or instance is None or instance.running is arrived.rests:
             self._leave_over(action)
             return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
-        self._halt(instance)
+        if instance.running:
+            self._halt(instance)
         instance.sent = True
+        resumes = not action.paused and not arrived.rests
+        if resumes and "vm-resume-fails" in other.faults:
+            other.forget_arriving(name)
+            return Outcome(Result.FAILED, "unable to execute QEMU command 'cont'")
         self.belongings.send(action.uuid, other.belongings)
         arrived.arriving, arrived.since = False, self.heap.now
         other.take_guest(instance, arrived)
-        if not action.paused:
+        if resumes:
             other._run(arrived, rogue=False)
         other.changed(name)
-        if "vm-migrate-both" in self.faults and not instance.caught:
+        return self._confirm(action, instance, other, arrived)
+
+    def _confirm(self, action: MigrateVm, instance: Instance, other: "Hypervisor", arrived: Instance) -> Outcome:
+        """Remove the source's instance, unless the target's last answer is lost."""
+        name = action.name
+        if "vm-migrate-both" in self.faults and not instance.caught and not arrived.rests:
             self._run(instance, rogue="vm-latch-absent" in self.faults)
         if self.faults & {"vm-migrate-halves", "vm-migrate-both"}:
             self.changed(name)
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]
         self._log_migration(instance)
+        if arrived.rests:
+            self.carry_pause(instance, action.to, arrived)
         other.define(name, instance.vm.uuid)
         if "vm-migrate-stays-defined" not in self.faults:
             self.define(name, "")
@@ -397,6 +417,7 @@ class Hypervisor(GuestHost):
         instance = self.instances.get(name)
         if instance is not None and instance.arriving and which in (None, instance):
             del self.instances[name]
+            self._tell_unresumed(instance)
             self.changed(name)
 
     def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:

@@ -42,6 +42,7 @@ class Instance:
     - `booted_at`: when the guest first ran, here or before a migration.
     - `ends_at`: when the guest will have shut down. `finished` is True once it has.
     - `latched`: True while it has the latch. `sent`: True if it has not run since it has sent its last page.
+    - `heard_in`: the connection that has heard of its arrival by a migration. `rests`: True if it was paused on its source.
     """
 
     vm: Vm
@@ -65,6 +66,12 @@ class Instance:
     finished: bool = False
     latched: bool = False
     sent: bool = False
+    heard_in: int | None = None
+    rests: bool = False
+
+    @property
+    def can_migrate(self) -> bool:
+        return self.running or (self.pause is Pause.CALL and self.ran and not self.sent)
 
     @property
     def caught(self) -> bool:

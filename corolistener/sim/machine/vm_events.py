@@ -8,6 +8,7 @@ from corolistener.core.model.reports import OutgoingJob, Report
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, StartVm, SteerMigration
 from corolistener.core.protocol.events import (
+    ArrivalEnded,
     DefinitionSeen,
     Event,
     InstanceChanged,
@@ -140,6 +141,11 @@ class EventSource:
     def _log_migration(self, instance: Instance) -> None:
         self.migrated[instance.vm.name] = MigratedAway(instance.vm.name, instance.vm.uuid, instance.generation)
 
+    def _tell_unresumed(self, instance: Instance) -> None:
+        """Report the end of an incoming instance that has never run."""
+        if instance.heard_in == self.life and not instance.ran:
+            self._tell(lambda: ArrivalEnded(instance.vm.name, ran=False))
+
     def _stopped(self, name: VmName) -> None:
         """Report that the daemon destroyed an instance. If a new start of the VM is already in progress, the event may wrongly
         report that the user stopped the VM."""
@@ -191,20 +197,31 @@ class EventSource:
 
     def latch(self, action: LatchVm, answer: Answer) -> None:
         """Close or release the latch. libvirt allows that beside a migration's job."""
-        why = self.set_latch(action.name, action.closed)
+        instance = self.instances.get(action.name)
+        job = None if instance is None else self.observed(instance).job
+        if action.job and (job is None or job.id != action.job):
+            why = "its migration has ended"
+        else:
+            why = self.set_latch(action.name, action.closed, action.vouched)
         outcome = Outcome(Result.FAILED, why) if why else Outcome(Result.DONE)
         self.heap.after(times.LATCH_MS, lambda: answer(outcome))
 
-    def set_latch(self, name: VmName, closed: bool) -> str:
+    def set_latch(self, name: VmName, closed: bool, vouched: bool = False) -> str:
         """Return the reason for a failure, or ''. The fault `vm-latch-absent` plays release 0.6.0."""
         instance = self.instances.get(name)
         if instance is None or (closed and "vm-latch-fails" in self.faults):
             return "QEMU refuses the latch"
-        migrates = any(isinstance(job.action, MigrateVm) for job in self.jobs.get(name, ()))
-        if not closed and (migrates or not instance.running):
+        if closed and instance.rests and not instance.ran:
+            return "it has not run since its last migration"
+        if not closed and not self._stays(name, instance, vouched):
             return "its migration may be complete"
         instance.latched = closed and self.has_latch and "vm-latch-absent" not in self.faults
         return ""
+
+    def _stays(self, name: VmName, instance: Instance, vouched: bool) -> bool:
+        if any(isinstance(job.action, MigrateVm) for job in self.jobs.get(name, ())):
+            return False
+        return instance.running or vouched or (self.has_latch and not instance.sent)
 
     def define(self, name: VmName, uuid: str) -> None:
         """Define a VM, or undefine it if `uuid` is empty."""

@@ -312,7 +312,7 @@ class VmVerbs:
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
         """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2] [force]`,
         `order n1 stop|restart VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain] [stay]`,
-        `order n1 readmit n3 [stay]`, `order n1 balance MOST`, `order n1 fence n3`, `order n1 cancel VM`.
+        `order n1 readmit n3 [stay]`, `order n1 balance MOST`, `order n1 fence n3`, `order n1 cancel VM [stop]`.
 
         With `wait=60s`, the last answer is the result of the work. `overcommit` overrides `tolerate`."""
         node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
@@ -329,7 +329,7 @@ class VmVerbs:
             "readmit": lambda: MaintenanceRequest(_node(what), on=False, stay="stay" in words),
             "balance": lambda: BalanceRequest(int(what), overcommit),
             "fence": lambda: FenceRequest(_node(what)),
-            "cancel": lambda: CancelRequest(VmName(what)),
+            "cancel": lambda: CancelRequest(VmName(what), "stop" in words),
             "forget": lambda: ForgetRequest(VmName(what)),
         }
         verb = former.ORDERS.get(verb, verb)

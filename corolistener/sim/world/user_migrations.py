@@ -21,13 +21,13 @@ Delays = Generator[int, None, str]
 
 
 def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _: None) -> Job | None:
-    """Begin the migration of a managed VM that runs. Return None if libvirt or the hook would refuse it at once."""
+    """Begin the migration of a managed VM. Return None if libvirt or the hook would refuse it at once."""
     daemon = vm_world.world.daemons.get(to)
     if daemon is None or not vm_world.options.progress or name in vm_world.nodes[to].hypervisor.instances:
         return None
     for node, at in vm_world.nodes.items():
         instance = at.hypervisor.instances.get(name)
-        if instance is not None and instance.running and at.hypervisor.answers and not at.hypervisor.jobs.get(name):
+        if instance is not None and instance.can_migrate and at.hypervisor.answers and not at.hypervisor.jobs.get(name):
             incoming = daemon.pump.core.incoming(name, instance.vm.uuid, instance.generation)
             if incoming.is_users():
                 migration = UserMigration(vm_world, incoming, node, to, answer)

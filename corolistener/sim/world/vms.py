@@ -55,6 +55,7 @@ from corolistener.core.protocol.events import (
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.mirrors import ChangeMirror
 from corolistener.core.protocol.requests import (
+    CancelRequest,
     FenceRequest,
     MaintenanceRequest,
     OperatorRequest,
@@ -142,6 +143,7 @@ class VmWorld:
         hypervisor.guests = self.users.guests if self.options.progress else None
         hypervisor.has_latch = self.options.latch
         hypervisor.buttons = self.users.buttons
+        hypervisor.carry_pause = self.carry_pause
         hypervisor.locked = partial(self._locked, node)
         if self.options.state:
             hypervisor.switched = partial(self.belongings.switched, node)
@@ -349,6 +351,12 @@ class VmWorld:
                 self.world.heap.after(NOTICED_MS + self.nodes[rest.node].hypervisor.lag_ms, partial(self._noticed, rest, sure))
         self.world.changed()
 
+    def carry_pause(self, source: Instance, node: NodeId, arrived: Instance) -> None:
+        """Let a user's pause follow its guest to the target of a migration."""
+        rest = self.users.paused.get(source.vm.name)
+        if rest is not None and rest.instance is source:
+            self.users.paused[source.vm.name] = Rest(node, arrived, self.world.daemons.get(node), arrived.labelled)
+
     def _noticed(self, rest: Rest, sure: bool) -> None:
         rest.sure = sure and self._watches(rest.node) and self.world.daemons.get(rest.node) is rest.daemon
 
@@ -416,6 +424,8 @@ class VmWorld:
                 _started(self, name)
                 if (rest := self.users.paused.pop(name, None)) is not None:
                     self.users.asked_up[name] = rest, self.world.requests
+            case CancelRequest(name, stop=True):
+                self.users.wanted[name] = any(name in at.hypervisor.instances for at in self.nodes.values())
             case FenceRequest(node):
                 self.to_fence.add(node)
             case MaintenanceRequest(node, on):

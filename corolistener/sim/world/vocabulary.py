@@ -75,6 +75,7 @@ ORDERS = {
     "move": "NODE cold live overcommit",
     "start": "NODE force overcommit",
     "stop": "force",
+    "cancel": "stop",
     "restart": "force overcommit",
     "policy": f"{POLICY} manage=yes manage=no",
     "maintenance": "drain stay overcommit",

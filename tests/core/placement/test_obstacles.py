@@ -94,7 +94,7 @@ def test_a_start_that_no_retry_can_help_is_given_up_at_once(result: Result, fail
     instance = Instance(A)
     instance.begin(Ticket(1), Operation.START, 4)
     instance.end(Outcome(result, "no such machine type"), NOW, Timing())
-    assert instance.failures == failures
+    assert instance.failures.attempts == failures
 
 
 def test_a_vm_whose_memory_is_saved_is_off_and_is_not_started_without_it() -> None:

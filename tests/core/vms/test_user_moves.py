@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.events import INCOMING_DESTROYED, InstanceChanged, Outcome, Result
+from corolistener.core.protocol.events import INCOMING_DESTROYED, ArrivalEnded, InstanceChanged, Outcome, Result
 from corolistener.core.vms import operations, user_moves
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.parts.pause import PauseState
@@ -19,7 +19,7 @@ BEGIN = ("nodes 3", "vms progress", "boot", "settle", "vm create a on n2", "sett
 class HalfWay:
     def __init__(self):
         self.teller = Teller()
-        self.teller.play([*BEGIN, "fault user-migrates n3 a", "advance 2s"])
+        self.teller.play([*BEGIN, "fault user-migrates n3 a", "advance 500ms"])
         self.daemon = self.teller.w.daemons[3]
         self.state = self.daemon.pump.core.state
         self.uuid = self.state.replica.ledger.placements["a"].vm.uuid
@@ -69,8 +69,41 @@ def test_a_second_job_does_not_use_the_move_of_the_first(move):
     assert move.incoming().awaited()
 
 
-def test_the_target_never_says_that_the_vm_has_not_run(move):
+@pytest.mark.parametrize("ran", [True, False])
+def test_only_libvirts_events_show_that_the_vm_has_not_run(move, ran):
+    move.daemon.take(InstanceChanged("a", None, None))
     assert not move.state.instances.unresumed
+    move.daemon.take(ArrivalEnded("a", ran))
+    assert bool(move.state.instances.unresumed) != ran
+
+
+@pytest.mark.parametrize("read_first", [True, False])
+def test_a_stop_after_an_unseen_run_is_its_users(move, read_first):
+    if read_first:
+        move.daemon.take(InstanceChanged("a", None, None))
+    move.daemon.take(ArrivalEnded("a", ran=True), InstanceChanged("a", None, by_user=True))
+    assert move.state.instances.vms["a"].ended
+
+
+def test_a_pause_after_an_unseen_run_is_its_users(move):
+    move.state.instances.young_until = 0
+    move.daemon.take(InstanceChanged("a", replace(move.incoming().created().instance, pause=Pause.CALL)))
+    assert move.state.instances.vms["a"].rests
+
+
+def test_no_consent_is_given_to_a_job_that_has_ended():
+    teller = Teller()
+    teller.play([*BEGIN, "fault user-migrates n3 a"])
+    hypervisor = teller.w.vm_world.nodes[2].hypervisor
+    teller.play(["advance 1ms"])
+    hypervisor.migration("a").users = "a job that the source has not seen"
+    teller.play(["advance 500ms"])
+    assert not teller.w.daemons[2].pump.core.state.instances.vms["a"].move.consent
+
+
+def test_nothing_arrives_while_its_leftovers_are_removed(move):
+    move.state.belongings.clearing[1] = move.uuid
+    assert "still removing" in move.refusal()
 
 
 def test_an_allowed_instance_may_run_before_libvirt_reports_it(move):
@@ -108,7 +141,7 @@ def test_nor_is_its_end_by_a_suspend(move):
     outcome = Outcome(Result.DONE, facts=(INCOMING_DESTROYED,))
     instance.begin(999_999, Operation.SUSPEND, 1)
     operations.finished(move.state, 999_999, outcome, move.teller.w.clock(3))
-    move.daemon.take(InstanceChanged("a", None, by_user=True))
+    move.daemon.take(ArrivalEnded("a", ran=True), InstanceChanged("a", None, by_user=True))
     assert not instance.ended
 
 

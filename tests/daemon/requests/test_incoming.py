@@ -50,6 +50,7 @@ class Target:
             is_followed=lambda: self.incoming.row == MOVING,
             has_former_name=lambda: False,
             has_failed=lambda job: False,
+            source_checks_job=lambda: True,
             refusal=lambda: "",
             awaited=lambda: "",
             created=lambda: CREATED,
@@ -154,9 +155,13 @@ def test_the_move_of_another_job_admits_nothing(target):
     assert "has not recorded" in target.refusal("migrate")
 
 
-def test_an_ended_job_is_not_taken_for_the_new_one(target):
+@pytest.mark.parametrize("source_checks_job", [True, False])
+def test_an_ended_job_is_not_taken_for_the_new_one(target, source_checks_job):
+    target.incoming.source_checks_job = lambda: source_checks_job
     target.incoming.job = OutgoingJob("ended")
     assert not target.refusal("migrate", meanwhile=lambda: setattr(target.incoming, "job", OutgoingJob("job")))
+    assert target.moves[-1] == (2, "job")
+    assert source_checks_job or len(target.moves) == 1
 
 
 def test_only_root_moves_a_vm(target):

@@ -10,7 +10,6 @@ from random import Random
 from typing import NamedTuple
 
 from corolistener.core.model.config import DiskConfig, Serving
-from corolistener.engine.arrival import FRESH_MS
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults.disk import DISK_FAULTS
@@ -135,6 +134,8 @@ def _migration(aim: Aim) -> Iterator[Entry]:
         )
     if dice.random() < 0.3:
         yield aim.hang(BEGIN_MS, dice.choice((source, target)), dice.choice(("vm-resume", "vm-suspend", "vm-stop", "vm-mark")))
+    if dice.random() < 0.2:
+        yield Entry(BEGIN_MS - dice.choice((50, 500)), "user-suspends", f"n{source}", ("v1",))
     yield Entry(BEGIN_MS, "operator-moves", "n1", ("v1", f"n{target}", dice.choice(("live",) * 5 + ("cold",))))
     yield from aim.pair(BEGIN_MS + dice.choice((0, 0, aim.delay() // 3)), (None, "vm-leaving", "vm-half-here", "vm-coming"))
 
@@ -151,14 +152,13 @@ def _virsh(aim: Aim) -> Iterator[Entry]:
 
 def _virsh_on_mirrors(aim: Aim) -> Iterator[Entry]:
     """The events of mirrors begin during a user's migration."""
-    yield Entry(aimed_mirror.BEGIN_MS - FRESH_MS - aim.dice.randint(0, 2000), "user-migrates", "n2", ("v1",))
+    yield Entry(aimed_mirror.BEGIN_MS - aim.dice.randint(0, 2000), "user-migrates", "n2", ("v1",))
     for entry in aimed_mirror.entries(aim.dice, aim.nodes):
         yield _by_virsh(entry, aim.dice.choice(aimed_mirror.HOSTS)) if entry.fault == "operator-moves" else entry
 
 
 def _by_virsh(move: Entry, to: str) -> Entry:
-    """The user begins earlier, because the hook waits before it asks for the move."""
-    return replace(move, at=move.at - FRESH_MS, fault="user-migrates", target=to, words=move.words[:1])
+    return replace(move, fault="user-migrates", target=to, words=move.words[:1])
 
 
 def _outside(aim: Aim) -> Iterator[Entry]:

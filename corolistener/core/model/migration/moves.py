@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from corolistener.core.model.later import changed
 from corolistener.core.model.rows import MoveId, Placed, UserJob
+from corolistener.ids import NodeId
 
 CANCELLED, DIVERGES = "it was cancelled by", "it does not converge"
 SLOW, HUNG = "slow", "hung"
@@ -35,6 +36,11 @@ def job_of(row: Placed | None) -> str:
     if row is None or not row.to or not row.live:
         return ""
     return next((each.job for each in row.later.jobs if each.move == _named(row)), "")
+
+
+def yields_to_user(row: Placed, to: NodeId) -> bool:
+    """Return whether a user's migration to this node can take the place of the one that the cluster is about to begin."""
+    return bool(to) and row.to == to and row.live and not (job_of(row) or row.asked or cancelled(row))
 
 
 def _named(row: Placed) -> MoveId:

@@ -169,6 +169,7 @@ def _is_copy_due(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> bo
 
 def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of an action, unless its custody has ended."""
+    s.belongings.clearing.pop(ticket, None)
     for custody in s.belongings.custodies.values():
         if custody.asked is not None and custody.asked.ticket == ticket:
             _record(s, custody, outcome, now)

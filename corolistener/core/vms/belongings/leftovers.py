@@ -13,6 +13,7 @@ from corolistener.core.model.migration.belongings import are_elsewhere, copy_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import ClearLeftovers
+from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
@@ -77,4 +78,6 @@ def _clear(s: VmsScope, vm: Vm, row: Placed) -> None:
     if vm.uuid in s.belongings.found and not copied:
         return  # no other node has these belongings
     if copied or vm.name in s.instances.written:
-        s.out.do(ClearLeftovers(s.out.ticket(), vm, (vm.definition, row.vm.definition)))
+        ticket = s.out.ticket(Owner.BELONGINGS)
+        s.belongings.clearing[ticket] = vm.uuid
+        s.out.do(ClearLeftovers(ticket, vm, (vm.definition, row.vm.definition)))

@@ -7,10 +7,12 @@ from corolistener.core.model.config import Timing
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.ids import Instant
 
-CRASHES_MOST, STARTS_MOST = 3, 3
+CRASHES_MOST = 3
+STARTS_MOST = 3
 """A node stops restarting a VM after `CRASHES_MOST` crashes within `CRASHES_MS`, or after `STARTS_MOST` failed starts."""
 CRASHES_MS = 600_000
-LOCKED_MOST, LOCKED_MS = 40, 5000
+LOCKED_MOST = 40
+LOCKED_MS = 5000
 """This number of starts that fail on the lock of an image do not count toward `STARTS_MOST`, and are at most `LOCKED_MS` apart.
 Every other node would fail on the same lock, and the VM's former node may release it at any moment."""
 CAUSE_MS = 3000

@@ -3,21 +3,12 @@
 from dataclasses import dataclass
 from enum import Enum
 
+from corolistener.core.model.reports import SourceMemory
 from corolistener.core.model.rows import Placed
 from corolistener.ids import Instant, NodeId
 
 
-class Departure(Enum):
-    """What has become of the memory on the source."""
-
-    PENDING = "pending"
-    OUTDATED = "outdated"
-    """The guest of a user's move has run on the target. The instance here must end, even if libvirt resumes it."""
-    HANDED_OVER = "handed-over"
-    """The migration has succeeded, and the instance here is gone."""
-
-
-class Arrival(Enum):
+class ArrivalStage(Enum):
     """What the target has seen of the instance."""
 
     NONE = "none"
@@ -25,6 +16,8 @@ class Arrival(Enum):
     """The instance seems to be paused for its migration. This node has seen it appear, and has kept its lease since."""
     UNWATCHED = "unwatched"
     """The same, but the instance may have waited here unseen."""
+    BY_USER = "by-user"
+    """Like WATCHED, in a user's move. libvirt resumes the guest, so a pause that follows is its user's."""
     HAS_RUN = "has-run"
 
 
@@ -39,8 +32,8 @@ class Move:
     - `destroy_at`: until when libvirt may end its job on an instance that must go.
     """
 
-    departure: Departure = Departure.PENDING
-    arrival: Arrival = Arrival.NONE
+    memory: SourceMemory = SourceMemory.PENDING
+    arrival: ArrivalStage = ArrivalStage.NONE
     tried: tuple[int, NodeId] | None = None
     consent: str = ""
     stuck: str = ""
@@ -50,12 +43,12 @@ class Move:
 
     @property
     def handed_over(self) -> bool:
-        return self.departure is Departure.HANDED_OVER
+        return self.memory is SourceMemory.HANDED_OVER
 
     @property
     def arriving(self) -> bool:
         """Return True if the instance may run by itself, at the end of its incoming migration."""
-        return self.arrival in (Arrival.WATCHED, Arrival.UNWATCHED)
+        return self.arrival in (ArrivalStage.WATCHED, ArrivalStage.UNWATCHED, ArrivalStage.BY_USER)
 
     def has_tried(self, row: Placed) -> bool:
         return self.tried == (row.generation, row.to)
@@ -67,6 +60,7 @@ class Move:
         self.tried = row.generation, row.to
         self.stuck = ""
         self.consent = consent
+        self.forget_check()
 
     def withdraw(self) -> None:
         """Forget an attempt whose migration did not begin."""
@@ -81,15 +75,24 @@ class Move:
         self.stuck = why
 
     def hand_over(self, tpm_kept: bool = False) -> None:
-        self.departure = Departure.HANDED_OVER
+        self.memory = SourceMemory.HANDED_OVER
         self.tpm_kept = tpm_kept
 
     def forget_hand_over(self) -> None:
         if self.handed_over:
-            self.departure = Departure.PENDING
+            self.memory = SourceMemory.PENDING
+
+    def check(self, kept: bool) -> None:
+        """Record whether the hypervisor has confirmed that the failed migration never sent the last page."""
+        if self.memory is SourceMemory.PENDING:
+            self.memory = SourceMemory.KEPT if kept else SourceMemory.SENT
+
+    def forget_check(self) -> None:
+        if self.memory in (SourceMemory.KEPT, SourceMemory.SENT):
+            self.memory = SourceMemory.PENDING
 
     def outdate(self) -> None:
-        self.departure = Departure.OUTDATED
+        self.memory = SourceMemory.OUTDATED
 
     def end(self) -> None:
         """Forget the attempt, because the ledger has ended its move."""
@@ -97,25 +100,30 @@ class Move:
         self.consent = ""
         self.unmoved = self.stuck
         self.stuck = ""
+        self.forget_check()
 
     def forget_unmoved(self) -> None:
         self.unmoved = ""
 
     # -- the target
 
-    def arrive(self, watched: bool) -> None:
-        self.arrival = Arrival.WATCHED if watched else Arrival.UNWATCHED
+    def arrive(self) -> None:
+        self.arrival = ArrivalStage.WATCHED
+
+    def leave_to_user(self) -> None:
+        if self.arrival is ArrivalStage.WATCHED:
+            self.arrival = ArrivalStage.BY_USER
 
     def lose_sight(self) -> None:
         if self.arriving:
-            self.arrival = Arrival.UNWATCHED
+            self.arrival = ArrivalStage.UNWATCHED
 
     def stop_arriving(self) -> None:
         if self.arriving:
-            self.arrival = Arrival.NONE
+            self.arrival = ArrivalStage.NONE
 
     def run(self) -> None:
-        self.arrival = Arrival.HAS_RUN
+        self.arrival = ArrivalStage.HAS_RUN
 
     # -- both
 
@@ -126,8 +134,9 @@ class Move:
 
     def spare(self) -> None:
         self.destroy_at = None
-        if self.departure is Departure.OUTDATED:
-            self.departure = Departure.PENDING
+        if self.memory is SourceMemory.OUTDATED:
+            self.memory = SourceMemory.PENDING
 
     def gone(self) -> None:
-        self.arrival = Arrival.NONE
+        self.arrival = ArrivalStage.NONE
+        self.forget_check()

@@ -18,6 +18,7 @@ class PauseState:
     - `ours`: True if this node requested the suspension.
     - `woken`: True if an operator asked to resume the VM after its user had paused it, or to wake its guest.
     - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
+    - `from_birth`: True if this process has seen the instance appear paused, and has neither seen it run nor resumed it.
     - `troubles`: the number of consecutive pauses caused by failures. The last such pause began at `troubled_at`.
     - `elsewhere`: the generation in which this node asks for the VM to be tried on another node.
     """
@@ -28,6 +29,7 @@ class PauseState:
     ours: bool = False
     woken: bool = False
     unseen: bool = False
+    from_birth: bool = False
     troubles: int = 0
     troubled_at: Instant = Instant(0)
     elsewhere: int = 0
@@ -36,6 +38,9 @@ class PauseState:
 
     def suspend(self) -> None:
         self.ours = True
+
+    def may_run(self) -> None:
+        self.from_birth = False
 
     def resumed(self) -> None:
         self.cause = Pause.OTHER
@@ -54,6 +59,9 @@ class PauseState:
 
     # -- reports of the hypervisor
 
+    def appear(self) -> None:
+        self.from_birth = True
+
     def report(self, labelled: bool) -> None:
         self.labelled = labelled
         self.unseen = False
@@ -62,6 +70,7 @@ class PauseState:
         self.cause = Pause.ASLEEP if asleep else Pause.OTHER
         self.woken = False
         self.ours = suspending
+        self.from_birth = False
 
     def attribute(self, cause: Pause) -> None:
         self.cause = cause
@@ -82,6 +91,7 @@ class PauseState:
         self.ours = False
         self.woken = False
         self.unseen = False
+        self.from_birth = False
         self.recover()
 
     # -- pauses that a failure has caused

@@ -2,6 +2,7 @@
 
 from corolistener.core.model.levels import MIGRATION_NETWORK_SINCE
 from corolistener.core.model.rows import Placed
+from corolistener.core.placement import paused
 from corolistener.core.protocol.actions import MigrateVm, Until
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import arrivals
@@ -24,6 +25,8 @@ def migration(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, unti
         bandwidth_mib=config.bandwidth_mib,
         via=address(s, row) or "",
         copy=standing.migrating_copy(row),
+        keeps_pause=not paused.obstacle(row.vm, s.group.level, config.latched),
+        pressed=instance.pressed,
     )
 
 

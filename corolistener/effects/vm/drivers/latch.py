@@ -5,9 +5,11 @@ latch is a node of no disk, whose activation always fails.
 """
 
 import json
+from typing import Any
 
 import libvirt_qemu
 
+from corolistener.core.placement import paused
 from corolistener.effects.vm.connections import Domain
 from corolistener.effects.vm.storages import LOCAL_LOCKS
 from corolistener.errors import EffectError
@@ -29,6 +31,7 @@ CAUGHT = "mmap failed"
 
 def close(domain: Domain) -> None:
     """Add the latch, unless the instance has it. Raises EffectError."""
+    _refuse_inactive_disks(domain)
     _refuse_fragile_images(domain)
     why = _refusal(domain, "blockdev-add", NODE)
     if why and not _is_closed(domain):
@@ -40,6 +43,33 @@ def release(domain: Domain) -> None:
     why = _refusal(domain, "blockdev-del", {"node-name": NAME})
     if why and _is_closed(domain):
         raise EffectError("latch", f"QEMU does not release the latch of a live migration: {why}")
+
+
+def has_kept_memory(domain: Domain) -> bool:
+    """After a complete migration, QEMU's status is `postmigrate`, and only a resume leads from there to `paused`."""
+    migration = _result(domain, "query-migrate")  # first, because it may complete between the two questions
+    if migration is None or migration.get("status", "failed") not in ("failed", "cancelled", "completed"):
+        return False
+    return _status(domain) in ("paused", "io-error")
+
+
+def _refuse_inactive_disks(domain: Domain) -> None:
+    """An instance that has arrived paused activates its disks only at a resume. Until then, a migration aborts QEMU."""
+    if _status(domain) == "running":
+        return
+    graph = _result(domain, "x-debug-query-block-graph")
+    if graph is None or any(each["name"] == "root" and not each["perm"] for each in graph["edges"]):
+        raise EffectError("latch", paused.about_second_migration(domain.name()))
+
+
+def _status(domain: Domain) -> str:
+    return str((_result(domain, "query-status") or {}).get("status", ""))
+
+
+def _result(domain: Domain, command: str) -> dict[str, Any] | None:
+    """Return QEMU's answer to a command without arguments, or None after an error."""
+    found: dict[str, Any] | None = json.loads(_answer(domain, command, {})).get("return")
+    return found
 
 
 def _refuse_fragile_images(domain: Domain) -> None:

@@ -130,6 +130,10 @@ class Qemu:
         else:
             latch.release(domain)
 
+    def has_kept_memory(self, domain: Domain) -> bool:
+        """Return whether it is certain that a paused instance has not completed a migration since it last ran."""
+        return self.kind is settings.QEMU and latch.has_kept_memory(domain)
+
     def migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
         """Prepare a migration after which the target has the definition `written`. Return its own parameters and flags."""
         flags = libvirt.VIR_MIGRATE_PERSIST_DEST | libvirt.VIR_MIGRATE_ABORT_ON_ERROR

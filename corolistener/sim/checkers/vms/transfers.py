@@ -80,7 +80,9 @@ class TransferChecker(VmRule):
         if not job.users or not isinstance(job.action, MigrateVm):
             return False
         daemon = self.world.daemons.get(job.action.to)
-        return daemon is None or not daemon.responsive or not self.world.totem.hears(node, job.action.to)
+        totem = self.world.totem
+        in_touch = node in totem.nodes and job.action.to in totem.nodes and totem.hears(node, job.action.to)
+        return daemon is None or not daemon.responsive or not in_touch
 
     def _is_parted(self, node: NodeId, name: VmName) -> bool:
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
@@ -88,8 +90,12 @@ class TransferChecker(VmRule):
 
     def _late(self, job: Job, seen: Seen) -> str:
         now = self.world.heap.now
+        if job.users and not job.arrives:
+            seen.since = now  # no abort ends a job that waits for the target's hook
         if seen.cancelled_at is not None and now > max(seen.since, seen.cancelled_at) + SLACK_MS:
             return "it is cancelled"
+        if job.users:
+            return ""  # its user decides how long it may take
         still_ms = TIMEOUT_MS if job.copy is not None else START_TIMEOUTS * TIMEOUT_MS
         if now > max(seen.since, seen.moved_at) + still_ms + SLACK_MS:
             return f"it has stalled since {seen.moved_at} ms"
@@ -107,12 +113,12 @@ class TransferChecker(VmRule):
         if s.departure.emptying is not None and s.pace.last_step >= s.departure.emptying + EMPTYING_MS:
             return None  # the guest needs the remaining time to shut down
         failed = s.instances.vms[action.name].move.stuck or moves.cancelled(s.replica.ledger.placements[action.name])
-        if failed or self._is_excused(machine.id, seen) or not _converges(job.copy):
+        if failed or self._is_excused(machine.id, job, seen) or not (job.users or _converges(job.copy)):
             return None
         return f"node {machine.id} gives up the migration of {action.name}, which would have succeeded"
 
-    def _is_excused(self, node: NodeId, seen: Seen) -> bool:
-        blind = node in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS
+    def _is_excused(self, node: NodeId, job: Job, seen: Seen) -> bool:
+        blind = not job.users and (node in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS)
         return blind or seen.parted or seen.cancelled_at is not None
 
 

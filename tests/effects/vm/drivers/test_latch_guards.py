@@ -10,6 +10,7 @@ import libvirt
 import libvirt_qemu
 import pytest
 
+from corolistener.core.model.reports import OutgoingJob
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, ResumeVm
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import operations, sending, settings
@@ -32,11 +33,15 @@ class Guest:
 
     kind = settings.QEMU
     set_latch = Qemu.set_latch
+    has_kept_memory = Qemu.has_kept_memory
 
     def __init__(self):
         self.nodes = set()
         self.disks = []
         self.refused = ""
+        self.status = "running"
+        self.migration = {}
+        self.edges = []
         self.condition = (libvirt.VIR_DOMAIN_RUNNING, 1)
         self.job = lambda _: ""
         connection = SimpleNamespace(lookupByName=lambda _: self)
@@ -58,6 +63,12 @@ class Guest:
                 return json.dumps({"error": {"desc": "refused"}})
             case "query-named-block-nodes":
                 return json.dumps({"return": self.disks})
+            case "query-status":
+                return json.dumps({"return": {"status": self.status}})
+            case "query-migrate":
+                return json.dumps({"return": self.migration})
+            case "x-debug-query-block-graph":
+                return json.dumps({"return": {"edges": self.edges}})
             case "blockdev-add":
                 self.nodes.add(request["arguments"]["node-name"])
             case "blockdev-del":
@@ -98,12 +109,44 @@ def test_a_refusal_counts_only_if_the_latch_is_not_as_wanted(guest):
 def test_the_latch_stays_during_a_migration_and_after_its_last_page(guest):
     def ends_now(_):
         guest.condition = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
+        guest.status = "postmigrate"
         return ""
 
     for guest.job in (lambda _: Job.MIGRATION.value, ends_now):
         assert not guest.refusal(CLOSE)
         assert "may be complete" in guest.refusal(RELEASE)
         assert guest.nodes == {latch.NAME}
+
+
+@pytest.mark.parametrize(
+    ("status", "migration", "released"),
+    [
+        ("paused", "cancelled", True),
+        ("paused", "active", False),
+        ("postmigrate", "completed", False),
+        ("prelaunch", "failed", False),
+    ],
+)
+def test_a_paused_guest_is_released_only_if_it_has_kept_its_memory(guest, status, migration, released):
+    guest.refusal(CLOSE)
+    guest.condition = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER)
+    guest.status = status
+    guest.migration = {"status": migration}
+    assert (guest.refusal(RELEASE) == "") is released
+    assert (not guest.nodes) is released
+
+
+@pytest.mark.parametrize("present", [None, OutgoingJob("second"), OutgoingJob("first")])
+def test_the_latch_closes_only_for_the_present_job(guest, monkeypatch, present):
+    monkeypatch.setattr(sending.jobs, "outgoing", lambda _: present)
+    assert (guest.refusal(LatchVm(0, "web", closed=True, job="first")) == "") is (present == OutgoingJob("first"))
+
+
+@pytest.mark.parametrize("permissions", [[], ["consistent-read"]])
+def test_inactive_disks_refuse_a_migration(guest, permissions):
+    guest.status = "paused"
+    guest.edges = [{"name": "root", "perm": permissions}]
+    assert ("could crash" in guest.refusal(CLOSE)) is (not permissions)
 
 
 def test_an_abandoned_call_releases_nothing(guest):

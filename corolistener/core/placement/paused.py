@@ -1,0 +1,23 @@
+"""Which paused VMs can migrate live. Such a VM arrives paused, and stays so."""
+
+from corolistener.core.model import needs
+from corolistener.core.model.levels import MOVES_SINCE
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol import commands
+
+
+def obstacle(vm: Vm, level: int, latched: bool) -> str:
+    """Return why a VM that its user has paused cannot migrate, or ''. `latched`: the hypervisor has the latch."""
+    if level < MOVES_SINCE:
+        return "a member runs an older version"
+    if not latched:
+        return "this hypervisor migrates only running VMs"
+    if needs.VARIABLES in needs.state_of(vm):
+        return "its firmware variables would reach the target's disk only at a resume"
+    return ""
+
+
+def about_second_migration(name: str) -> str:
+    """Return why an instance that has arrived paused cannot migrate again. QEMU activates its disks only at a resume."""
+    resume = commands.about_vm("start", name)
+    return f"it has never run on its node, and QEMU could crash in another migration; `{resume}` resumes it"
