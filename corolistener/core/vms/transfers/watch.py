@@ -113,8 +113,13 @@ def _report(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -
 def _steer(s: VmsScope, instance: Instance, transfer: Transfer) -> None:
     """Ask for the counters. An abort is repeated, because the hypervisor ignores it before the job has begun."""
     transfer.ticket = s.out.ticket(Owner.TRANSFERS)
-    downtime_ms = s.config.vms.migration.downtime_ms if transfer.progress.diverges else 0
+    downtime_ms = s.config.vms.migration.downtime_ms if transfer.progress.diverges and _is_ours(s, instance) else 0
     s.out.do(SteerMigration(transfer.ticket, instance.vm.name, instance.vm.uuid, bool(transfer.why), downtime_ms))
+
+
+def _is_ours(s: VmsScope, instance: Instance) -> bool:
+    """The settings apply only to the cluster's migrations. A user decides how long their own takes, and its downtime."""
+    return not moves.job_of(s.replica.ledger.row_of(instance.vm))
 
 
 def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -130,7 +135,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
             transfer.progress.moved_at = now
         if outcome.counters is not None:
             transfer.progress.take(outcome.counters, now)
-        timeout_ms = s.config.vms.migration.timeout_ms
+        timeout_ms = s.config.vms.migration.timeout_ms if _is_ours(s, instance) else 0
         if timeout_ms and instance.sending and (why := transfer.progress.hopeless(timeout_ms, instance.vm.memory_kib, now)):
             if not transfer.why:
                 transfer.diverged = not transfer.progress.has_stalled(timeout_ms, instance.vm.memory_kib, now)
