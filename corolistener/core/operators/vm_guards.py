@@ -10,7 +10,7 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
-from corolistener.core.model.migration import outside
+from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -35,7 +35,7 @@ def refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | Non
         return None
     if row.frozen and not _works_while_frozen(s, request, row):
         return Refusal("frozen", f"{name} is frozen: it {row.frozen}")
-    if row.to:
+    if row.to and not (isinstance(request, MoveRequest) and request.job and moves.yields_to_user(row, request.to)):
         way = f"from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
     return _by_mark(s, request, row) or _by_node(s, request, row)
