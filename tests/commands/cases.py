@@ -33,6 +33,7 @@ REQUESTS = {
     "migrate": lambda c: r.MoveRequest(VM, c.other),
     "relocate": lambda c: r.MoveRequest(VM, live=False, overcommit=True),
     "cancel": lambda c: r.CancelRequest(VM),
+    "stop-cancel": lambda c: r.CancelRequest(VM, stop=True),
     "manage-no": lambda c: r.PolicyRequest(VM, r.Policy(managed=False)),
     "manage-yes": lambda c: r.PolicyRequest(VM, r.Policy(managed=True)),
     "priority": lambda c: r.PolicyRequest(VM, r.Policy(priority=5)),
@@ -95,7 +96,7 @@ RESTARTS = {"restart", "restart-force"}
 RELEASES = {"manage-no", "forget"}
 ENDERS = {*STOPS, *RESTARTS, "relocate"}
 """The commands that may end the guest."""
-ABOUT_VM = {NOTHING, *STARTS, *ENDERS, *RELEASES, *VIRSH, "migrate", "cancel", "manage-yes"}
+ABOUT_VM = {NOTHING, *STARTS, *ENDERS, *RELEASES, *VIRSH, "migrate", "cancel", "stop-cancel", "manage-yes"}
 CHORES = (
     *("priority", "manage-yes", "maintenance", "readmit", "balance-cancel", "service-pause", "service-resume"),
     *("service-clear", "accept-loss", "drill-passed", "drill-clear", "recover-ledger", "recover", "arm"),

@@ -33,6 +33,8 @@ def conditions(record: Record) -> set[str]:
 def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
     if step.name in STOPS:
         return {OFF}
+    if step.name == "stop-cancel":
+        return _after_cancel(record, step)
     if step.name in STARTS:
         return {RUNS, OFF} if Allowance.USER_SHUTS_DOWN.covers(user_shuts_down(record, step)) else {RUNS}
     if step.name in RESTARTS:
@@ -48,6 +50,14 @@ def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
     if step.name.startswith("virsh-") and step.name != "virsh-migrate":
         return _after_virsh(record, step, allowed)
     return allowed
+
+
+def _after_cancel(record: Record, step: Step) -> set[str]:
+    """A guest that has begun to shut down stays off. Any other may still obey a press that is on its way."""
+    guest = step.before.guest()
+    if guest is not None and guest.shuts_down and not _is_unattended(record, guest.host, step.at):
+        return {OFF}
+    return {RUNS, OFF}
 
 
 def _after_virsh(record: Record, step: Step, allowed: set[str]) -> set[str]:

@@ -237,3 +237,15 @@ def test_a_stop_that_has_timed_out_in_the_queue_does_not_strike_later():
     assert site.order("n2 stop v2").startswith("timed-out why=no answer")
     site.play("advance 1s; memory n1 room; memory n2 room; memory n3 room; advance 45s")
     assert site.ends() == []
+
+
+def test_a_shutdown_by_hand_counts_once_a_stop_is_cancelled():
+    site = Site("deaf")
+    site.play("order n1 stop v2; advance 5s")
+    assert site.order("n1 cancel v2 stop wait=60s").startswith("ok")
+    site.play("guest v2 ends=1s")
+    site.world.vm_world.users.wanted["v2"] = False
+    hypervisor = site.world.vm_world.nodes[2].hypervisor
+    hypervisor.press_button(hypervisor.instances["v2"])
+    site.play("advance 30s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())

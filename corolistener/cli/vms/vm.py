@@ -41,7 +41,9 @@ def arguments(parser: Parser) -> None:
     waiting.overcommit(start)
     waiting.arguments(start)
     stop = _named(verbs, "stop", "shut down a VM, by force after vms.shutdown_timeout_s, and keep it stopped")
-    stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
+    force = stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
+    cancel = stop.add_argument("--cancel", action="store_true", help="call a stop off, so that the VM's power is not cut")
+    exclude(stop, cancel, force)
     waiting.arguments(stop)
     restart = _named(verbs, "restart", "shut down a VM like stop, and start it again on its node")
     restart.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
@@ -179,6 +181,8 @@ def _start(args: argparse.Namespace) -> int:
 
 
 def _stop(args: argparse.Namespace) -> int:
+    if args.cancel:
+        return _order(args, "vm-stop-cancel", progress.CancellingStop(*_found(args)))
     return _order(args, "vm-stop", progress.Stopping(*_found(args)), force=args.force)
 
 

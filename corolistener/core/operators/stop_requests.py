@@ -1,4 +1,4 @@
-"""How the master decides `vm stop` and `vm restart`."""
+"""How the master decides `vm stop`, its cancellation, and `vm restart`."""
 
 from dataclasses import replace
 
@@ -23,6 +23,23 @@ def stopped(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
     if _may_run(s, row) and wishes.are_kept(s):
         return wishes.made(s, row, Goal.STOP, request.force)
     return replace(wishes.cleared(row), on=False)
+
+
+def cancelled(s: OperatorsScope, row: Placed) -> Placed:
+    """Return the row without its stop. Raises Refusal."""
+    name = row.vm.name
+    if not row.on or (member_reports.knows(s, name, row.node) and _is_gone(s, row)):
+        raise Refusal("not-running", f"{name} does not run; `{commands.about_vm('start', name)}` starts it")
+    if wishes.goal_of(s, row) is not Goal.STOP:
+        raise Refusal("nothing-to-do", f"{name} is not being stopped")
+    if row.node in s.group.present and not member_reports.complete(s, row.node):
+        why = f"the hypervisor of {presence.called(s, row.node)} does not answer, so {name} may be off already"
+        raise Refusal("busy", f"{why}; its power is not cut meanwhile; ask again")
+    return wishes.cleared(row)
+
+
+def _is_gone(s: OperatorsScope, row: Placed) -> bool:
+    return member_reports.complete(s, row.node) and member_reports.report_of(s, row.vm.name, row.node) is None
 
 
 def _may_run(s: OperatorsScope, row: Placed) -> bool:

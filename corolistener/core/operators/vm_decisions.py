@@ -44,6 +44,8 @@ def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission
             row = stop_requests.stopped(s, row, request)
         case RestartRequest():
             row = stop_requests.restarted(s, row, request, admission)
+        case CancelRequest(stop=True):
+            row = stop_requests.cancelled(s, row)
         case CancelRequest():
             return Rows(placed=(_cancelled(s, row, by),)), row.node
         case ForgetRequest():

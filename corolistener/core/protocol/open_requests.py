@@ -8,6 +8,7 @@ from corolistener.core.model.levels import (
     DRILL_SINCE,
     FORGET_SINCE,
     MIRRORS_SINCE,
+    MOVES_SINCE,
     UPKEEP_SINCE,
     USER_MOVES_SINCE,
     VOLUNTARY_SINCE,
@@ -47,6 +48,8 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
             return FORGET_SINCE, "forget a VM"
         case ServiceRequest():
             return WATCHING_SINCE, "watch the service"
+        case CancelRequest(stop=True):
+            return MOVES_SINCE, "cancel a stop"
         case CancelRequest():
             return CANCEL_SINCE, "cancel a migration"
         case RestartRequest():

@@ -6,6 +6,7 @@ A paused guest is resumed, and its power button is pressed again and again. Its 
 
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import emigration, orders, targets
 from corolistener.core.vms.instance import Instance, Operation, Shutdown, Target
@@ -19,10 +20,24 @@ IGNORED_MS = 900_000
 def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target, sure: bool, now: Instant) -> Target:
     """Return the target for this pass. `sure`: this node has a lease, is admitted, and the row is committed."""
     if target is Target.END and instance.state is not None:
-        return _ending(s, instance, row, sure, now)
+        target = _ending(s, instance, row, sure, now)
+        _note_wish(instance, orders.wish_for(s, row))
+        return target
+    if (wish := orders.wish_for(s, row)) is not None:  # even before its commit, because the master may end a start by then
+        _note_wish(instance, wish)
     if target is not Target.DESTROY and (sure or target is not Target.KEEP):
-        call_off(s, instance, now)
+        call_off(s, instance, now, cancelled=sure and _is_cancelled(s, instance, row))
     return target
+
+
+def _note_wish(instance: Instance, wish: Wish | None) -> None:
+    if instance.shutdown is not None:
+        instance.shutdown.goal = None if wish is None else wish.goal
+
+
+def _is_cancelled(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
+    """Return whether a stop has ended without a later wish. Then nobody wants a boot if the guest ends."""
+    return instance.shutdown is not None and instance.shutdown.goal is Goal.STOP and orders.wish_for(s, row) is None
 
 
 def _ending(s: VmsScope, instance: Instance, row: Placed | None, sure: bool, now: Instant) -> Target:
@@ -78,15 +93,19 @@ def _begun(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:
     return instance.shutdown
 
 
-def call_off(s: VmsScope, instance: Instance, now: Instant) -> None:
-    """Stop the guest's time. A press of the button cannot be taken back, so the guest's end is expected for a while."""
+def call_off(s: VmsScope, instance: Instance, now: Instant, cancelled: bool = False) -> None:
+    """Stop the guest's time. A press of the button cannot be taken back, so the guest's end is expected for a while.
+
+    The press of a `cancelled` stop is forgotten at once. The record of a running guest then ends with the removal of its label.
+    """
     shutdown = instance.shutdown
     if shutdown is None:
         return
     shutdown.since = None
     age_ms = IGNORED_MS if shutdown.pressed_at is None else now - shutdown.pressed_at
-    shutdown.ignored = age_ms >= IGNORED_MS
-    if age_ms >= s.config.vms.shutdown_ms and not shutdown.lapsed:
+    shutdown.ignored = shutdown.ignored or cancelled or age_ms >= IGNORED_MS
+    over = age_ms >= s.config.vms.shutdown_ms or (cancelled and instance.state is not VmState.RUNNING)
+    if over and not shutdown.lapsed:
         shutdown.lapsed = True
         s.instances.turn += 1
 

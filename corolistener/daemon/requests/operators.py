@@ -242,6 +242,11 @@ class Operators:
         """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
         return await self.order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
 
+    @verb("vm-stop-cancel")
+    async def _cancel_stop(self, request: Request) -> Accepted:
+        """Withdraw the stop of `vm`. A guest that shuts down all the same stays off. Optional: `wait_ms`."""
+        return await self.order(request, CancelRequest(requests.name_in(request.args), stop=True))
+
     @verb("vm-restart")
     async def _restart(self, request: Request) -> Accepted:
         """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `force`, `overcommit`."""
