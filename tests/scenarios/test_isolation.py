@@ -9,6 +9,7 @@ from corolistener.core.hold import permit
 from corolistener.core.vms.isolation import stages
 from corolistener.core.vms.watchdog import dangers
 from corolistener.sim.checkers.rule import Violated
+from corolistener.sim.machine.instances import Instance
 from corolistener.sim.world import isolations
 
 from .test_sequences import PAIR, THREE, Hosts
@@ -248,3 +249,32 @@ def test_the_usual_timeout_applies_where_the_short_one_would_cost_something(node
     hosts.play(step, "advance 5s")
     assert why in hosts.status(2)["isolation"]["why"]
     assert hosts.timeout_ms(2) == hosts.world.vm_world.newest().known[2].watchdog_ms == 60_000
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+def test_the_leftover_of_a_migration_costs_a_reset_only_if_it_has_run(has_run):
+    """The target cannot destroy the instance before the outage."""
+    hosts = Isolating()
+    source, target = (hosts.world.vm_world.nodes[node].hypervisor for node in (1, 2))
+    hosts.play("hang n2 vm-stop", "hang n2 vm-suspend")
+    target.instances["v1"] = Instance(source.instances["v1"].vm, generation=1, arriving=True)
+    target.changed("v1")
+    hosts.play("advance 200ms")
+    if has_run:
+        hosts.world.daemons[2].pump.core.state.instances.vms["v1"].pause.may_run()
+    hosts.unplug()
+    hosts.play("advance 40s")
+    assert hosts.off() == ({2} if has_run else set())
+    hosts.plug()
+    hosts.play("works n2 vm-stop", "works n2 vm-suspend", "advance 20s")
+    assert has_run or (hosts.kept() == hosts.first.keys() and "v1" not in target.instances)
+
+
+def test_an_unseen_start_may_have_replaced_a_leftover():
+    state = Isolating().world.daemons[2].pump.core.state
+    instance = state.instances.vms["v2"]
+    instance.pause.appear()
+    row = replace(state.replica.ledger.placements["v2"], generation=2)
+    assert stages._is_leftover(state, instance, row)
+    state.instances.lost()
+    assert not stages._is_leftover(state, instance, row)

@@ -11,10 +11,11 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import EndIsolation, Isolate, Until
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolated import LEFTOVER, IsolatedVms
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms import reconciler
+from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.isolation import timeouts
 from corolistener.core.vms.local_state import Isolation, IsolationStage
 from corolistener.core.vms.scope import VmsScope
@@ -85,12 +86,32 @@ def _record(s: VmsScope) -> IsolatedVms:
     found = [] if s.instances.known else [(row.vm, row.generation) for row in ledger.on(s.me)]
     for instance in s.instances.vms.values():
         if instance.there and not instance.foreign:
-            row = ledger.row_of(instance.vm)
-            placed = 0 if row is None else row.generation
-            found.append((instance.vm, instance.generation or placed))
+            found.append((instance.vm, _generation(s, instance)))
     generations = {vm.uuid: generation for vm, generation in found}
     storages = {storage for vm, _ in found for storage in vm.storages}
     return IsolatedVms(tuple(sorted(generations.items())), tuple(sorted(storages)), s.replica.version.recovery)
+
+
+def _generation(s: VmsScope, instance: Instance) -> int:
+    """Return the generation whose end would make the instance's pending writes outdated."""
+    row = s.replica.ledger.row_of(instance.vm)
+    if row is None:
+        return instance.generation
+    if _is_leftover(s, instance, row):
+        return LEFTOVER
+    return instance.generation or row.generation
+
+
+def _is_leftover(s: VmsScope, instance: Instance, row: Placed) -> bool:
+    """Return whether an instance has never run, and the ledger had replaced it before the isolation.
+
+    A failed migration leaves one on its target. An instance that a user starts has no label.
+    """
+    if not instance.pause.from_birth or not instance.generation:
+        return False
+    if s.me not in row.holders:
+        return True
+    return s.instances.known and instance.generation < row.generation  # else a user may have started the VM in its place
 
 
 def _why_reset(s: VmsScope, vms: IsolatedVms, now: Instant) -> str:
@@ -121,6 +142,8 @@ def _taken(s: VmsScope, vms: IsolatedVms) -> str:
         return "after a recovery, the ledger cannot show whether its VMs have run elsewhere"
     for uuid, generation in vms.generations:
         row = _row(s, uuid)
+        if generation == LEFTOVER:
+            continue
         if row is None and generation:
             return f"the VM {uuid} is no longer in the ledger"
         if row is not None and (s.me not in row.holders or row.generation != max(generation, 1)):
