@@ -43,6 +43,8 @@ REFUSED_S = 1.0
 """At most one failed request of a disk is passed on within this time. A guest can cause thousands."""
 
 T = TypeVar("T")
+HOOK_FAILED = "Hook script execution failed"
+HOOKS_LINE = ": corolistener: "
 Domain = Any
 Connection = Any
 
@@ -85,8 +87,10 @@ Hear = Callable[[Told], None]
 
 
 def words(error: Exception) -> str:
-    """libvirt's error message on one line."""
+    """libvirt's error message on one line. Of a refusal by our hook, only the hook's own line."""
     text = (error.get_error_message() if isinstance(error, libvirt.libvirtError) else None) or str(error)
+    if HOOK_FAILED in text and HOOKS_LINE in text:
+        text = text.partition(HOOKS_LINE)[2]
     return " ".join(text.split()) or type(error).__name__
 
 
