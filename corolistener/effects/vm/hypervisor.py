@@ -118,7 +118,7 @@ class Hypervisor:
         self.managed: Mapping[str, Placed] = {}
         self.recorded = Recorded(me, self._driver.folders, lambda: (self._sights if self._listed else None, self.managed))
         self.migrated = Migrated(observe, lambda uuid: uuid in self.managed)
-        self._incoming = Incoming(observe)
+        self._incoming = Incoming(observe, self.tasks.spawn)
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()

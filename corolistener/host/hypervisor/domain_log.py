@@ -14,10 +14,11 @@ LINE = re.compile(rb"^([-0-9]+ [.:0-9]+)\+0000: (starting up|initiating migratio
 JOB = re.compile(rb"<job [^<>]*async='migration out'[^<>]*>")
 LAST_PAGE = b"<domstatus state='paused' reason='migration'"
 STARTED = re.compile(rb" asyncStarted='([0-9]+)'")
+START_OR_EXIT = re.compile(rb"^([^\n]*?): (starting up|terminating on signal 15|load of migration failed)", re.MULTILINE)
 
 
-def _last(name: str, logs: str) -> tuple[bytes, bytes]:
-    """Return the time and the words of the last line about a start, a migration or a stop. Both are empty if there is none."""
+def _last(name: str, logs: str, line: re.Pattern[bytes] = LINE) -> tuple[bytes, bytes]:
+    """Return the time and the words of the last such line. Both are empty if there is none."""
     for suffix in ("log", "log.0"):  # virtlogd may just have begun a new file
         try:
             with open(f"{logs}/{name}.{suffix}", "rb") as file:
@@ -25,7 +26,7 @@ def _last(name: str, logs: str) -> tuple[bytes, bytes]:
                 text = file.read(TAIL)
         except OSError:
             break
-        if found := LINE.findall(text):
+        if found := line.findall(text):
             at, words = found[-1]
             return at, words
         if len(text) == TAIL:
@@ -36,6 +37,11 @@ def _last(name: str, logs: str) -> tuple[bytes, bytes]:
 def has_migrated(name: str, logs: str = LOGS) -> bool:
     """Return whether the last instance of this name has ended with a complete migration."""
     return _last(name, logs)[1] == b"shutting down, reason=migrated"
+
+
+def has_exited_in_order(name: str, logs: str = LOGS) -> bool:
+    """Return whether QEMU has announced the end of the last instance of this name. A killed or crashed QEMU does not."""
+    return _last(name, logs, START_OR_EXIT)[1] not in (b"", b"starting up")
 
 
 def is_handed_over(name: str, status: bytes, logs: str = LOGS) -> bool:
