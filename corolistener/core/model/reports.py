@@ -50,7 +50,7 @@ class SourceMemory(OpenEnum):
     CHECKING = "checking"
     """The migration has failed, the instance is suspended, and the hypervisor is being asked how far it has come."""
     KEPT = "kept"
-    """The last page was never sent, so the guest has not run on the target."""
+    """QEMU has not completed the migration, so the guest has not run on the target."""
     SENT = "sent"
     """The last page may have been sent."""
     OUTDATED = "outdated"

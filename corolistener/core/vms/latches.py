@@ -1,7 +1,7 @@
 """Closes the latch for a user's migration, and releases it after any migration that has failed early (safety rule 54).
 
 `MigrateVm` closes the latch itself, and `ResumeVm` may release it. A latch that stayed would stop the guest after a snapshot.
-The release of a suspended instance succeeds only if its last page was never sent, so its outcome also tells the source that.
+The release of a suspended instance succeeds only if QEMU has not completed the migration, so its outcome also tells the source that.
 """
 
 from corolistener.core.model.migration.transfer import Latch
@@ -42,7 +42,7 @@ def release(s: VmsScope, instance: Instance, now: Instant) -> None:
 
 
 def due(s: VmsScope, instance: Instance) -> list[Instant]:
-    """Return when the latch may be released. A guest that runs after its migration has never sent its last page."""
+    """Return when the latch may be released. A guest that runs after its migration has not completed it."""
     latch = instance.latch
     if (latch is not None and latch.ticket is not None) or not s.instances.known:
         return []

@@ -19,7 +19,7 @@ class Source(Enum):
     SENDING = "sending"
     """The migration may still succeed, or nothing certain is reported."""
     KEPT = "kept"
-    """The migration has failed. The guest runs, or its last page was never sent."""
+    """The migration has failed. The guest runs, or QEMU has not completed the migration."""
     SENT = "sent"
     """The migration has failed, and the suspended instance may have sent all. An older member reports no more than that."""
     GONE = "gone"

@@ -83,7 +83,7 @@ class Move:
             self.memory = SourceMemory.PENDING
 
     def check(self, kept: bool) -> None:
-        """Record whether the hypervisor has confirmed that the failed migration never sent the last page."""
+        """Record whether the hypervisor has confirmed that the failed migration was not completed."""
         if self.memory is SourceMemory.PENDING:
             self.memory = SourceMemory.KEPT if kept else SourceMemory.SENT
 
