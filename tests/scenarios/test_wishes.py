@@ -249,3 +249,11 @@ def test_a_shutdown_by_hand_counts_once_a_stop_is_cancelled():
     hypervisor.press_button(hypervisor.instances["v2"])
     site.play("advance 30s")
     assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
+
+
+def test_a_forced_stop_can_be_cancelled_while_the_hypervisor_is_away():
+    site = Site("deaf")
+    site.play("hypervisor n2 stop; advance 2s; order n1 stop v2 force; advance 2s")
+    assert site.order("n1 cancel v2 stop wait=0s").startswith("ok")
+    site.play("hypervisor n2 start; advance 30s")
+    assert (site.ends(), site.runs_on("v2")) == ([], {2})

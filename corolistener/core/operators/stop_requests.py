@@ -30,9 +30,11 @@ def cancelled(s: OperatorsScope, row: Placed) -> Placed:
     name = row.vm.name
     if not row.on or (member_reports.knows(s, name, row.node) and _is_gone(s, row)):
         raise Refusal("not-running", f"{name} does not run; `{commands.about_vm('start', name)}` starts it")
-    if wishes.goal_of(s, row) is not Goal.STOP:
+    wish = wishes.of(s, row)
+    if wish is None or wish.goal is not Goal.STOP:
         raise Refusal("nothing-to-do", f"{name} is not being stopped")
-    if row.node in s.group.present and not member_reports.complete(s, row.node):
+    unknown = row.node in s.group.present and not member_reports.complete(s, row.node)
+    if unknown and not wish.force:  # a forced stop would cut the power as soon as the hypervisor answers
         why = f"the hypervisor of {presence.called(s, row.node)} does not answer, so {name} may be off already"
         raise Refusal("busy", f"{why}; its power is not cut meanwhile; ask again")
     return wishes.cleared(row)
