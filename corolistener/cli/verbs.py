@@ -274,3 +274,7 @@ def guarded(verb: Callable[[], int]) -> int:
         return 1
     except KeyboardInterrupt:
         return 130
+    except RuntimeError as error:
+        if not isinstance(error.__cause__, KeyboardInterrupt):
+            raise
+        return 130  # Python 3.11 wraps a Ctrl-C that interrupts the creation of a class

@@ -124,6 +124,14 @@ def test_ctrl_c_is_quiet_at_any_moment(root: Path, daemon: Told, words: list[str
         assert all(line.startswith("corolistener: ") for line in err.splitlines()), f"after {step} steps: {err}"
 
 
+def test_ctrl_c_while_a_class_is_created_is_quiet() -> None:
+    class Field:
+        def __set_name__(self, owner, name):
+            raise KeyboardInterrupt
+
+    assert verbs.guarded(lambda: type("Record", (), {"at": Field()})) == 130
+
+
 def test_ctrl_c_in_a_destructor_ends_the_program() -> None:
     """Exceptions cannot propagate from a destructor. By default, Python would print a traceback and continue."""
     code = """
