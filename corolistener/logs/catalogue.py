@@ -1095,7 +1095,7 @@ CATALOGUE: dict[str, Entry] = {
     "vm-start-refused": Entry(
         WARNING,
         "This node has told libvirt's hook to refuse the start, the restore or the incoming migration of a VM.",
-        "Remove the cause that the line names, or use `corolistener vm start` or `corolistener vm migrate`.",
+        "Remove the cause that the line names, or use `corolistener vm start NAME` or `corolistener vm migrate NAME`.",
         fields=("vm", "operation", "why"),
     ),
     "vm-start-slow": Entry(
