@@ -88,6 +88,7 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
         {"vm": "fuzz", "prefer": [{"node": 1, "score": 5}], "failback": True, "also": ["web"]},
     ),
     "vm-cancel": ({"vm": "fuzz"},),
+    "vm-stop-cancel": ({"vm": "fuzz"},),
     "vm-forget": ({"vm": "fuzz"},),
     "service-pause": ({"on": False},),
     "service-clear": ({},),

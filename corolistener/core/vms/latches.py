@@ -1,7 +1,7 @@
 """Closes the latch for a user's migration, and releases it after any migration that has failed early (safety rule 54).
 
 `MigrateVm` closes the latch itself, and `ResumeVm` may release it. A latch that stayed would stop the guest after a snapshot.
-The release of a suspended instance succeeds only if QEMU has not completed the migration, so its outcome also tells the source that.
+The release of a suspended instance succeeds only if QEMU has not completed the migration. So its outcome tells that too.
 """
 
 from corolistener.core.model.migration.transfer import Latch

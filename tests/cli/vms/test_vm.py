@@ -578,7 +578,9 @@ def test_hooks_ask_whether_a_start_here_is_lawful(scene: Scene, root: Path) -> N
             with pytest.raises(RequestRefused) as refused:
                 daemon.request(verb, {"vm": "web", "node": 3})
             assert refused.value.code == "not-permitted"
-    assert [code for code, _ in scene.node.log.lines] == []
+    refusals = ["db", "renamed", "rescue"] if os.geteuid() == 0 else []  # only root's questions are logged
+    assert [(code, fields["vm"]) for code, fields in scene.node.log.lines] == [("vm-start-refused", vm) for vm in refusals]
+    scene.node.log.lines.clear()
     with connect_admin(str(root / "run")) as daemon:
         assert daemon.request("vm-start", {"vm": "web"}) == {"node": 1}
     assert [fields["verb"] for _, fields in scene.node.log.lines] == ["vm-start"]

@@ -85,7 +85,10 @@ def test_a_start_runs_no_code_of_the_guest(adapted):
 @pytest.mark.skipif(not operations.KEEP_TPM, reason="needs libvirt 8.9")
 @pytest.mark.parametrize("live", [True, False], ids=["migrated", "stopped"])
 def test_the_tpm_state_outlasts_a_move(monkeypatch, live):
-    monkeypatch.setattr(libvirt_qemu, "qemuMonitorCommand", lambda *_: '{"return": []}')
+    def monitor(_, command, *__):
+        return '{"return": {"edges": []}}' if "block-graph" in command else '{"return": []}'
+
+    monkeypatch.setattr(libvirt_qemu, "qemuMonitorCommand", monitor)
     host = Libvirt(TPM)
     host.start()
     if live:
