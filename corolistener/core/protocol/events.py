@@ -140,6 +140,8 @@ LATCHED = ("latched", "yes")
 """The fact of a resume that has failed because the instance has sent all of its memory."""
 LOCKED_OUT = ("locked", "out")
 """The fact of a resume that has failed on the lock of an image. So the guest has not run."""
+NEVER_RESUMED = ("resumed", "never")
+"""The fact of a stop that has killed an incoming instance before its hypervisor could resume it."""
 MIGRATED_BEFORE = ("migrated", "before")
 """The fact of a migration that has failed because another migration has taken the instance away."""
 TPM_KEPT = ("tpm", "kept")

@@ -10,7 +10,7 @@ from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.protocol.events import LOCKED_OUT, ArrivalEnded, ObservedInstance, Outcome
+from corolistener.core.protocol.events import LOCKED_OUT, NEVER_RESUMED, ArrivalEnded, ObservedInstance, Outcome
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.parts.move import ArrivalStage
 from corolistener.core.vms.scope import VmsScope
@@ -107,8 +107,8 @@ def resumes(s: VmsScope, name: VmName) -> None:
 
 
 def concluded(s: VmsScope, name: VmName, outcome: Outcome) -> None:
-    """Take back a resume that an image lock has prevented. A latched source may hold that lock, and can then go on."""
-    if LOCKED_OUT in outcome.facts:
+    """Take back a resume that an image lock or a kill has prevented. A latched source can then go on."""
+    if LOCKED_OUT in outcome.facts or NEVER_RESUMED in outcome.facts:
         _take_back(s, name)
 
 

@@ -22,7 +22,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
+from corolistener.core.protocol.events import NEVER_RESUMED, ObservedInstance, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import jobs, operations, sending
 from corolistener.effects.vm.connections import Lines, plainly
@@ -219,14 +219,16 @@ class CallsInFlight:
         at_once = force and self._loses_mirror(action)
 
         def stop() -> Outcome:
+            unresumed = False
             if at_once or (force and jobs.is_left_behind(name)):
                 # After SIGTERM, QEMU reads its disks once more. On a frozen mirror, only a reset would end that read.
                 # It also stores the bitmaps of a qcow2, which the target of its migration may have changed.
-                leftovers.kill_at_once(action.uuid)
+                unresumed = leftovers.kill_at_once(action.uuid, partial(jobs.awaits_finish, name))
             # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
             if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid, force):
                 raise EffectError("StopVm", "its process does not end: it waits for the storage")
-            return operations.stop(call, action)
+            outcome = operations.stop(call, action)
+            return replace(outcome, facts=(*outcome.facts, NEVER_RESUMED)) if unresumed else outcome
 
         while True:
             risky = self._others(name, call, StartVm, ResumeVm, MigrateVm)

@@ -23,6 +23,7 @@ BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
 HEAD = re.compile(r"<domstatus [^<>]*reason='(?P<reason>[^']*)' pid='(?P<pid>[0-9]+)'")
 DISK = "disk "
 OUTGOING = re.compile(r"<job [^<>]*async='migration out'[^<>]*>")
+UNFINISHED = re.compile(r"<job [^<>]*async='migration in' phase='prepare'")
 FLAGS = re.compile(r" flags='(?P<flags>0x[0-9a-f]+)' asyncStarted='(?P<started>[0-9]+)'")
 PAUSED = 1 << 5
 OWN = 1 << 0 | 1 << 1 | 1 << 3 | 1 << 12 | PAUSED
@@ -142,6 +143,11 @@ def outgoing(name: str) -> OutgoingJob | None:
 def transfers(name: str) -> bool:
     """Return whether the VM is migrating away, and its target has accepted it."""
     return domain_log.transfers(name, _status(name).encode())
+
+
+def awaits_finish(name: str) -> bool:
+    """Return whether the instance is arriving, and libvirt has not begun the phase in which it resumes the guest."""
+    return bool(UNFINISHED.search(_status(name)))
 
 
 def is_handed_over(name: VmName) -> bool:

@@ -22,7 +22,15 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import LATCHED, MIGRATED_BEFORE, HypervisorLost, InstanceChanged, Outcome, Result
+from corolistener.core.protocol.events import (
+    LATCHED,
+    MIGRATED_BEFORE,
+    NEVER_RESUMED,
+    HypervisorLost,
+    InstanceChanged,
+    Outcome,
+    Result,
+)
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import Chance, Heap
@@ -247,8 +255,7 @@ class Hypervisor(GuestHost):
                 self._kill_writer(action, instance)
                 return Outcome(Result.FAILED, "its process does not end")
             case StopVm():
-                self._destroy(action, instance)
-                return Outcome(Result.DONE)
+                return self._destroy(action, instance)
             case MarkVm(generation=generation) if instance is not None:
                 if "vm-mark-lost" not in self.faults:
                     instance.mark(generation, action.suspended, self.heap.now)
@@ -311,16 +318,21 @@ class Hypervisor(GuestHost):
             self._halt(instance, Pause.CALL)
             self.abort_emigration(name)
 
-    def _destroy(self, action: StopVm, instance: Instance | None) -> None:
+    def _destroy(self, action: StopVm, instance: Instance | None) -> Outcome:
         """Destroy the instance, and undefine the VM if it has moved to another node."""
+        outcome = Outcome(Result.DONE)
         if instance is not None:
             self._halt(instance)
             self._record_end(instance, Ending.CUT)
             del self.instances[action.name]
-            self._tell_unresumed(instance)
+            if not mirrors_of(instance.vm):
+                self._tell_unresumed(instance)
+            elif instance.heard_in is not None and not instance.ran:  # after its SIGKILL, events prove nothing
+                outcome = Outcome(Result.DONE, facts=(NEVER_RESUMED,))
         if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
             self.define(action.name, "")
         self._stopped(action.name)
+        return outcome
 
     # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
 

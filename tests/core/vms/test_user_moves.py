@@ -6,8 +6,8 @@ import pytest
 
 from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.events import INCOMING_DESTROYED, ArrivalEnded, InstanceChanged, Outcome, Result
-from corolistener.core.vms import operations, user_moves
+from corolistener.core.protocol.events import INCOMING_DESTROYED, NEVER_RESUMED, ArrivalEnded, InstanceChanged, Outcome, Result
+from corolistener.core.vms import arrivals, operations, user_moves
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.parts.pause import PauseState
 from corolistener.core.vms.watchdog_state import DeviceState
@@ -75,6 +75,13 @@ def test_only_libvirts_events_show_that_the_vm_has_not_run(move, ran):
     assert not move.state.instances.unresumed
     move.daemon.take(ArrivalEnded("a", ran))
     assert bool(move.state.instances.unresumed) != ran
+
+
+@pytest.mark.parametrize("facts", [(), (NEVER_RESUMED,)])
+def test_or_a_kill_before_the_last_phase(move, facts):
+    move.daemon.take(InstanceChanged("a", None, None))
+    arrivals.concluded(move.state, "a", Outcome(Result.DONE, facts=facts))
+    assert bool(move.state.instances.unresumed) == bool(facts)
 
 
 @pytest.mark.parametrize("read_first", [True, False])

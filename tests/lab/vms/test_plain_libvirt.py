@@ -8,6 +8,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import time
 
 import pytest
@@ -213,6 +214,30 @@ def test_a_users_guest_goes_on_if_the_target_fails_to_resume_it():
             subprocess.run([*inside, "mount", "--no-mtab", "--bind", "--read-only", image, image], check=True)
         assert guest.fate() == (1, "running")
         assert "web" in guest.source.hypervisor.running()
+
+
+KILL = """
+from corolistener.effects.vm import jobs
+from corolistener.effects.vm.drivers import leftovers
+(uuid,) = leftovers.processes()
+print(leftovers.kill_at_once(uuid, lambda: jobs.awaits_finish("web")))
+"""
+
+
+def test_libvirt_shows_whether_a_killed_instance_was_never_resumed():
+    """The cluster kills an instance in this way if it has a mirror."""
+
+    def kill(node):
+        return node.popen([sys.executable, "-c", KILL], stdout=subprocess.PIPE, text=True).communicate(timeout=60)[0].strip()
+
+    with vms(timers=TIMERS, fencing=FENCING, disk_faults=False) as made:
+        guest = Guest(made.cluster, "virsh", "web")
+        with guest.half_way():
+            assert kill(guest.target) == "True"
+        assert guest.fate() == (1, "running")
+        assert guest.migrate() == 0
+        guest.settle()
+        assert kill(guest.target) == "False"
 
 
 def test_two_vms_that_must_be_together_are_sent_side_by_side():

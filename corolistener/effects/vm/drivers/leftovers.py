@@ -7,6 +7,7 @@ orphaned process must be terminated first.
 import contextlib
 import os
 import signal
+from collections.abc import Callable
 from pathlib import Path
 
 from corolistener.host import kernel
@@ -47,14 +48,20 @@ def end(pid: int, uuid: str) -> bool:
         return _terminate(process)
 
 
-def kill_at_once(uuid: str) -> None:
-    """End a VM's process, if it has one, before QEMU can touch its disks again. Blocks for at most KILL_MS."""
+def kill_at_once(uuid: str, probe: Callable[[], bool] = lambda: False) -> bool:
+    """End a VM's process, if it has one, before QEMU can touch its disks again. Blocks for at most KILL_MS.
+
+    Returns what `probe` finds just after the signal, when libvirt has seldom cleaned up yet. Returns False without a process.
+    """
+    found = False
     pid = processes().get(uuid)
     process = None if pid is None else _opened(pid, uuid)
     if process is not None:
         with process, contextlib.suppress(OSError):
             process.signal(signal.SIGKILL)
+            found = probe()
             process.wait(KILL_MS / 1000)
+    return found
 
 
 def _opened(pid: int, uuid: str) -> kernel.Process | None:
