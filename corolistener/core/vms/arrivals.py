@@ -88,6 +88,8 @@ def ended(s: VmsScope, event: ArrivalEnded, now: Instant) -> None:
     if not event.ran:
         _take_back(s, event.name)
         return
+    s.instances.resuming.discard(event.name)  # a full /run leaves libvirt's status file outdated, so the event counts
+    s.instances.unresumed.discard(event.name)
     instance = s.instances.vms.setdefault(event.name, Instance(row.vm, definition=row.vm.definition))
     if instance.operation in (Operation.SUSPEND, Operation.DESTROY):
         return  # either may have destroyed it, which libvirt reports like a user's stop
@@ -125,5 +127,7 @@ def begun(s: VmsScope, moving: Set[VmName]) -> None:
     s.instances.resuming &= ledger.moving
     for name in ledger.moving - moving:
         instance = s.instances.vms.get(name)
-        if ledger.placements[name].to == s.me and s.instances.known and (instance is None or not instance.there):
+        # The outcome of a destroy in flight would be about an earlier move.
+        clear = instance is None or not (instance.there or instance.operation is Operation.DESTROY)
+        if ledger.placements[name].to == s.me and s.instances.known and clear:
             s.instances.unresumed.add(name)

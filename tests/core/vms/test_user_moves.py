@@ -84,6 +84,18 @@ def test_or_a_kill_before_the_last_phase(move, facts):
     assert bool(move.state.instances.unresumed) == bool(facts)
 
 
+@pytest.mark.parametrize("event_first", [True, False])
+def test_an_announced_resume_outweighs_the_status_file(move, event_first):
+    move.daemon.take(InstanceChanged("a", None, None))
+    steps = [
+        lambda: arrivals.concluded(move.state, "a", Outcome(Result.DONE, facts=(NEVER_RESUMED,))),
+        lambda: move.daemon.take(ArrivalEnded("a", ran=True)),
+    ]
+    for step in reversed(steps) if event_first else steps:
+        step()
+    assert not move.state.instances.unresumed
+
+
 @pytest.mark.parametrize("read_first", [True, False])
 def test_a_stop_after_an_unseen_run_is_its_users(move, read_first):
     if read_first:

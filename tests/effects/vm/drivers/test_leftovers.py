@@ -30,3 +30,12 @@ def test_a_process_that_must_not_touch_its_disks_gets_no_sigterm():
         leftovers.kill_at_once(which)
         assert process.wait() == -signal.SIGKILL
     leftovers.kill_at_once(which)
+
+
+def test_the_probe_follows_the_kill():
+    which = str(uuid.uuid4())
+    argv = ["sh", "-c", "echo; read line", "guest=web", "-uuid", which]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert leftovers.kill_at_once(which, lambda: process.wait(10) == -signal.SIGKILL)
+    assert not leftovers.kill_at_once(which, lambda: True)
