@@ -119,7 +119,8 @@ class TransferChecker(VmRule):
 
     def _is_excused(self, node: NodeId, job: Job, seen: Seen) -> bool:
         blind = not job.users and (node in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS)
-        return blind or seen.parted or seen.cancelled_at is not None
+        parted = seen.parted or self._is_unattended(node, job)  # the abort can come in the same step
+        return blind or parted or seen.cancelled_at is not None
 
 
 def _converges(copy: Copy) -> bool:
