@@ -22,15 +22,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import (
-    LATCHED,
-    MIGRATED_BEFORE,
-    NEVER_RESUMED,
-    HypervisorLost,
-    InstanceChanged,
-    Outcome,
-    Result,
-)
+from corolistener.core.protocol.events import LATCHED, MIGRATED_BEFORE, HypervisorLost, InstanceChanged, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import Chance, Heap
@@ -325,10 +317,7 @@ class Hypervisor(GuestHost):
             self._halt(instance)
             self._record_end(instance, Ending.CUT)
             del self.instances[action.name]
-            if not mirrors_of(instance.vm):
-                self._tell_unresumed(instance)
-            elif instance.heard_in is not None and not instance.ran:  # after its SIGKILL, events prove nothing
-                outcome = Outcome(Result.DONE, facts=(NEVER_RESUMED,))
+            outcome = self._tell_destroyed(instance)
         if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
             self.define(action.name, "")
         self._stopped(action.name)

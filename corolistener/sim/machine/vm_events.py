@@ -4,10 +4,12 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import OutgoingJob, Report
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, StartVm, SteerMigration
 from corolistener.core.protocol.events import (
+    NEVER_RESUMED,
     ArrivalEnded,
     DefinitionSeen,
     Event,
@@ -145,6 +147,14 @@ class EventSource:
         """Report the end of an incoming instance that has never run."""
         if instance.heard_in == self.life and not instance.ran:
             self._tell(lambda: ArrivalEnded(instance.vm.name, ran=False))
+
+    def _tell_destroyed(self, instance: Instance) -> Outcome:
+        """Return the outcome of a destroy. An instance with a mirror gets SIGKILL, after which events prove nothing."""
+        if not mirrors_of(instance.vm):
+            self._tell_unresumed(instance)
+        elif instance.heard_in is not None and not instance.ran:
+            return Outcome(Result.DONE, facts=(NEVER_RESUMED,))
+        return Outcome(Result.DONE)
 
     def _stopped(self, name: VmName) -> None:
         """Report that the daemon destroyed an instance. If a new start of the VM is already in progress, the event may wrongly
