@@ -19,6 +19,8 @@ from corolistener.ids import NodeId
 
 FRESH_MS = 1500
 """The time in which the source notices a new job."""
+READY_MS = 5000
+"""The time in which the end of a move is committed, and its source reports that."""
 ATTEMPTS = 3
 REPORT_MS = 20_000
 CONSENT_MS = 40_000
@@ -78,6 +80,8 @@ class Arrival:
         why = ""
         for _ in range(ATTEMPTS):
             yield Wait(REPORT_MS, lambda: not incoming.awaited())
+            if incoming.is_users():
+                yield Wait(READY_MS, incoming.source_is_ready)
             if incoming.is_users() and not incoming.source_checks_job():
                 yield Wait(FRESH_MS)
             if not incoming.is_users():

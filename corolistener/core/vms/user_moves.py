@@ -147,6 +147,11 @@ class Incoming:
             return "its last move has not ended"
         return "" if self.job else f"it belongs on {presence.called(s, row.node)}, which reports no migration"
 
+    def source_is_ready(self) -> bool:
+        """Return False while the source reports the failure of its last move. It would take that for the next one's."""
+        source = self._source
+        return source is None or not source.stuck
+
     def source_checks_job(self) -> bool:
         """Return whether the source asks libvirt before its consent. An older one may consent to a job that has just ended."""
         return self._s.group.level >= MOVES_SINCE

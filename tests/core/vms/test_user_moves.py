@@ -11,6 +11,7 @@ from corolistener.core.vms import arrivals, operations, user_moves
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.parts.pause import PauseState
 from corolistener.core.vms.watchdog_state import DeviceState
+from corolistener.engine import arrival
 from corolistener.sim.runs.script import Teller
 
 BEGIN = ("nodes 3", "vms progress", "boot", "settle", "vm create a on n2", "settle")
@@ -169,3 +170,13 @@ def test_the_source_gives_up_a_target_that_is_proven_off(move):
     move.teller.play(["fault vm-hangs n2 vm-migrate", "fault power-off n3", "advance 30s"])
     row = move.teller.w.daemons[1].pump.core.state.replica.ledger.placements["a"]
     assert (row.node, row.to, row.generation) == (2, 0, 1)
+
+
+def test_a_retry_waits_until_the_source_has_forgotten_the_last_failure(move):
+    move.source_reports(job=OutgoingJob("second"), stuck="it was interrupted")
+    steps = arrival.Arrival(3, move.incoming(), move.refusal).migrate()
+    next(steps)  # the wait for the end of the last move
+    wait = next(steps)
+    assert not wait.until()
+    move.source_reports(stuck="")
+    assert wait.until()
