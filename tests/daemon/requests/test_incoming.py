@@ -51,6 +51,7 @@ class Target:
             has_former_name=lambda: False,
             has_failed=lambda job: False,
             source_checks_job=lambda: True,
+            source_is_ready=lambda: True,
             refusal=lambda: "",
             awaited=lambda: "",
             created=lambda: CREATED,

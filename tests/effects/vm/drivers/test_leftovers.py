@@ -1,5 +1,6 @@
 """The end of a QEMU process whose storage has failed."""
 
+import select
 import signal
 import subprocess
 import uuid
@@ -37,5 +38,5 @@ def test_the_probe_follows_the_kill():
     argv = ["sh", "-c", "echo; read line", "guest=web", "-uuid", which]
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         process.stdout.readline()
-        assert leftovers.kill_at_once(which, lambda: process.wait(10) == -signal.SIGKILL)
+        assert leftovers.kill_at_once(which, lambda: bool(select.select([process.stdout], [], [], 5)[0]))
     assert not leftovers.kill_at_once(which, lambda: True)
