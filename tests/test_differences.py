@@ -57,11 +57,10 @@ def of_corolistener():
 
 
 def of_rack():
-    return keys(rack.IDLE_TOKEN) | {key for key, value in rack.SETTINGS.items() if value != default("fencing", key)}
+    return {key for key, value in rack.SETTINGS.items() if value != default("fencing", key)}
 
 
-def test_the_list_has_exactly_the_settings_that_differ(monkeypatch):
-    monkeypatch.setattr(texts, "idle_rotations", 3)  # as lab/conftest.py does
+def test_the_list_has_exactly_the_settings_that_differ():
     places = {
         "node": of_nodes(),
         "host": keys(*host.LIBVIRT.values()),

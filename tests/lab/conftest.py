@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from lab import audit, host, packages, quiet, texts
+from lab import audit, host, packages, quiet
 from lab.cluster import Cluster, cannot, live, tails
 from lab.waiting import unrest
 
@@ -21,10 +21,6 @@ LONGEST = (
 )  # fmt: skip
 """These files of tests start first, so that none runs alone at the end. Files that compute alternate with files that wait."""
 BEFORE = pytest.StashKey[set[str]]()
-
-# With corosync's default, the idle tokens of four clusters use a whole processor, at real-time priority. scripts/bench and
-# scripts/demo keep the default.
-texts.idle_rotations = 3
 
 
 @pytest.fixture(scope="session")

@@ -67,8 +67,8 @@ class Listed(Protocol):
     def prio(self) -> int | None: ...
 
 
-idle_rotations: int | None = None
-"""How often the token circulates after the last message before corosync holds it. None: corosync's default of 30."""
+idle_rotations: int | None = 3
+"""How often the token circulates after the last message before corosync holds it, as in the example. None: corosync's 30."""
 
 
 def timers(token: int, coefficient: int, join: int | None, consensus: int | None, retransmit: int | None) -> str:

@@ -373,6 +373,7 @@ CHECKS = (
     Check("lease", check_ring.times),
     Check("daemon", daemon.look),
     Check("corosync.conf", daemon.edited),
+    Check("corosync.conf", daemon.idle_token),
     Check("cloud IP", daemon.astray, "the kernel"),
     Check("corosync version", check_ring.program, "the program"),
     Check("names", check_ring.names, "the resolver"),

@@ -6,12 +6,15 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.cli.checks import disk, xapi
-from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import sentence, well_duties
 from corolistener.host.local_node import devices_with
 
+IDLE_ROUNDS = "totem.seqno_unchanged_const"
+ORDINARY_TOKEN_MS = 1000
+REST = "corolistener config show | sed '/^\\s*totem\\s*{/a seqno_unchanged_const: 3' | corolistener config push -"
 TOPICS = {
     "quorum": ("no-quorum",),
     "failover": ("cannot-go-on-alone", "failover-blocked", "no-room-for-failover", "reserve-too-small"),
@@ -75,11 +78,26 @@ def astray(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(devices)}, and {what}: `ip addr del`")
 
 
+def idle_token(found: Found) -> Iterator[Finding]:
+    """Name the line of the example that lets corosync rest. It is untried with short tokens."""
+    if found.document is None or found.facts is None or found.document.get(IDLE_ROUNDS) is not None:
+        return
+    if found.facts.effective_token_ms >= ORDINARY_TOKEN_MS and _is_in_force(found):
+        text = "corosync's token circles 30 times after each heartbeat, which takes processor time"
+        yield Finding(NOTE, "corosync.conf", f"{text}; this lets it rest, without a restart: `{REST}`")
+
+
+def _is_in_force(found: Found) -> bool:
+    if found.status is None or found.document is None:
+        return False
+    return hashlib.sha256(found.document.to_bytes()).hexdigest() == found.status["file"]["sha256"]
+
+
 def edited(found: Found) -> Iterator[Finding]:
     """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
     path = found.settings.cluster.corosync_conf
     if found.status is None or found.document is None:
         return  # other checks report that
-    if hashlib.sha256(found.document.to_bytes()).hexdigest() != found.status["file"]["sha256"]:
+    if not _is_in_force(found):
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
         yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.push(path)}` applies it to all nodes", path)

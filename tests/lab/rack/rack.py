@@ -42,8 +42,6 @@ INSTALL = f"""
 """
 SETTINGS = {"weak_watchdogs": True, "watchdog_timeout_ms": 30_000, "restart_ms": 5000}
 """The kernel's software watchdog is the proof. A daemon needs longer to start here than the default timeout."""
-IDLE_TOKEN = "seqno_unchanged_const: 3"
-"""With corosync's default, the idle token takes a quarter of each node's time."""
 DOMAIN = """
 <domain type='qemu'>
   <name>web</name>
@@ -60,12 +58,6 @@ def cannot() -> str:
     if not (DISK.exists() and KERNEL.exists()):
         return f"no {DISK} or no {KERNEL}: run scripts/setup as root, on amd64"
     return cluster.cannot() if Path("/dev/net/tun").exists() else "no /dev/net/tun"
-
-
-def calm_token(example: Path) -> str:
-    """Add IDLE_TOKEN to an example of corosync.conf, and return the new text."""
-    example.write_text(example.read_text().replace("\ntotem {\n", f"\ntotem {{\n\t{IDLE_TOKEN}\n"))
-    return example.read_text()
 
 
 def copy_product(source: Path, target: Path) -> None:
@@ -147,10 +139,9 @@ class Rack:
     def found(self) -> None:
         """Make the cluster as install.md says, with the watchdog as its proof. Return when the VM writes."""
         first, *others = self.nodes
-        # `init` starts from these examples.
+        # `init` starts from this example.
         settings = self.lab.directory / "product/conf/corolistener.toml"
         settings.write_text(with_values(settings.read_text(), **SETTINGS, **self.storage.settings))
-        calm_token(settings.with_name("corosync.conf.example"))
         said = first.sh(
             f"corolistener init --yes --address {first.address()} --cloud-ip {CLOUD_IP}/24 --unit manager.service "
             f"--vms qemu:///system {self.storage.init}"

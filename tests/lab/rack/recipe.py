@@ -11,7 +11,7 @@ from released import trees
 from lab import manual
 from lab.install.test_install import invitation
 from lab.rack.computer import RING, Computer
-from lab.rack.rack import INSTALL, Rack, calm_token, copy_product, on_all
+from lab.rack.rack import INSTALL, Rack, copy_product, on_all
 from lab.rack.storages import Nfs
 from lab.rack.witness import Witness
 
@@ -81,9 +81,6 @@ class Recipe(Rack):
     def form(self) -> None:
         """Run `init` and `join`."""
         first, *others = self.nodes
-        example = calm_token(self.lab.directory / "product/conf/corosync.conf.example")
-        if self._package:
-            first.write("/usr/share/corolistener/conf/corosync.conf.example", example)
         _, token = invitation(self.typed(first, "corolistener init"))
         for node in others:
             self.join(node, token.strip())

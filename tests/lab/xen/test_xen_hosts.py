@@ -30,7 +30,7 @@ TIMERS = {
     "storage_timeout_s": 0,
 }
 SLOW = (
-    r"sed -i 's/token: .*/token: 10000\n\tseqno_unchanged_const: 3/;"
+    "sed -i 's/token: .*/token: 10000/;"
     " s/ping_interval: .*/ping_interval: 2000/; s/ping_timeout: .*/ping_timeout: 10000/'"
     " /etc/corosync/corosync.conf; sed -i /etc/corolistener/corolistener.toml "
 ) + " ".join(f"-e 's/^#{key} = .*/{key} = {value}/'" for key, value in TIMERS.items())

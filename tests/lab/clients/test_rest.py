@@ -1,0 +1,60 @@
+"""A node at rest is quiet."""
+
+import re
+import time
+
+import pytest
+
+from corolistener.effects.store.recorder import IDLE_S
+from lab.clients.test_notifications import NOTIFY, listen
+from lab.node import daemon_argv
+from lab.stories import CALM, noted
+from lab.vm_stories import checked, vms
+from lab.waiting import wait_for
+
+
+def counter(node, name):
+    return int(node.run(["corosync-cmapctl", "-m", "stats", "-g", f"stats.srp.{name}"]).stdout.split()[-1])
+
+
+def rounds_for_each_message(node):
+    tokens = counter(node, "orf_token_rx")
+    messages = counter(node, "mcast_tx")
+    wait_for(lambda: counter(node, "mcast_tx") >= messages + 8, "the node has sent heartbeats", every=0.5)
+    return (counter(node, "orf_token_rx") - tokens) / (counter(node, "mcast_tx") - messages)
+
+
+def test_the_command_from_check_lets_the_token_rest(make_cluster, monkeypatch):
+    monkeypatch.setattr("lab.texts.idle_rotations", None)
+    cluster = make_cluster(nodes=2, **CALM)
+    cluster.start_corosync()
+    cluster.start_daemons()
+    n1, n2 = cluster.nodes
+    wait_for(lambda: all(noted(node, "master") for node in cluster.nodes), "there is a master")
+    (line,) = wait_for(lambda: [each for each in checked(n1) if "seqno_unchanged_const" in each], "check names the line")
+    assert line.startswith("note")
+    assert "seqno" not in n1.corosync_conf
+    before = rounds_for_each_message(n2)
+    command = re.findall("`(.*)`", line)[0].replace("corolistener", " ".join(daemon_argv()))
+    n1.run(["sh", "-c", command])
+    assert "seqno_unchanged_const: 3" in n2.corosync_conf
+    assert rounds_for_each_message(n2) < before / 2
+    assert not [each for each in checked(n1) if "seqno_unchanged_const" in each]
+
+
+@pytest.mark.long
+def test_no_process_looks_at_the_problems_or_keeps_the_store_open(machine_can):
+    def programs():
+        return [" ".join(each.argv) for each in node.processes()]
+
+    with vms(notify={**NOTIFY, "delay_s": 3}, cluster={"self_check_s": 0}, before=listen) as made:
+        node = made.node(3)
+        made.start("web", node)
+        wait_for(lambda: not any("sqlite_worker" in each for each in programs()), "the store is closed", 4 * IDLE_S, 1)
+        for _ in range(200):  # several looks at the problems, which are a second apart
+            assert not [each for each in programs() if "__main__.py" in each]
+            time.sleep(0.02)
+        assert "vm-adopted" in node.cli("events", "--vm", "web").stdout
+        made.start("db", node)
+        wait_for(lambda: "vm-adopted" in node.cli("events", "--vm", "db").stdout, "the store takes events again")
+        assert not noted(node, "bug") + noted(node, "events-not-stored")
