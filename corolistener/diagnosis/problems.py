@@ -5,12 +5,14 @@ from collections.abc import Callable
 from typing import Any
 
 from corolistener.answers.diagnosis import Answers, Diagnosed, Problem
-from corolistener.answers.vms import VmCounts, Vms
+from corolistener.answers.vms import Layout, VmCounts, Vms
 from corolistener.diagnosis import cluster, health, mirrors, nodes, self_checks, setup, vms  # noqa: F401 - fills RULES
 from corolistener.diagnosis.causes import Found, causes_of
 from corolistener.diagnosis.rule import LEVELS, RULES, Names
 from corolistener.errors import RequestRefused
 from corolistener.text import health_text
+
+Request = Callable[[str, dict[str, Any]], Any]
 
 CLUSTER = "cluster"
 
@@ -35,17 +37,30 @@ def problems(answers: Answers) -> list[Problem]:
     ]
 
 
-def diagnosed(request: Callable[[str, dict[str, Any]], Any]) -> Diagnosed:
+def diagnosed(request: Request) -> Diagnosed:
     """Ask the daemon, and return its answers with their problems. Raises what `request` raises, such as ClientError."""
+    answers, layout = asked(request)
+    if layout is not None:
+        from corolistener.text import tolerance  # it imports the planner, which a cluster without VMs does not need
+
+        answers["tolerance"] = tolerance.summary(layout)
+    return judged(answers)
+
+
+def asked(request: Request) -> tuple[Answers, Layout | None]:
+    """Return the daemon's answers, and the layout from which their `tolerance` is still to be computed, if there is one."""
     answers: Answers = request("status", {})
     with contextlib.suppress(RequestRefused):  # an older daemon lacks the later verbs, and `layout` needs a quorum
         answers["vms"] = counts(request("vms", {"most": 0}))
         answers["info"] = request("info", {})
         answers["failover"] = request("failover", {})
         if answers["vms"]["states"]:
-            from corolistener.text import tolerance  # it imports the planner, which a cluster without VMs does not need
+            return answers, request("layout", {})
+    return answers, None
 
-            answers["tolerance"] = tolerance.summary(request("layout", {}))
+
+def judged(answers: Answers) -> Diagnosed:
+    """Return the answers with their problems."""
     return {**answers, "problems": problems(answers)}
 
 

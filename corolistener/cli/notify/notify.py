@@ -1,6 +1,7 @@
 """Send a test message to the receivers in [notify].
 
-`deliver` is for the daemon, which runs it for each attempt to send a notification.
+`deliver` and `tolerance` are for the daemon. It runs the first for each attempt to send a notification, and the second to learn
+whether the VMs survive the loss of a node.
 """
 
 import argparse
@@ -9,9 +10,11 @@ import os
 import secrets
 import sys
 import time
+from typing import TypeVar, cast
 
 import msgspec
 
+from corolistener.answers.vms import Layout
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.notify import receivers, texts
@@ -20,20 +23,28 @@ from corolistener.settings import schema
 from corolistener.settings.notify import Notify
 from corolistener.wire.notices import CHANNELS, MAIL, Job
 
+T = TypeVar("T")
+
 NICE = 5
 
 
 def arguments(parser: Parser) -> None:
-    """Add the subcommands `test` and `deliver`."""
-    actions = parser.add_subparsers(dest="action", metavar="test|deliver", required=True)
+    """Add the subcommands `test`, `deliver` and `tolerance`."""
+    actions = parser.add_subparsers(dest="action", metavar="test|deliver|tolerance", required=True)
     test = actions.add_parser("test", help="send a test message from this node")
     test.add_argument("channel", nargs="?", choices=CHANNELS, help="only to this receiver (default: all that are set)")
     actions.add_parser("deliver", help="send the notification on standard input (used by the daemon)")
+    actions.add_parser("tolerance", help="search the layout on standard input for the worst loss (used by the daemon)")
 
 
 def run(args: argparse.Namespace) -> int:
     """Return 0 if all receivers have accepted the message. Raises ConfigError, RequestRefused."""
-    return _test(args.config, args.channel) if args.action == "test" else _deliver(args.config)
+    if args.action == "test":
+        return _test(args.config, args.channel)
+    os.nice(NICE)
+    if args.action == "deliver":
+        return _deliver(args.config)
+    return _tolerance()
 
 
 def _test(config: str | None, only: str | None) -> int:
@@ -56,11 +67,23 @@ def _test(config: str | None, only: str | None) -> int:
 
 
 def _deliver(config: str | None) -> int:
-    try:
-        job, settings = msgspec.json.decode(b"" if sys.stdin.isatty() else sys.stdin.buffer.read(), type=tuple[Job, Notify])
-    except msgspec.DecodeError:
-        raise RequestRefused("bad-request", "only the daemon runs this; use `corolistener notify test`") from None
-    os.nice(NICE)
+    job, settings = _from_daemon(tuple[Job, Notify])
     outcome = receivers.deliver(job.channel, settings, texts.message(job, config))
     print(msgspec.json.encode(outcome).decode())
     return int(not outcome.delivered)
+
+
+def _tolerance() -> int:
+    from corolistener.text import tolerance  # it imports the planner
+
+    layout = cast(Layout, _from_daemon(dict))
+    print(msgspec.json.encode(tolerance.summary(layout)).decode())
+    return 0
+
+
+def _from_daemon(kind: type[T]) -> T:
+    """Return the order on standard input. Raises RequestRefused."""
+    try:
+        return msgspec.json.decode(b"" if sys.stdin.isatty() else sys.stdin.buffer.read(), type=kind)
+    except msgspec.DecodeError:
+        raise RequestRefused("bad-request", "only the daemon runs this; use `corolistener notify test`") from None

@@ -15,6 +15,7 @@ from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
+from corolistener.daemon.programs.own_diagnosis import OwnDiagnosis
 from corolistener.daemon.ring.side_group import SideGroup
 from corolistener.diagnosis.digest import briefed
 from corolistener.diagnosis.lasting import Lasting, look_ms
@@ -82,18 +83,17 @@ class Notifications:
             return job
 
     async def _diagnose(self, lasting: Lasting) -> None:
-        """Look at the problems through `corolistener status`, because its search for the worst loss would hold the loop."""
+        diagnosis = OwnDiagnosis(self._node, self._programs)
         while True:
             delay_ms = int(self._node.settings.notify.delay_s * 1000)
             await asyncio.sleep(look_ms(delay_ms) / 1000)
             if not self._node.settings.notify.channels():
                 continue
-            try:
-                async with asyncio.timeout(outbox.ATTEMPT_MS / 1000):
-                    _, answer = await self._programs.output([*own_command(self._node.settings.path), "status", "--json"], b"")
-                lasting.look(msgspec.json.decode(answer), now(), delay_ms)
-            except (OSError, msgspec.DecodeError):  # the other nodes report, also that this one cannot run its self-check
-                lasting.due = {}
+            status = await diagnosis.look()
+            if status is None:
+                lasting.due = {}  # the other nodes report, also that this one cannot run its self-check
+            else:
+                lasting.look(status, now(), delay_ms)
 
     async def _decide(self, alerts: Alerts, lasting: Lasting, file: WordsFile) -> None:
         saved = None

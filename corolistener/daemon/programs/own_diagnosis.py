@@ -1,0 +1,62 @@
+"""The diagnosis of `corolistener status`, made inside the daemon for its notifications (design.md#notifications).
+
+A thread asks the daemon through the control socket, so the limits on the loop's time for clients apply. The search for the
+worst loss can take seconds. So a process makes it, `corolistener notify tolerance`, and only when the layout has changed.
+"""
+
+import asyncio
+from typing import NamedTuple
+
+import msgspec
+
+from corolistener.answers.diagnosis import Answers, Diagnosed
+from corolistener.answers.losses import Tolerance
+from corolistener.answers.vms import Layout
+from corolistener.client import ClientError, connect_to_read
+from corolistener.daemon.node.node import Node
+from corolistener.diagnosis.problems import asked, judged
+from corolistener.errors import RequestRefused
+from corolistener.history.outbox import ATTEMPT_MS
+from corolistener.host.programs import Programs, own_command
+from corolistener.host.threads import detached
+
+
+class Search(NamedTuple):
+    """A layout, and the losses that it survives."""
+
+    layout: Layout
+    tolerance: Tolerance
+
+
+class OwnDiagnosis:
+    """Looks at the problems of this daemon's cluster."""
+
+    def __init__(self, node: Node, programs: Programs) -> None:
+        self._node = node
+        self._programs = programs
+        self._search: Search | None = None
+
+    async def look(self) -> Diagnosed | None:
+        """Return the daemon's answers with their problems, or None if they are not to be had now."""
+        try:
+            answers, layout = await detached(self._ask)
+            if layout is not None:
+                answers["tolerance"] = await self._tolerance(layout)
+            return await detached(lambda: judged(answers))
+        except (OSError, msgspec.DecodeError, ClientError, RequestRefused):
+            return None
+        except Exception as error:  # noqa: BLE001 - a fault in one rule would end all notifications
+            self._node.log.say("bug", action="diagnosis", why=repr(error))
+            return None
+
+    def _ask(self) -> tuple[Answers, Layout | None]:
+        with connect_to_read(self._node.settings.paths.run) as daemon:
+            return asked(daemon.request)
+
+    async def _tolerance(self, layout: Layout) -> Tolerance:
+        if self._search is None or self._search.layout != layout:
+            words = [*own_command(self._node.settings.path), "notify", "tolerance"]
+            async with asyncio.timeout(ATTEMPT_MS / 1000):
+                _, answer = await self._programs.output(words, msgspec.json.encode(layout))
+            self._search = Search(layout, msgspec.json.decode(answer))
+        return self._search.tolerance
