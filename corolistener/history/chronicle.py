@@ -12,7 +12,16 @@ from corolistener.answers.status import Status
 from corolistener.answers.vms import Vm
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import Action, Answer, BeatDisk, FeedWatchdog, Multicast, SetDeadline, SetPermit
+from corolistener.core.protocol.actions import (
+    Action,
+    Answer,
+    BeatDisk,
+    FeedWatchdog,
+    Multicast,
+    SetDeadline,
+    SetPermit,
+    SweepDefinitions,
+)
 from corolistener.core.protocol.events import Delivered, Event, Finished, HoldSeen, InstanceChanged, TimePassed
 from corolistener.core.protocol.log_codes import NodeLost, Note
 from corolistener.core.protocol.messages import Heartbeat
@@ -28,6 +37,8 @@ PAGE = 50
 """The number of VMs that `Chronicle.survey` checks for changes before it yields to other work."""
 FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
 """The action fields that are saved in the event store. Other fields are omitted because they can contain secrets or files."""
+ROUTINE = Multicast | FeedWatchdog | BeatDisk | SetPermit | Answer | SweepDefinitions
+"""The actions of a node at rest. They are not recorded."""
 
 
 class Chronicle:
@@ -80,7 +91,7 @@ class Chronicle:
                 news = True
             elif isinstance(action, SetDeadline):  # the master's pulse: the reason why a VM waits may change with time
                 news = news or bool(self._waiting)
-            elif not isinstance(action, Multicast | FeedWatchdog | BeatDisk | SetPermit | Answer):
+            elif not isinstance(action, ROUTINE):
                 self._actions.append((step.now, self._core.ring, action))
                 news = True
         if news:

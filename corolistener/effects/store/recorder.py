@@ -30,6 +30,8 @@ from corolistener.host import files
 MOST = 10_000
 """Maximum number of events that can wait in memory until they are written to disk."""
 BATCH = 500
+IDLE_S = 30.0
+"""After this time without an event, the file is closed. That ends the process that has it open (sqlite_process)."""
 AGAIN_S = 2.0
 """Retry interval after a failed database write. Also the interval between connections to a remote database."""
 
@@ -108,7 +110,7 @@ class Recorder:
     def _write(self) -> None:
         local, told = _Attempts(self._place.local, self._limits, self._say, bool(self._place.remote)), 0
         while not (self._closing.is_set() and self._waiting.empty()):
-            self._take()
+            self._take(local)
             rows = [self._row(each[0]) for each in self._taken if each is not None]
             while rows and not local.succeed(partial(self._store, rows)):
                 if self._closing.is_set():
@@ -124,11 +126,15 @@ class Recorder:
             if self._place.remote and self._mover.ident is None:
                 self._mover.start()
             self._arrived.set()
-        local.succeed(lambda database: database.close())
+        local.succeed(Database.close)
 
-    def _take(self) -> None:
+    def _take(self, local: "_Attempts") -> None:
         """Wait for an event, then take up to BATCH events from the queue."""
-        self._taken = [self._waiting.get()]
+        try:
+            self._taken = [self._waiting.get(timeout=IDLE_S)]
+        except queue.Empty:
+            local.succeed(Database.close)
+            self._taken = [self._waiting.get()]
         while len(self._taken) < BATCH and not self._waiting.empty():
             self._taken.append(self._waiting.get())
 

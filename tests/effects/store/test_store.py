@@ -552,3 +552,27 @@ def test_a_failed_upgrade_of_a_file_is_one_line_and_changes_nothing(tmp_path: Pa
     with pytest.raises(EffectError, match=r"the upgrade of the schema failed: table placement already exists$"):
         Database(file, Limits(1, 1)).add([row(1)])
     assert sql(file, "SELECT version_num FROM alembic_version") == [("0001",)]
+
+
+@root
+def test_an_idle_store_is_closed_and_can_be_read_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corolistener.effects.store.recorder.IDLE_S", 0.05)
+    disk = tmp_path / "disk"
+    disk.mkdir()
+
+    def story() -> None:
+        assert libc.mount(b"none", str(disk).encode(), b"tmpfs", 0, b"size=512k") == 0
+        said: Said = []
+        found = writer(Place(str(disk / "store.db")), said)
+        found.add(record(1))
+        until(lambda: read(disk / "store.db") and not (disk / "store.db-wal").exists())
+        (disk / "ballast").write_bytes(bytes(os.statvfs(disk).f_bavail * os.statvfs(disk).f_frsize))
+        with contextlib.closing(Reader(str(disk / "store.db"))) as reader:
+            assert [each["boot_ms"] for each in reader.newest(Wanted(), 10)] == [1]
+        (disk / "ballast").unlink()
+        found.add(record(2))
+        found.close(LIMIT_S)
+        assert [each["boot_ms"] for each in read(disk / "store.db")] == [1, 2]
+        assert said == []
+
+    in_mounts_of_its_own(story)
