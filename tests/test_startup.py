@@ -131,3 +131,14 @@ def test_the_daemon_starts_without_libvirt() -> None:
 
 def test_the_daemons_imports_leave_pyroute2_whole() -> None:
     subprocess.run([sys.executable, "-c", "import corolistener.daemon.main; from pyroute2 import IPRoute"], check=True)
+
+
+def test_status_and_check_import_no_more_rooms_than_they_need() -> None:
+    """The self-check pays for these imports every two minutes."""
+
+    def modules_of(*names: str) -> set[str]:
+        script = f"import sys, {', '.join(names)}; print(*sys.modules)"
+        return set(subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split())
+
+    assert "corolistener.core.protocol.messages" not in modules_of("corolistener.cli.status", "corolistener.text.tolerance")
+    assert not {"corolistener.core.questions", "corolistener.core.vms.scope"} & modules_of("corolistener.cli.checks.check")

@@ -1,11 +1,14 @@
 """Decides what an operator must be told, and from when on (design.md#notifications). Pure. history/outbox decides who sends."""
 
 from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
 
-from corolistener.core.questions import Questions
 from corolistener.history.memory import Findings
 from corolistener.ids import Instant
 from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, REPLICATION, VMS_WAIT
+
+if TYPE_CHECKING:  # `check` reads the outbox without importing the whole core
+    from corolistener.core.questions import Questions
 
 Due = dict[str, dict[str, int]]
 """For each topic, its current subjects, each with the time from which it is due. A topic is missing while it is unknown."""
@@ -28,7 +31,7 @@ STARTING = 10
 class Alerts:
     """The subjects of notifications, as one node sees them. `ended`: the incidents that an earlier process has left."""
 
-    def __init__(self, core: Questions, findings: Findings, now: int, ended: Sequence[str] = ()) -> None:
+    def __init__(self, core: "Questions", findings: Findings, now: int, ended: Sequence[str] = ()) -> None:
         self._core, self._findings, self._started = core, findings, now
         self._all_seen = self._leased = False
         self._since: Due = {}

@@ -3,15 +3,16 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, vm_later, xapi
+from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, xapi
 from corolistener.core.model.migration import belongings
 from corolistener.core.model.mirrors import CopyState, MirrorHost
-from corolistener.core.placement import layout
 from corolistener.core.protocol import drill, messages, mirrors, requests
 from corolistener.wire.codec import Shape
-from corolistener.wire.later import OF_ROW, OF_VM
+from corolistener.wire.later import OF_ROW
+from corolistener.wire.vm_names import VM_NAMES
 
 NAMES: dict[type, str | Shape] = {
+    **VM_NAMES,
     belongings.CopyOffer: "uuid generation to copy",
     belongings.Copies: "offers? stored? lacking? unsaved? failed?",
     config.ConfigId: "version sha256",
@@ -39,7 +40,6 @@ NAMES: dict[type, str | Shape] = {
     ),
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",
-    layout.Layout: "hosts takers vms frozen absent leaving",
     CopyState: (
         "id serial volume_size device_size disk link primary peer_disk peer_primary frozen permit published resyncing "
         "percent left_s route awaits_handler? verifying? differing? read_percent? read_left_s? unreadable? write_ms? failing?"
@@ -72,14 +72,6 @@ NAMES: dict[type, str | Shape] = {
     view.RingId: "seq node",
     view.Epoch: "seq step",
     view.Arrival: "seq wall_s",
-    vm.Vm: "name memory_kib cpus priority start_order storages together apart nodes definition uuid later",
-    vm_later.VmLater: OF_VM.shape,
-    vm_later.Copy: "sha256 node moving",
-    vm.Network: "need devices local",
-    vm.Capacity: (
-        "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib "
-        "memory_overcommit_percent? migration_address? networks? refused?"
-    ),
     xapi.Pool: (
         "generation hosts local state_file interface heartbeat_timeout_s file_interval_s file_timeout_s heartbeat_watchdog_s "
         "file_watchdog_s boot_join_s enable_join_s check_interval_s check_timeout_s restart_attempts restart_timeout_s"

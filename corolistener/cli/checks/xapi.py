@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.status import Status
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.core.xapi.guard import LONGEST_MS
+from corolistener.core.model.xapi import LONGEST_MS
 from corolistener.effects.xapi import xhad_conf
 from corolistener.text import render
 

@@ -5,6 +5,9 @@ from enum import Enum, IntEnum
 
 from corolistener.ids import Instant, NodeId
 
+LONGEST_MS = 600_000
+"""The longest timeout that a watchdog gets, as in the settings. Some drivers overflow silently."""
+
 
 class ExitCode(IntEnum):
     """The exit codes of xapi's table that the stack uses."""

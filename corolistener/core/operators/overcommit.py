@@ -12,7 +12,8 @@ from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.operators.pending import Objection, Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import storage
-from corolistener.core.placement.layout import Layout, layout_of
+from corolistener.core.placement.current_layout import layout_of
+from corolistener.core.placement.layout import Layout
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.requests import (

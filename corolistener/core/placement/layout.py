@@ -8,11 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 
-from corolistener.core.membership import presence
-from corolistener.core.mirrors.scope import MirrorsScope
-from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.model.vm import Capacity, Vm
-from corolistener.core.placement import inputs, planner
+from corolistener.core.placement import planner
 from corolistener.core.placement.account import Account
 from corolistener.core.placement.obstacles import PERMANENT, Refusal
 from corolistener.core.placement.planner import Placement, Plan
@@ -42,7 +39,7 @@ class Layout:
         """Return the layout after the planner has placed these VMs while the nodes in `lost` are gone, and the plan."""
         going, away = {vm.name: vm for vm in vms}, self.leaving | lost
         staying = [
-            Placement(replace(vm, together=inputs.NONE) if vm.together and node in away else vm, node)
+            Placement(replace(vm, together=frozenset()) if vm.together and node in away else vm, node)
             for vm, node in self.vms
             if vm.name not in going
         ]
@@ -85,30 +82,3 @@ class Layout:
         gone = {sizes[-1][1], *self.absent}
         used = sum(vm.memory_kib for vm, node in self.vms if node in rest or (node in gone and vm.name not in pinned))
         return -(-100 * used // usable)
-
-
-def layout_of(s: MirrorsScope, change: Rows = EMPTY) -> Layout:
-    """Return the layout of the cluster, as it would be after the ledger change `change`."""
-    ledger = s.replica.ledger
-    rows = [row for _, row in sorted((ledger.placements | {row.vm.name: row for row in change.placed}).items()) if row.on]
-    closed = ledger.maintenance | {each.node: each for each in change.maintenance}
-    drained = [node for node in s.group.present if node in closed and closed[node].drained]
-    layout = _settled(s, rows, inputs.takers(s, closed), drained)
-    for node in drained:
-        movable = (row for row in rows if (row.to or row.node) == node and not row.frozen and not inputs.immovable(s, row))
-        layout, _ = layout.relocated(inputs.leaving(s, row) for row in movable)
-    return layout
-
-
-def _settled(s: MirrorsScope, rows: list[Placed], takers: list[Capacity], drained: list[NodeId]) -> Layout:
-    """Return the layout in which each moving VM has arrived, unless its target is lost."""
-    vms = tuple((row.vm, row.to if row.to and presence.here(s, row.to) else row.node) for row in rows)
-    holders = {node for _, node in vms}
-    return Layout(
-        hosts=tuple(capacity for node in s.group.present if (capacity := s.group.peers[node].capacity) is not None),
-        takers=tuple(takers),
-        vms=vms,
-        frozen=frozenset(row.vm.name for row in rows if row.frozen),
-        absent=frozenset(node for node in holders if not presence.here(s, node)),
-        leaving=frozenset(node for node in holders if node in drained or inputs.leaves(s, node)),
-    )

@@ -6,7 +6,8 @@ from corolistener.core.membership import presence
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators.pending import Objection
 from corolistener.core.placement import inputs, losses
-from corolistener.core.placement.layout import Layout, layout_of
+from corolistener.core.placement.current_layout import layout_of
+from corolistener.core.placement.layout import Layout
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
 from corolistener.core.status import failover

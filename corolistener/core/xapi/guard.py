@@ -9,7 +9,7 @@ from corolistener.core.membership import admission
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
-from corolistener.core.model.xapi import ENGAGED, HostStage, Pool
+from corolistener.core.model.xapi import ENGAGED, LONGEST_MS, HostStage, Pool
 from corolistener.core.protocol.actions import Multicast, ShortenWatchdog
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import NoteCode
@@ -21,8 +21,6 @@ from corolistener.ids import Instant
 
 SHORT_MS = 2000
 """The watchdog's timeout on a host that fences itself. It leaves time for the answer on the heartbeat disk."""
-LONGEST_MS = 600_000
-"""The longest timeout that a watchdog gets, as in the settings. Some drivers overflow silently."""
 USUAL_MS = 60_000
 """xapi's default timeout."""
 

@@ -11,14 +11,14 @@ from corolistener.core.placement.layout import Layout
 from corolistener.errors import RequestRefused
 from corolistener.wire.codec import Codec
 from corolistener.wire.control.frames import MOST
-from corolistener.wire.names import NAMES
+from corolistener.wire.vm_names import VM_NAMES
 
 TYPE_CHECKING = False  # a command reads the answer without importing the whole core
 if TYPE_CHECKING:
     from corolistener.core.questions import Questions
 
 VMS_MOST, DATA_MOST = 5000, MOST - 8192
-CODEC = Codec(Layout, msgspec.msgpack, NAMES)
+CODEC = Codec(Layout, msgspec.msgpack, VM_NAMES)
 
 
 def layout_frame(core: "Questions") -> answers.Layout:

@@ -1,0 +1,36 @@
+"""Takes the snapshot of placement/layout from the core's state. That module imports no room, so commands load it fast."""
+
+from corolistener.core.membership import presence
+from corolistener.core.mirrors.scope import MirrorsScope
+from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.model.vm import Capacity
+from corolistener.core.placement import inputs
+from corolistener.core.placement.layout import Layout
+from corolistener.ids import NodeId
+
+
+def layout_of(s: MirrorsScope, change: Rows = EMPTY) -> Layout:
+    """Return the layout of the cluster, as it would be after the ledger change `change`."""
+    ledger = s.replica.ledger
+    rows = [row for _, row in sorted((ledger.placements | {row.vm.name: row for row in change.placed}).items()) if row.on]
+    closed = ledger.maintenance | {each.node: each for each in change.maintenance}
+    drained = [node for node in s.group.present if node in closed and closed[node].drained]
+    layout = _settled(s, rows, inputs.takers(s, closed), drained)
+    for node in drained:
+        movable = (row for row in rows if (row.to or row.node) == node and not row.frozen and not inputs.immovable(s, row))
+        layout, _ = layout.relocated(inputs.leaving(s, row) for row in movable)
+    return layout
+
+
+def _settled(s: MirrorsScope, rows: list[Placed], takers: list[Capacity], drained: list[NodeId]) -> Layout:
+    """Return the layout in which each moving VM has arrived, unless its target is lost."""
+    vms = tuple((row.vm, row.to if row.to and presence.here(s, row.to) else row.node) for row in rows)
+    holders = {node for _, node in vms}
+    return Layout(
+        hosts=tuple(capacity for node in s.group.present if (capacity := s.group.peers[node].capacity) is not None),
+        takers=tuple(takers),
+        vms=vms,
+        frozen=frozenset(row.vm.name for row in rows if row.frozen),
+        absent=frozenset(node for node in holders if not presence.here(s, node)),
+        leaving=frozenset(node for node in holders if node in drained or inputs.leaves(s, node)),
+    )
