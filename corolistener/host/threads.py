@@ -54,6 +54,27 @@ async def detached(function: Callable[[], T]) -> T:
     return await asyncio.wrap_future(started(function))
 
 
+class ThreadLimit:
+    """Runs calls like `detached`, but at most `most` at a time. Further callers wait.
+
+    A call counts until its thread ends, also if its caller has given up. So threads do not pile up on a system that hangs.
+    """
+
+    def __init__(self, most: int) -> None:
+        self._free = asyncio.Semaphore(most)
+
+    async def detached(self, function: Callable[[], T]) -> T:
+        """Run the function in a new thread and return its result."""
+        await self._free.acquire()
+        try:
+            running = asyncio.wrap_future(started(function))
+        except RuntimeError:  # no thread can be started
+            self._free.release()
+            raise
+        running.add_done_callback(lambda _: self._free.release())
+        return await asyncio.shield(running)
+
+
 def abandon(status: int) -> None:
     """Register an exit handler that calls `os._exit(status)` if other threads are still running.
 

@@ -1,7 +1,11 @@
-"""Tests how the program exits while a detached thread is still running."""
+"""Threads that hang: how many there can be, and how the program exits beside one."""
 
+import asyncio
 import subprocess
 import sys
+import threading
+
+from corolistener.host.threads import ThreadLimit
 
 PROGRAM = """
 import os, runpy, threading
@@ -25,3 +29,24 @@ runpy.run_module("corolistener")
 def test_the_program_ends_with_its_output_and_status_and_frees_nothing() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (3, "said\n", "")
+
+
+def test_a_call_that_hangs_counts_after_its_caller_has_given_up() -> None:
+    mended = threading.Event()
+    calls = []
+
+    def hang():
+        calls.append(None)
+        return mended.wait(60)
+
+    async def story():
+        limit = ThreadLimit(2)
+        for _ in range(10):
+            caller = asyncio.create_task(limit.detached(hang))
+            await asyncio.sleep(0)
+            caller.cancel()
+        mended.set()
+        return await asyncio.gather(limit.detached(hang), limit.detached(hang))
+
+    assert asyncio.run(story()) == [True, True]
+    assert len(calls) <= 4

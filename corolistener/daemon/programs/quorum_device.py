@@ -18,7 +18,7 @@ from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.errors import RequestRefused
-from corolistener.host.threads import started
+from corolistener.host.threads import ThreadLimit
 from corolistener.wire.control.arguments import yes_in
 from corolistener.wire.control.programs import device_in
 
@@ -33,22 +33,16 @@ class QuorumDevice:
     """
 
     def __init__(self, sessions: Sessions) -> None:
-        self._free = asyncio.Lock()
+        self._threads = ThreadLimit(1)
         self._ring: RingId | None = None
         """The ring id at the last poll or registration. The program decides its next vote while this or a newer ring exists."""
         sessions.serve(self)
 
     async def _call(self, call: Callable[[VoteQuorum], T]) -> T:
-        """Run `call` in a thread, one call at a time.
-
-        The lock is held until the thread ends, even after a timeout, so that threads do not pile up if corosync hangs.
-        """
+        """Run `call` in a thread, one call at a time."""
         try:
             async with asyncio.timeout(CALL_S):
-                await self._free.acquire()
-                running = asyncio.wrap_future(started(partial(_connected, call)))
-                running.add_done_callback(lambda _: self._free.release())
-                result = await asyncio.shield(running)
+                result = await self._threads.detached(partial(_connected, call))
         except TimeoutError:
             raise RequestRefused("no-corosync", f"corosync has not answered for {CALL_S:g} s") from None
         if isinstance(result, RequestRefused):

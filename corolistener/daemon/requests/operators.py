@@ -67,11 +67,12 @@ from corolistener.daemon.requests.changes import answer_to_change, retiring_agen
 from corolistener.daemon.requests.incoming import WaitingHook
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.daemon.requests.starts import Starts
-from corolistener.effects.peer.links import signs_of_life
+from corolistener.effects.peer.links import QUERIES_MOST, signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.engine.arrival import Arrival
 from corolistener.errors import RequestRefused
+from corolistener.host.threads import ThreadLimit
 from corolistener.ids import VmName
 from corolistener.wire import listing
 from corolistener.wire.control import requests
@@ -107,6 +108,7 @@ class Operators:
         self.guarded: Guarded | None = None
         self.last_reset: Callable[[], LastReset | None] = lambda: None
         self._starts = Starts(node, self._ask, self._by)
+        self._link_queries = ThreadLimit(QUERIES_MOST)
         self._numbers = itertools.count(1)
         self._waiting: dict[int, tuple[asyncio.Future[Answer], Progress]] = {}
         node.answered = self._answered
@@ -364,7 +366,7 @@ class Operators:
         nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
         if confirmed and not (early := self.node.core.recovery(nodes, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
-        alive = await signs_of_life(lambda: stale_config.answers(self.node))
+        alive = await signs_of_life(lambda: stale_config.answers(self.node), self._link_queries)
         found = self.node.core.recovery(nodes, alive, now())
         if found.refusal:
             raise RequestRefused("refused", found.refusal)

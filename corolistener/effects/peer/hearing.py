@@ -8,8 +8,8 @@ from typing import NamedTuple
 from corolistener.coroconf.facts import LINKS
 from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import NotExist
-from corolistener.effects.peer.links import PREFIX, patiently
-from corolistener.host.threads import detached
+from corolistener.effects.peer.links import PREFIX, QUERIES_MOST, patiently
+from corolistener.host.threads import ThreadLimit
 from corolistener.ids import NodeId
 
 TICK_MS = 200
@@ -59,10 +59,11 @@ class Hearing:
 
     def __init__(self) -> None:
         self._first: dict[NodeId, Traffic] = {}
+        self._threads = ThreadLimit(QUERIES_MOST)
 
     async def hears(self, node: NodeId) -> bool:
         """Return False if the node's links are down or silent. Raises EffectError if corosync does not report their state."""
-        last = await detached(partial(patiently, partial(traffic, node)))
+        last = await self._threads.detached(partial(patiently, partial(traffic, node)))
         if node not in self._first or self._first[node].received != last.received:
             self._first[node] = last
         return last.connected and not silent(self._first[node], last)

@@ -18,7 +18,7 @@ from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError, NotExist, TryAgain
 from corolistener.effects.peer.pull import Answered
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached, started
+from corolistener.host.threads import ThreadLimit, detached, started
 from corolistener.host.ticks import When, tick
 from corolistener.ids import NodeId
 
@@ -27,6 +27,8 @@ BUSY_S, AGAIN_S = 1.0, 0.01
 LOOK_S = 1.0
 FRESH_S, STALE_S = 0.5, 30.0
 """FRESH_S: the seconds that another node's request waits for corosync. STALE_S: the maximum age of the links sent instead."""
+QUERIES_MOST = 4
+"""How many threads of one kind of query may wait for a corosync that hangs."""
 PREFIX = "stats.knet.node"
 RING_ADDRESS = re.compile(r"(nodelist\.node\.\d+)\.ring(\d)_addr")
 
@@ -69,14 +71,14 @@ def _connected(counters: Cmap, key: str) -> bool:
         return False
 
 
-async def signs_of_life(answers: Callable[[], Iterable[Answered]]) -> tuple[NodeId, ...]:
+async def signs_of_life(answers: Callable[[], Iterable[Answered]], threads: ThreadLimit) -> tuple[NodeId, ...]:
     """Return the nodes whose daemon answers now, or to which any of them or this node has a connected link, sorted.
 
-    `answers` queries the other nodes, and blocks.
+    `answers` queries the other nodes, and blocks. `threads` bounds the queries of corosync.
     """
     found = {node for each in await detached(answers) for node in (each.node, *each.hears)}
     with contextlib.suppress(EffectError):  # corosync is down or forms a ring, and then the core refuses by itself
-        found.update(await detached(linked_nodes))
+        found.update(await threads.detached(linked_nodes))
     return tuple(sorted(found))
 
 

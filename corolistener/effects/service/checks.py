@@ -19,7 +19,7 @@ from corolistener.effects.service.service import NOT_RUNNING, RUNNING, STATUS_S,
 from corolistener.errors import EffectError
 from corolistener.host import kernel
 from corolistener.host.programs import Programs
-from corolistener.host.threads import detached
+from corolistener.host.threads import ThreadLimit, detached
 
 USAGE = 2
 """The exit status of a hook that does not know a verb."""
@@ -74,6 +74,7 @@ class Checks:
         self.every_s = 1.0
         self._tasks: dict[tuple[str, int], asyncio.Task[None]] = {}
         self._running = Programs()
+        self._pid_reads = ThreadLimit(1)
 
     def follow(self) -> None:
         """Begin and end the checks as the core requires. Call this after each step of the core."""
@@ -119,7 +120,8 @@ class Checks:
         if code != RUNNING:
             return Seen(None if code == USAGE or code < 0 else False, why)
         with contextlib.suppress(OSError, ValueError, TimeoutError):
-            text = await asyncio.wait_for(detached(Path(self._service.data, "postmaster.pid").read_bytes), self.every_s)
+            reading = self._pid_reads.detached(Path(self._service.data, "postmaster.pid").read_bytes)
+            text = await asyncio.wait_for(reading, self.every_s)
             pid, _, _, port, directory, *_ = map(str.strip, os.fsdecode(text).splitlines())
             return Seen(True, pid=int(pid), socket=f"{directory}/.s.PGSQL.{port}" if directory.startswith("/") else "")
         return Seen(True)
