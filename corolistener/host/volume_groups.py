@@ -8,6 +8,11 @@ from corolistener.host import lvm_filter
 from corolistener.host.programs import ENVIRONMENT
 
 OUR_TAGS = "corolistener."
+PLAIN_REPORTS = (
+    'report { output_format="basic" prefixes=0 columns_as_rows=0 compact_output=0 compact_output_cols="" '
+    'list_item_separator="," } log { report_command_log=0 command_names=0 prefix="  " }'
+)
+"""LVM's defaults for the form of a report. A user's lvm.conf may ask for another form, such as JSON."""
 IDENTIFYING = (("vgs", "vg_uuid,vg_tags"), ("lvs", "lv_uuid,lv_tags"))
 """The reports that `fingerprint` needs, with | between their fields."""
 
@@ -57,8 +62,10 @@ def fingerprint_of(group: str | None) -> str:
 
 
 def _report(verb: str, fields: str, *more: str) -> str:
-    hidden = () if lvm_filter.hides_mirrors() else ("--config", f"devices {{ filter = [ {lvm_filter.RULE} ] }}")
-    words = ["lvm", verb, "--readonly", "--noheadings", "--separator", "|", "--options", fields, *hidden, *more]
+    config = PLAIN_REPORTS
+    if not lvm_filter.hides_mirrors():
+        config += f" devices {{ filter = [ {lvm_filter.RULE} ] }}"
+    words = ["lvm", verb, "--readonly", "--noheadings", "--separator", "|", "--options", fields, "--config", config, *more]
     try:
         done = subprocess.run(words, capture_output=True, text=True, env=ENVIRONMENT, timeout=lvm_filter.LIMIT_S, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:

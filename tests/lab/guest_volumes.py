@@ -7,7 +7,10 @@ from pathlib import Path
 
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import ACTIVE, SetVolumes
+from corolistener.effects.mirror.group import Group
+from corolistener.effects.mirror.tools import Tools
 from corolistener.effects.vm.volumes import StorageHook
+from corolistener.host import volume_groups
 from corolistener.ids import NodeId, Ticket
 
 CHECKOUT = Path(__file__).parents[2]
@@ -51,6 +54,18 @@ def step(what: str, on: tuple[str, ...] = (), off: tuple[str, ...] = ()) -> None
             print(f"story: {volume} failed: {why}")
 
 
+def reports() -> None:
+    """Print what is read from LVM's reports, although lvm.conf asks for other forms."""
+    shell("lvm lvchange --addtag a=1 --addtag corolistener.mirror=7 vg-0/db")
+    usual = Path("/run/lvm/lvm.conf").read_text()
+    for form in ('report { output_format="json" }', "report { prefixes=1 columns_as_rows=1 } log { report_command_log=1 }"):
+        Path("/run/lvm/lvm.conf").write_text(f"{usual}{form}\n")
+        group = Group("vg-0", Tools(), lambda: None)
+        asyncio.run(group.look())
+        print("story: reports:", *volume_groups.usable(), *sorted(group.volumes), group.volumes["db"].id, group.free >> 20)
+    Path("/run/lvm/lvm.conf").write_text(usual)
+
+
 def main() -> None:
     shell(PREPARE)
     step("after a boot")
@@ -58,6 +73,7 @@ def main() -> None:
     step("one on", on=(GONE, ZERO, WEB))
     with open(WEB, "rb"):
         step("open", on=(DB,), off=(WEB,))
+    reports()
     shell("dd if=/dev/zero of=/dev/loop0 bs=4096 count=1 conv=fsync")
     step("storage lost", off=(WEB,))
 

@@ -108,7 +108,7 @@ class Group:
         return found
 
     async def call(self, verb: str, *words: str) -> str:
-        return await self._tools.run("lvm", verb, "--config", self._overrides, *words)
+        return await self._tools.run("lvm", verb, "--config", f"{self._overrides} {volume_groups.PLAIN_REPORTS}", *words)
 
     async def look(self) -> None:
         """Ask LVM. Raises EffectError."""
