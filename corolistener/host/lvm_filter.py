@@ -14,12 +14,14 @@ from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.undo import MOST
 
 CONF = Path("/etc/lvm/lvmlocal.conf")
+MAIN_CONF = Path("/etc/lvm/lvm.conf")
 DEVICES_FILE = Path("/etc/lvm/devices/system.devices")
 RULE = '"r|^/dev/drbd7[45][0-9][0-9]$|"'
 """Only the minors of mirrors, because the user may have physical volumes on other DRBD devices."""
 LINES = f"\n# corolistener: LVM must not open mirrors.\ndevices {{ global_filter = [ {RULE} ] }}\n".encode()
 NAMES = ("/dev/drbd7400", "/dev/block/147:7400", "/dev/mirror/name")
 """The names under which LVM finds one mirror."""
+SETS_FILTER = re.compile(rb"(?m)^[^#\n]*\bglobal_filter\s*=")
 LIMIT_S = 20.0
 
 
@@ -43,15 +45,27 @@ def can_add() -> bool:
     return not _lists_devices() and not _value("global_filter")
 
 
+def rival() -> Path | None:
+    """Return the file in which the user has set a global_filter beside ours. LVM uses only one. Raises EffectError."""
+    before, ours, after = _read(CONF)[0].partition(LINES)
+    if not ours:
+        return None
+    if SETS_FILTER.search(before + b"\n" + after):
+        return CONF
+    if SETS_FILTER.search(_read(MAIN_CONF)[0]):
+        return MAIN_CONF
+    return None
+
+
 def add() -> None:
     """Append the filter. LVM merges sections that have the same name. Raises EffectError."""
-    text, owner = _read()
+    text, owner = _read(CONF)
     _write(text + LINES, owner)
 
 
 def remove() -> bool:
     """Undo `add`, unless the user has edited these lines. Return whether the file has changed. Raises EffectError."""
-    text, owner = _read()
+    text, owner = _read(CONF)
     before, found, after = text.partition(LINES)
     if found:
         _write(before + b"\n" + after if after else before, owner)
@@ -75,13 +89,13 @@ def _value(key: str, kind: str = "current") -> str:
     return done.stdout.partition("=")[2].strip()
 
 
-def _read() -> tuple[bytes, files.Owner]:
+def _read(path: Path) -> tuple[bytes, files.Owner]:
     try:
         with contextlib.suppress(FileNotFoundError):
-            text, look = files.read(CONF, MOST)
+            text, look = files.read(path, MOST)
             return text, files.owner_of(look)
     except OSError as error:
-        raise EffectError("read", files.words(error, CONF)) from None
+        raise EffectError("read", files.words(error, path)) from None
     return b"", files.Owner(0o644)
 
 

@@ -19,6 +19,8 @@ from corolistener.host.programs import ENVIRONMENT
 
 PACKAGES = {"lvm": "lvm2", "drbdsetup": "drbd-utils"}
 LOADED = Path("/proc/drbd")
+MODULES = Path("/lib/modules")
+ONLY_IN_DRBD_9 = b"/drbd_transport_tcp.ko"
 
 
 def lacks(uri: str | None, group: str, network: str | None) -> Iterator[str]:
@@ -54,6 +56,16 @@ def not_own(group: str, storages: Collection[str] = ()) -> str:
     elif installed("lvm") and os.geteuid() == 0:
         why = volume_groups.why_not_own(group)
     return why and f"the volume group {group} {why}: mirrors need a group on this host's own disks"
+
+
+def drbd_9_risk() -> str:
+    """Return which installed kernels would load DRBD 9, with the remedy, or ''. Raises OSError."""
+    lists = sorted(MODULES.glob("*/modules.dep"))
+    kernels = [each.parent.name for each in lists if ONLY_IN_DRBD_9 in each.read_bytes()]
+    if not kernels:
+        return ""
+    harm = "mirrors were never tried with it, and it cannot attach those that DRBD 8.4 has made"
+    return f"DRBD 9 is installed for Linux {', '.join(kernels)}: {harm}; remove it, such as drbd-dkms, before the next boot"
 
 
 def dead_disk_risk() -> str:

@@ -27,6 +27,8 @@ def checks(found: Found) -> list[Check]:
     return [
         Check(TOPIC, _host, "LVM"),
         Check(TOPIC, _filter, "LVM"),
+        Check(TOPIC, _users_filter),
+        Check(TOPIC, _next_drbd),
         Check(TOPIC, _dead_disks, "DRBD"),
         Check(TOPIC, _bad_sectors),
         Check(TOPIC, _tie),
@@ -65,6 +67,18 @@ def _filter(found: Found) -> Iterator[Finding]:
     else:
         mend = f'begin your global_filter in /etc/lvm with {lvm_filter.RULE}, and remove any "a|.*|" from it'
     yield Finding(WARNING, TOPIC, f"{harm}: {mend}")
+
+
+def _users_filter(found: Found) -> Iterator[Finding]:
+    if os.geteuid() == 0 and (path := lvm_filter.rival()):
+        harm = f"your global_filter competes with corolistener's in {lvm_filter.CONF}, and LVM uses only one"
+        mend = f"begin yours with {lvm_filter.RULE}, and delete corolistener's two lines"
+        yield Finding(WARNING, TOPIC, f"{harm}: {mend}", str(path))
+
+
+def _next_drbd(found: Found) -> Iterator[Finding]:
+    if found.settings.vms.mirror_group is not None and (risk := mirror_host.drbd_9_risk()):
+        yield Finding(WARNING, TOPIC, risk)
 
 
 def _dead_disks(found: Found) -> Iterator[Finding]:
