@@ -3,6 +3,9 @@
 import tomllib
 from pathlib import Path
 
+from corolistener.errors import ConfigError
+from corolistener.host import text_files
+
 KEYS = ("mirror_group", "enabled")
 
 
@@ -16,14 +19,18 @@ def kept(own: Path, copied: bytes) -> bytes:
         return copied
     from corolistener.settings import editing
 
-    return editing.with_values(copied.decode(), {f"vms.{key}": ours.get(key) for key in KEYS}).encode() or b"\n"
+    return editing.with_values(_text(copied), {f"vms.{key}": ours.get(key) for key in KEYS}).encode() or b"\n"
+
+
+def _text(data: bytes) -> str:
+    return text_files.decode(data, "the settings")
 
 
 def _values(text: bytes) -> dict[str, object] | None:
     """Return None for a text that is not valid."""
     try:
-        table = tomllib.loads(text.decode()).get("vms", {})
-    except ValueError:
+        table = tomllib.loads(_text(text)).get("vms", {})
+    except (ValueError, ConfigError):
         return None
     if not isinstance(table, dict):
         return None

@@ -45,3 +45,7 @@ def test_the_network_is_a_comment_for_earlier_releases(tmp_path):
     line = 'mirror_network = "10.0.0.0/24"'
     assert shared.marked(line.encode()).startswith(b"#")
     assert examined(tmp_path, "", line).settings.vms.mirror_network == "10.0.0.0/24"
+
+
+def test_an_address_with_a_prefix_names_its_network(tmp_path):
+    assert examined(tmp_path, "", 'mirror_network = "10.0.0.1/24"').settings.vms.mirror_network == "10.0.0.0/24"

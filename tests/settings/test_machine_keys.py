@@ -18,3 +18,10 @@ def test_the_local_values_stay(tmp_path, text, values):
 @pytest.mark.parametrize("copied", [b"", b"[", b"[vms] # ours\n"])
 def test_a_file_without_them_is_copied_as_it_is(tmp_path, copied):
     assert kept(tmp_path / "missing", copied) == copied
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_both_files_are_read_as_the_daemon_reads_them(tmp_path, encoding):
+    (tmp_path / "own").write_bytes('[vms]\r\nmirror_group = "vg1"\r\n'.encode(encoding))
+    result = kept(tmp_path / "own", COPIED.decode().encode(encoding))
+    assert tomllib.loads(result.decode()) == {"vms": {"max_per_node": 3, "mirror_group": "vg1"}}

@@ -20,7 +20,7 @@ from corolistener.cli.setup import steps
 from corolistener.core.model import databases
 from corolistener.effects.keys import keys
 from corolistener.errors import ConfigError, RequestRefused
-from corolistener.host import files, systemd
+from corolistener.host import files, systemd, text_files
 from corolistener.integrations.postgresql import provision, requirements
 from corolistener.integrations.postgresql.directory import CONFIGURATIONS, Directory, read
 from corolistener.integrations.postgresql.provision import Step
@@ -136,7 +136,7 @@ def _settings_steps(settings: Settings, data: Directory) -> list[Step]:
 def _write(path: Path, values: dict[str, object]) -> None:
     """Add keys to the table [database]. The file is replaced only if the new text is valid."""
     path = path.resolve()
-    text = path.read_text(encoding="utf-8-sig") if path.exists() else ""
+    text = text_files.decode(path.read_bytes(), str(path)) if path.exists() else ""
     lines = "".join(f"{key} = {json.dumps(value, ensure_ascii=False)}\n" for key, value in values.items())
     text, found = re.subn(
         r"(?m)^[ \t]*\[[ \t]*database[ \t]*\].*\n", lambda head: head[0] + lines, text.rstrip() + "\n", count=1
