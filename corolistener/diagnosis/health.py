@@ -35,7 +35,7 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in failures:
         text = health_text.storage(each, names.by_id)
         if each["storage"] == mirrors.DIRECTORY and answers.get("mirrors"):
-            yield Fault(text, "repair the disks of that node's [vms] mirror_group", each["node"], each["storage"])
+            yield Fault(text, "repair the disks of that node's [vms] mirror_group", each["node"], each["storage"], "mirrors")
         elif each["reached_by"]:
             yield Fault(text, f"{health_text.RECONNECTS} repair that node's path to it", each["node"], each["storage"])
         else:

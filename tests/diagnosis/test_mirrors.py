@@ -39,6 +39,7 @@ def test_healthy_work_raises_no_alarm(work):
     [
         ("fault mirror-cut n1", "mirror-apart", {"mirror-behind", "failover-blocked"}),
         ("fault mirror-disk-fails n1", "mirror-disk-failed", {"failover-blocked"}),
+        ("fault mirror-disk-hangs n2", "mirror-disk-failed", {"storage-failed", "failover-blocked"}),
         ("kill n2", "node-absent", {"mirror-frozen"}),
     ],
 )
@@ -46,6 +47,14 @@ def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequenc
     (group,) = folded(diagnosis_of(after(fault, "advance 15s").w.daemons[1])["problems"])
     assert group.cause["code"] == cause
     assert consequences <= {each["code"] for each in group.consequences}
+
+
+def test_a_hanging_disk_explains_the_lost_link_before_its_test_has_ended():
+    status = diagnosis_of(after("fault mirror-disk-hangs n2", "advance 15s").w.daemons[1])
+    status["mirrors"][0]["copies"][1].update(state="behind", failing=False)
+    (group,) = folded(problems(status))
+    assert group.cause["code"] == "storage-failed"
+    assert "mirror-apart" in {each["code"] for each in group.consequences}
 
 
 def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
