@@ -1,7 +1,10 @@
 """`mirror grow`, `remove`, `repair` and `discard`, and the warning of `recover`."""
 
+import json
+
 from cli.mirror.conftest import WEB, fail
 from corolistener.cli.common import session
+from corolistener.cli.mirror import losses
 from corolistener.core.model import mirrors
 
 VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
@@ -99,3 +102,13 @@ def test_a_consent_does_not_cover_a_loss_that_arises_during_the_question(pair, s
 def test_a_repair_before_the_volume_group_is_back_says_so(pair, said):
     pair(*VM, "fault mirror-disk-fails n2", "advance 5s", "install 9 n2", "advance 20s")
     assert "n2 cannot make its copy of web: there is no volume group" in said("repair web", 1)
+
+
+def test_an_outdated_copy_is_no_mere_risk(pair, typed):
+    pair(*ON_N2, "kill n2", "advance 20s", begin=NO_THIRD)
+    status = json.loads(typed("status", "--json").out)
+    (mirror,) = status["mirrors"]
+    next(each for each in mirror["copies"] if each["node"] == 1)["disk"] = "outdated"
+    (warning,) = losses.of_recovery(status, [2])
+    assert warning.startswith("the mirror web LOSES the writes that only n2 has: the copy on n1 is known to be OUTDATED")
+    assert "ARE LOST" in losses.of_discard(mirror, 2, {})[1]
