@@ -234,9 +234,8 @@ def _edited(
             return with_node_edited(text, change.id, _changes(change, path), path)
         case RemoveNode():
             if change.id in action.members:
-                raise ConfigError(
-                    path, 0, f"{called(base.nodes, change.id)} is running: stop its corosync first, then remove it"
-                )
+                ways = "stop its corosync first, then remove it; or run `corolistener leave --remove` there, which does both"
+                raise ConfigError(path, 0, f"{called(base.nodes, change.id)} is running: {ways}")
             return with_node_removed(text, change.id, path)
         case SetPriorities():
             return with_priorities(text, dict(change.priorities), path)

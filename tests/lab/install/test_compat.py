@@ -17,6 +17,7 @@ def test_the_old_commands(machine_can):
         assert {"Cluster Member: Yes", "Nodes: 2", "Node ID: 1"} <= set(old("cman_tool status").splitlines())
         for words in ("nodes", "nodes -F id,name", "services", "version"):
             assert old(f"cman_tool {words}") == typist.type(f"corolistener {words}")
+        assert old("cman_tool config", code=1) == old("cman_tool version -r", code=1), "the file has not changed"
         old("cman_tool -t 30 wait -q")
         for words in ("cman_tool join -X", "cman_tool leave remove", "cxmd_ctl --force-election"):
             (line,) = old(words, code=1).splitlines()
