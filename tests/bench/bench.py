@@ -17,11 +17,13 @@ from lab.rack import rack
 from sim.runs.large import opens_within, started
 
 from bench import (
+    at_rest,
     belongings,
     clients,
     database,
     defaults,
     disk,
+    heap,
     history,
     install,
     loss,
@@ -221,8 +223,13 @@ PARTS = {
         "a VM's failover, against Pacemaker", lambda b: peers.vm(b.turns(peers.ROUNDS), b.progress), (*WITH_VMS, *WITH_PEERS)
     ),
     "peers/defaults": Part(
-        "a node with a VM and the default settings, against Pacemaker",
-        lambda b: defaults.figures(b.turns(peers.ROUNDS), b.idle_s, b.progress),
+        "a VM's failover with the default settings, against the last release and Pacemaker",
+        lambda b: defaults.figures(b.turns(peers.ROUNDS), b.progress),
+        (*WITH_VMS, *WITH_PEERS),
+    ),
+    "peers/at-rest": Part(
+        "the cost of a node with VMs at rest, against the last release and Pacemaker",
+        lambda b: at_rest.figures(b.turns(at_rest.ROUNDS), b.quick, b.progress),
         (*WITH_VMS, *WITH_PEERS),
     ),
     "peers/rest": Part(
@@ -236,6 +243,9 @@ PARTS = {
     "vms/moves": Part("30 lost VMs, and live migrations", lambda b: vms.moves(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/suspend": Part("30 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/idle": Part("a daemon with 100 VMs at rest", lambda b: vms.idle(b.idle_s, b.quick, b.progress), WITH_VMS),
+    "heap": Part(
+        "Python's heap at rest, for two hours", lambda b: heap.figures(b.turns(heap.ROUNDS), b.quick, b.progress), WITH_VMS
+    ),
     "trials": Part("trial starts of 100 VMs", lambda b: trials.figures(b.quick), (*WITH_VMS, belongings.cannot)),
     "state": Part(
         "the copy of UEFI variables and TPM state",

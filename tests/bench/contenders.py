@@ -10,6 +10,7 @@ import random
 import signal
 import time
 from collections.abc import Callable, Iterator, Mapping
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from lab.agents import Power
@@ -184,7 +185,7 @@ class Pacemaker(Contender):
         pacemaker.start(node)
 
     def start_all(self) -> None:
-        pacemaker.install(self.cluster.nodes, pacemaker.address())
+        pacemaker.install(self.cluster.nodes, pacemaker.address(), {"it": self.victim})
         pacemaker.start_all(self.cluster.nodes)
 
     def idle(self) -> bool:
@@ -223,18 +224,27 @@ class CorolistenerVms(VmWorld):
 class PacemakerVms(VmWorld):
     """The same nodes, power switch and witness, with Pacemaker and VirtualDomain."""
 
-    VM, DEFINITION = "web", "/etc/libvirt/web.xml"
+    VM = "web"
+
+    def __init__(self, homes: Mapping[str, int] = MappingProxyType({VM: 3}), **options: Any) -> None:
+        """`homes`: the VMs, each with the id of its node."""
+        super().__init__(**options)
+        self.homes = {name: self.node(nodeid) for name, nodeid in homes.items()}
 
     def up(self) -> "PacemakerVms":
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.cluster)
             self.power = stack.enter_context(Power(self.cluster))
             self.witness = stack.enter_context(self.cluster.vm_witness())
-            self.cluster.storage.create_image(self.VM)
-            for node in self.cluster.nodes:
-                node.path(self.DEFINITION).write_text(domain_xml(self.VM))
+            resources = pacemaker.fence_agent(self.cluster.nodes)
+            for name in self.homes:
+                self.cluster.storage.create_image(name)
+                definition = f"/etc/libvirt/{name}.xml"
+                for node in self.cluster.nodes:
+                    node.path(definition).write_text(domain_xml(name))
+                resources += pacemaker.vm(name, definition)
             self.cluster.start_hypervisors()
-            pacemaker.install(self.cluster.nodes, pacemaker.vm(self.DEFINITION, self.cluster.nodes))
+            pacemaker.install(self.cluster.nodes, resources, self.homes)
             pacemaker.start_all(self.cluster.nodes)
             self._calm()
             self._stack = stack.pop_all()
@@ -242,7 +252,8 @@ class PacemakerVms(VmWorld):
 
     def _calm(self) -> None:
         n1, _, n3 = self.cluster.nodes
-        self.runs_on(self.VM, n3)
+        for name, home in self.homes.items():
+            self.runs_on(name, home)
         wait_for(lambda: pacemaker.idle(n1) not in ("", n3.name), "Pacemaker is at rest", every=0.1)
 
     def lose(self) -> int:

@@ -11,6 +11,7 @@ from lab.node import Node
 
 MAPPING = re.compile(r"^\w+-\w+ \S+ (\w+) \S+ \d+ +(/[^\n]*).*?^Rss: +(\d+).*?^Anonymous: +(\d+)", re.MULTILINE | re.DOTALL)
 """A mapping of a file in /proc/PID/smaps: offset, path, resident kB, and the kB of these that are private copies."""
+SWITCHES = re.compile(r"(?m)^voluntary_ctxt_switches:\s+(\d+)")
 
 
 def family(node: Node, roots: Sequence[int | None]) -> list[int]:
@@ -32,6 +33,16 @@ def shares(pids: Sequence[int], seconds: float) -> list[float]:
     before, begin = [spent(pid) for pid in pids], time.perf_counter()
     time.sleep(seconds)
     return [(spent(pid) - was) / (time.perf_counter() - begin) * 100 for pid, was in zip(pids, before, strict=True)]
+
+
+def wake_ups(pids: Sequence[int]) -> dict[str, int]:
+    """Return the voluntary context switches of each thread of these processes."""
+    found = {}
+    for pid in pids:
+        for status in Path(f"/proc/{pid}/task").glob("*/status"):
+            with contextlib.suppress(OSError):  # a short-lived thread
+                found[status.parent.name] = int(SWITCHES.findall(status.read_text())[0])
+    return found
 
 
 def rollup(pid: int) -> dict[str, float]:

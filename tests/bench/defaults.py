@@ -1,52 +1,59 @@
-"""A node with a VM and the default settings, against Pacemaker. docs/performance.md has the method."""
+"""Clusters with the default settings, and the failover of a VM in them. docs/performance.md has the method."""
 
-import time
-from collections.abc import Iterator, Sequence
-from functools import partial
+import re
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
 
-from lab import disk
-from lab.fencing.test_hold import holds, keepers
+from lab import disk, receivers
+from lab.cluster import CHECKOUT, Cluster, Conf, LabError
 from lab.pages.pair import NO_SERVICE
 from lab.texts import encrypted_conf
-from lab.waiting import wait_for
+from released import trees
 
-from bench import cost, pacemaker
 from bench.contenders import CorolistenerVms, PacemakerVms
 from bench.figures import Figure
-from bench.headlines import CPU, MEMORY
-from bench.peers import OURS, PACEMAKER, Match, Progress, against, each_of, vm_failovers
+from bench.peers import OURS, PACEMAKER, RELEASED, Match, Progress, vm_failovers
 from bench.vms import ORDINARY
 
+MANY = 10
+RESTING = re.compile(r"(?m)^\tseqno_unchanged_const: .*\n")
+NOTIFY = {"webhook": "http://127.0.0.1:8080/200"}
 
-def figures(rounds: int, seconds: float, progress: Progress) -> Iterator[Figure]:
-    """Measure the failover of a VM, and then the cost of its node at rest."""
-    match = Match(rounds, progress)
-    ours = CorolistenerVms(disk=disk.USUAL, hook=True, more={"conf": encrypted_conf, "dogs": True, **NO_SERVICE}, **ORDINARY)
+
+def listen(cluster: Cluster) -> None:
+    """Start a receiver of notifications on each node."""
+    for node in cluster.nodes:
+        node.start("receivers", [sys.executable, "-P", receivers.__file__, "/var/log"])
+
+
+def as_shipped(tree: Path) -> Conf:
+    """Return a corosync.conf whose token rests as in the example of a tree, which its `init` uses."""
+    resting = RESTING.findall((tree / "conf/corosync.conf.example").read_text())
+
+    def conf(*words: Any, **timers: Any) -> str:
+        return RESTING.sub("".join(resting), encrypted_conf(*words, **timers))
+
+    return conf
+
+
+def ours(release: Path | None = None, before: Callable[[Cluster], None] = listen, **timers: int) -> CorolistenerVms:
+    """Return a cluster with the default settings, watchdogs, a heartbeat disk and notifications."""
+    more = {"conf": as_shipped(release or CHECKOUT), "dogs": True, "release": release, "notify": NOTIFY, "before": before}
+    return CorolistenerVms(disk=disk.USUAL, hook=True, more=more | NO_SERVICE, **(ORDINARY | timers))
+
+
+def last_tree() -> Path:
+    """Return the source of the last release."""
+    found = trees.tree(trees.last_release())
+    if found is None:
+        raise LabError("this checkout has no history with the last release")
+    return found
+
+
+def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure the failover of a VM."""
     theirs = PacemakerVms(more={"conf": encrypted_conf}, **ORDINARY)
-    with ours, theirs:
-        yield from vm_failovers(match, ours, theirs)
-        node = ours.node(3)
-        peer = theirs.node(3)
-        ours.populate(node, 1)
-        wait_for(partial(holds, node), "the keeper has a hold")
-        node.cli("events")  # loads the cipher, as every daemon does sooner or later
-        pids = {
-            OURS: cost.family(node, [node.pid("daemon"), *keepers(node)]),
-            PACEMAKER: cost.family(peer, [peer.pid(pacemaker.UNIT)]),
-        }
-        progress(f"peers: {rounds} periods of {seconds:g} s at rest")
-        periods = [period(pids, seconds) for _ in range(rounds)]
-    for what, unit in ((MEMORY, "MB"), (CPU, "% of a core")):
-        found = {name: [each[what][name] for each in periods] for name in pids}
-        yield from each_of(what, unit, found)
-        yield from against(PACEMAKER, what, found)
-
-
-def period(pids: dict[str, Sequence[int]], seconds: float) -> dict[str, dict[str, float]]:
-    """Return MEMORY and CPU of each program."""
-    before = {name: cost.spent_by(each) for name, each in pids.items()}
-    time.sleep(seconds)
-    return {
-        CPU: {name: 100 * (cost.spent_by(each) - before[name]) / seconds for name, each in pids.items()},
-        MEMORY: {name: cost.together(each) for name, each in pids.items()},
-    }
+    with ours() as current, ours(last_tree()) as released, theirs:
+        yield from vm_failovers(Match(rounds, progress), {OURS: current, RELEASED: released, PACEMAKER: theirs})

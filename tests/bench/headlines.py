@@ -12,9 +12,16 @@ LAUNCH = "power loss → QEMU is launched on the other host"
 VM = "node killed → its VM runs"
 MEMORY = "memory at rest"
 CPU = "CPU at rest"
+TEN_VMS = "ten VMs"
+ONE_VM = "one VM"
 RECIPE = "storage/readme"
 DEFAULTS = "peers/defaults"
-HEADLINES = {RECIPE: (LAUNCH,), DEFAULTS: (VM, MEMORY, CPU)}
+AT_REST = "peers/at-rest"
+HEADLINES = {
+    RECIPE: (LAUNCH,),
+    DEFAULTS: (VM,),
+    AT_REST: (f"{CPU}, {TEN_VMS}", f"{CPU}, {ONE_VM}", f"{MEMORY}, {TEN_VMS}"),
+}
 
 
 def name_older(release: str) -> None:

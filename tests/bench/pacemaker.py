@@ -3,7 +3,7 @@
 import os
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from xml.sax.saxutils import quoteattr
 
@@ -23,6 +23,11 @@ mkdir -p /run/lab/usr/sbin /run/resource-agents
 ln -s {PROGRAM} {SOCKET} /run/lab/usr/sbin
 mount -t overlay -o lowerdir=/run/lab/usr:"$0"/usr:/usr peers /usr
 """
+NO_SYSRQ = "echo 1 >/run/sysrq; [ ! -e /proc/sys/kernel/sysrq ] || mount --bind /run/sysrq /proc/sys/kernel/sysrq"
+"""sbd would change this setting of the real machine."""
+HARMLESS_SBD = ("-w", "/dev/null", "-Z", "-Z")
+"""No watchdog device, and an exit instead of a reset."""
+SBD_ENVIRONMENT = ("SBD_PACEMAKER=yes", "SBD_MOVE_TO_ROOT_CGROUP=no", "SBD_SYNC_RESOURCE_STARTUP=no")
 PROPERTIES = {
     "transition-delay": "0s",
     "batch-limit": "-1",
@@ -72,15 +77,19 @@ def address() -> str:
     return _primitive("it", 'class="ocf" provider="heartbeat" type="IPaddr2"', options, 10)
 
 
-def vm(definition: str, nodes: Sequence[Node]) -> str:
-    """Return the resources of a VM with this file as its definition, and of the fence agent."""
+def vm(name: str, definition: str) -> str:
+    """Return the resource of a VM with this file as its definition."""
     options = {"config": definition, "hypervisor": "qemu:///system", "force_stop": "true"}
     options |= {"autoset_utilization_cpu": "false", "autoset_utilization_host_memory": "false"}
     options |= {"autoset_utilization_hv_memory": "false"}
+    return _primitive(name, 'class="ocf" provider="heartbeat" type="VirtualDomain"', options, 10)
+
+
+def fence_agent(nodes: Sequence[Node]) -> str:
+    """Return the resource of the lab's fence agent."""
     switch = {"passwd": PASSWORD, "pcmk_host_argument": "plug", "pcmk_host_check": "static-list"}
     switch["pcmk_host_list"] = " ".join(node.name for node in nodes)
-    guest = _primitive("it", 'class="ocf" provider="heartbeat" type="VirtualDomain"', options, 10)
-    return guest + _primitive("switch", 'class="stonith" type="fence_lab"', switch, 60)
+    return _primitive("switch", 'class="stonith" type="fence_lab"', switch, 60)
 
 
 def _primitive(name: str, agent: str, options: dict[str, str], every_s: int) -> str:
@@ -91,10 +100,13 @@ def _pairs(owner: str, values: dict[str, str]) -> str:
     return "".join(f'<nvpair id="{owner}-{key}" name="{key}" value={quoteattr(value)}/>' for key, value in values.items())
 
 
-def install(nodes: Sequence[Node], resources: str) -> None:
-    """Write the configuration. The resource `it` prefers the last node, then the first. A fence agent prefers the first."""
+def install(nodes: Sequence[Node], resources: str, homes: Mapping[str, Node]) -> None:
+    """Write the configuration. A resource prefers its node in `homes`, then the first. A fence agent prefers the first."""
     fenced = 'class="stonith"' in resources
-    wishes = [("it", nodes[-1], 100), ("it", nodes[0], 50), *([("switch", nodes[0], 100)] if fenced else [])]
+    wishes = [(name, home, 100) for name, home in homes.items()]
+    wishes += [(name, nodes[0], 50) for name in homes]
+    if fenced:
+        wishes.append(("switch", nodes[0], 100))
     cib = CIB.format(
         properties=_pairs("cib-bootstrap-options", {**PROPERTIES, "stonith-enabled": str(fenced).lower()}),
         nodes="".join(f'<node id="{node.nodeid}" uname="{node.name}"/>' for node in nodes),
@@ -124,6 +136,14 @@ def start(node: Node) -> None:
     mount(node)
     node.start_corosync(wait=True)
     node.start(UNIT, ["pacemakerd"], env=ENVIRONMENT)
+
+
+def start_sbd(nodes: Sequence[Node], device: str) -> None:
+    """Format the shared disk for sbd, and let sbd watch it, Pacemaker and corosync on each node."""
+    nodes[0].run(["sbd", "-d", device, "create"])
+    for node in nodes:
+        node.run(["sh", "-ec", NO_SYSRQ])
+        node.run(["env", *SBD_ENVIRONMENT, "sbd", *HARMLESS_SBD, "-d", device, "-n", node.name, "-p", "/run/sbd.pid", "watch"])
 
 
 def start_all(nodes: Sequence[Node]) -> None:

@@ -35,6 +35,7 @@ Step = tuple[str, Callable[[], None]]
 ROUNDS = 5
 LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
+RELEASED = "the last release"
 PLAIN = f"{OURS} without a service"
 KILL, CUT, STOP = "node killed → address", "link cut → address", "clean stop → address"
 FALSE = "false takeovers in one period of {seconds} s of full load"
@@ -136,15 +137,16 @@ def moved(what: str, found: Mapping[str, Sequence[Moved]]) -> Iterator[Figure]:
 def vm(rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure the failover of a VM."""
     with CorolistenerVms(**TUNED) as ours, PacemakerVms(**TUNED) as theirs:
-        yield from vm_failovers(Match(rounds, progress), ours, theirs)
+        yield from vm_failovers(Match(rounds, progress), {OURS: ours, PACEMAKER: theirs})
 
 
-def vm_failovers(match: Match, ours: CorolistenerVms, theirs: PacemakerVms) -> Iterator[Figure]:
-    """Let both clusters lose the node of a VM, in turn."""
-    found = match.alternate(VM, {OURS: ours.lose, PACEMAKER: theirs.lose})
+def vm_failovers(match: Match, worlds: Mapping[str, CorolistenerVms | PacemakerVms]) -> Iterator[Figure]:
+    """Let the clusters lose the node of a VM, in turn."""
+    found = match.alternate(VM, {name: world.lose for name, world in worlds.items()})
     times = {name: [each / MS for each in values] for name, values in found.items()}
     yield from each_of(VM, "ms", times)
     yield from against(PACEMAKER, VM, times)
+    yield from against(RELEASED, VM, times)
     match.check()
 
 

@@ -15,6 +15,7 @@ from corolistener.core.protocol.messages import Alarm
 from corolistener.daemon.main import run
 from corolistener.host import weak_watchdog
 from corolistener.ids import Instant
+from lab import heap
 from lab.dog import DogLine
 
 Take = Callable[[Core, Event, Instant], None]
@@ -38,4 +39,5 @@ def poison(take_in: Take) -> Take:
 if __name__ == "__main__":
     weak_watchdog.virtual = lambda: Path(VIRTUAL).exists()
     Core._take_in = poison(Core._take_in)  # type: ignore[method-assign]
+    heap.trace_if_ordered()
     sys.exit(guarded(lambda: run(sys.argv[sys.argv.index("--config") + 1], DogLine())))

@@ -36,7 +36,8 @@ def tree(commit: str) -> Path | None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if place.exists():
             return place
-        archive = subprocess.run(["git", "-C", CHECKOUT, "archive", commit], capture_output=True, check=False, timeout=120)
+        words = ["git", "-C", str(CHECKOUT), "-c", "tar.umask=022", "archive", commit]  # a daemon refuses writable hooks
+        archive = subprocess.run(words, capture_output=True, check=False, timeout=120)
         if archive.returncode:
             return None
         work = place.with_suffix(".new")
