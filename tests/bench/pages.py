@@ -9,7 +9,7 @@ from lab.machine import CHECKOUT
 
 from bench import place, storage, vms
 from bench.figures import Row
-from bench.headlines import DEFAULTS, HEADLINES, RECIPE
+from bench.headlines import AT_REST, DEFAULTS, HEADLINES, RECIPE
 from bench.peers import (
     CPU,
     CUT,
@@ -31,8 +31,9 @@ Key = tuple[str, str]
 
 PAGE, README = "docs/performance.md", "README.md"
 LEAST_ROUNDS = 5
-ONE_PERIOD = "peers/load"
-"""This part counts events in one long period, so it has no rounds."""
+LOAD = "peers/load"
+ONE_PERIOD = (LOAD, AT_REST)
+"""These parts measure one long period, so they need no rounds."""
 
 ALL, WITH_RING = (OURS, PACEMAKER, KEEPALIVED, FASTEST), (OURS, PACEMAKER)
 COMPARED = (
@@ -44,10 +45,10 @@ COMPARED = (
     ("peers/rest", CPU, ALL),
     ("peers/rest", f"its corosync: {MEMORY}", WITH_RING),
     ("peers/rest", f"its corosync: {CPU}", WITH_RING),
-    (ONE_PERIOD, FALSE.format(seconds=300), ALL),
+    (LOAD, FALSE.format(seconds=300), ALL),
 )
 """The part, the row, and the programs that have a figure in it."""
-BY_DEFAULT = tuple((DEFAULTS, what, WITH_RING) for what in HEADLINES[DEFAULTS])
+BY_DEFAULT = tuple((part, what, WITH_RING) for part in (DEFAULTS, AT_REST) for what in HEADLINES[part])
 OF_RECIPE = tuple((RECIPE, what) for what in HEADLINES[RECIPE])
 MANY_VMS = (
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
@@ -82,7 +83,7 @@ class RefusedError(Exception):
 def find(runs: Runs, key: Key) -> Row | None:
     """Return a recorded figure, or None if it is missing or has too few rounds for a page."""
     part, name = key
-    least = 1 if part == ONE_PERIOD else LEAST_ROUNDS
+    least = 1 if part in ONE_PERIOD else LEAST_ROUNDS
     rows = runs[part].figures if part in runs else []
     return next((row for row in rows if row.name == name and int(row.n) >= least), None)
 

@@ -36,6 +36,7 @@ ROUNDS = 5
 LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
 RELEASED = "the last release"
+USUAL = f"{OURS} with the timers of `init`"
 PLAIN = f"{OURS} without a service"
 KILL, CUT, STOP = "node killed → address", "link cut → address", "clean stop → address"
 FALSE = "false takeovers in one period of {seconds} s of full load"
@@ -190,7 +191,7 @@ def period(units: Sequence[tuple[Contender, str]], seconds: float) -> dict[str, 
 
 def load(quick: bool, progress: Progress) -> Iterator[Figure]:
     """Count false takeovers in one period of full load."""
-    with Match(1, progress).started(*everyone()) as contenders:
+    with Match(1, progress).started(*everyone(), Corolistener(USUAL, token=1000, coefficient=0)) as contenders:
         time.sleep(SETTLE_S)
         yield from loaded(contenders, QUICK_LOAD_S if quick else LOAD_S)
 

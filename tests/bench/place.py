@@ -36,16 +36,12 @@ class Run(NamedTuple):
 
 
 def machine() -> str:
-    """Return processor, memory and system of this machine."""
+    """Return the processor and the distribution of this machine."""
     model = re.search(r"^model name\s*:\s*(.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    total = re.search(r"^MemTotal:\s*(\d+)", Path("/proc/meminfo").read_text(), re.MULTILINE)
     system = re.search(r'^PRETTY_NAME="(.*)"$', Path("/etc/os-release").read_text(), re.MULTILINE)
     parts = [
         f"{os.cpu_count()} × {model[1] if model else platform.machine()}",
-        f"{int(total[1]) / 1048576:.0f} GB" if total else "",
         system[1] if system else "",
-        f"Linux {platform.release()}",
-        f"Python {platform.python_version()}",
     ]
     return ", ".join(part for part in parts if part)
 

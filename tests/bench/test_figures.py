@@ -77,7 +77,7 @@ def test_a_page_shows_no_figure_with_fewer_than_five_rounds(top: Path) -> None:
         assert not any("7654" in text for _, text in pages.rendered(measured(part, 4)))
         assert any("7654" in text for _, text in pages.rendered(measured(part, 5)))
     assert place.read(top) == before
-    pages.record({**measured(pages.ONE_PERIOD, 1), **measured("xapi", 1)}, top)
+    pages.record({**measured(pages.LOAD, 1), **measured("xapi", 1)}, top)
     assert "in one period of 300 s of full load (ms) | 7654 |" in (top / pages.PAGE).read_text()
 
 
@@ -116,7 +116,7 @@ def test_a_peer_that_fails_is_left_out() -> None:
 
 def test_the_choice_of_parts() -> None:
     assert {name: part.rounds for name, part in chosen(["vms/kill:2", "list"]).items()} == {"list": None, "vms/kill": 2}
-    assert list(chosen(["peers"])) == ["peers/address", "peers/vm", "peers/defaults", "peers/rest", "peers/load"]
+    assert list(chosen(["peers"])) == [f"peers/{each}" for each in ("address", "vm", "defaults", "at-rest", "rest", "load")]
     assert chosen(["all", "vms:2"]).keys() == chosen([]).keys() == PARTS.keys()
     for word in ("takeoff", "vms:0", "vms:", "vms:x", "all:2"):
         with pytest.raises(ValueError, match=word):
