@@ -62,8 +62,6 @@ class Span(NamedTuple):
 BEFORE = 100
 """The number of log entries before the start event that `Reader.span` also includes."""
 COLUMNS = tuple(Row.__annotations__)
-NO_ROOM = ("SQLITE_IOERR_SHMSIZE", "SQLITE_CANTOPEN")
-"""SQLite's errors if the disk has no free block, or no free inode."""
 EMPTY = "no daemon has written to this store yet"
 SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'", True: "SELECT to_regclass('alembic_version')"}
 """Query for the table with the version of the schema, in SQLite and in PostgreSQL."""
@@ -228,22 +226,7 @@ def _sqlite(place: str) -> Any:
     if not os.access(path, os.R_OK | os.W_OK):  # even a reader needs write access, for SQLite's companion files
         raise OSError(errno.EACCES, os.strerror(errno.EACCES), place)
     trust.require(path)
-    connection = SqliteProcess(path)
-    if not _lacks_room(connection, path):
-        return connection
-    connection.close()
-    return SqliteProcess(path, immutable=True)
-
-
-def _lacks_room(connection: SqliteProcess, path: Path) -> bool:
-    """Return whether a full disk prevents the companion files of an idle store. No writer can open the store then either."""
-    try:
-        connection.execute("PRAGMA schema_version")
-    except sqlite3.Error as error:  # the first query reports any other error
-        wal = path.with_name(f"{path.name}-wal")
-        is_whole = not wal.exists() or not wal.stat().st_size
-        return is_whole and getattr(error, "sqlite_errorname", "") in NO_ROOM
-    return False
+    return SqliteProcess(path)
 
 
 def _postgresql(url: str) -> Any:

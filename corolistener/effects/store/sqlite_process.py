@@ -28,14 +28,10 @@ class Result(NamedTuple):
 
 
 class SqliteProcess:
-    """The existing file at `path`, in autocommit mode. The constructor raises OSError.
+    """The existing file at `path`, in autocommit mode. The constructor raises OSError."""
 
-    An `immutable` file is read without locks and without its WAL.
-    """
-
-    def __init__(self, path: Path, immutable: bool = False) -> None:
-        mode = "immutable=1" if immutable else "mode=rw"
-        arguments = [sqlite_worker.__file__, f"{path.absolute().as_uri()}?{mode}", str(LOCK_S)]
+    def __init__(self, path: Path) -> None:
+        arguments = [sqlite_worker.__file__, f"{path.absolute().as_uri()}?mode=rw", str(LOCK_S)]
         self._socket, self._process = workers.spawn(arguments, (), socket.SOCK_STREAM)
         self._socket.setblocking(True)
         self._answers = self._socket.makefile("rb")

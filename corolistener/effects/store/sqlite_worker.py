@@ -5,6 +5,7 @@ the standard input.
 """
 
 import contextlib
+import os
 import pickle
 import sqlite3
 import sys
@@ -31,7 +32,15 @@ def main(uri: str, lock_s: str) -> None:
             pickle.dump(answer, answers)
             answers.flush()
     if file is not None:
-        file.close()
+        _leave(file)
+
+
+def _leave(file: sqlite3.Connection) -> None:
+    """End without a close, which would delete the WAL and its index. On a full disk, only their blocks let the store work."""
+    with contextlib.suppress(sqlite3.Error):
+        file.rollback()
+        file.execute("PRAGMA wal_checkpoint")
+    os._exit(0)
 
 
 if __name__ == "__main__":

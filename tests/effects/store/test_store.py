@@ -555,24 +555,24 @@ def test_a_failed_upgrade_of_a_file_is_one_line_and_changes_nothing(tmp_path: Pa
 
 
 @root
-def test_an_idle_store_is_closed_and_can_be_read_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_idle_store_is_closed_and_still_works_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("corolistener.effects.store.recorder.IDLE_S", 0.05)
     disk = tmp_path / "disk"
     disk.mkdir()
 
     def story() -> None:
-        assert libc.mount(b"none", str(disk).encode(), b"tmpfs", 0, b"size=512k") == 0
+        assert libc.mount(b"none", str(disk).encode(), b"tmpfs", 0, b"size=4m") == 0
         said: Said = []
         found = writer(Place(str(disk / "store.db")), said)
-        found.add(record(1))
-        until(lambda: read(disk / "store.db") and not (disk / "store.db-wal").exists())
+        for number in range(1, 11):  # the WAL grows, and is then used again from its start
+            found.add(record(number))
+            until(lambda number=number: len(read(disk / "store.db")) == number)
+        until(lambda: not Path(f"/proc/self/task/{found._writer.native_id}/children").read_text())
         (disk / "ballast").write_bytes(bytes(os.statvfs(disk).f_bavail * os.statvfs(disk).f_frsize))
-        with contextlib.closing(Reader(str(disk / "store.db"))) as reader:
-            assert [each["boot_ms"] for each in reader.newest(Wanted(), 10)] == [1]
-        (disk / "ballast").unlink()
-        found.add(record(2))
+        assert len(read(disk / "store.db")) == 10
+        found.add(record(11))
         found.close(LIMIT_S)
-        assert [each["boot_ms"] for each in read(disk / "store.db")] == [1, 2]
+        assert [each["boot_ms"] for each in read(disk / "store.db")] == list(range(1, 12))
         assert said == []
 
     in_mounts_of_its_own(story)
