@@ -41,7 +41,6 @@ def run(args: argparse.Namespace) -> int:
     """Return 0 if all receivers have accepted the message. Raises ConfigError, RequestRefused."""
     if args.action == "test":
         return _test(args.config, args.channel)
-    os.nice(NICE)
     if args.action == "deliver":
         return _deliver(args.config)
     return _tolerance()
@@ -68,6 +67,7 @@ def _test(config: str | None, only: str | None) -> int:
 
 def _deliver(config: str | None) -> int:
     job, settings = _from_daemon(tuple[Job, Notify])
+    os.nice(NICE)
     outcome = receivers.deliver(job.channel, settings, texts.message(job, config))
     print(msgspec.json.encode(outcome).decode())
     return int(not outcome.delivered)

@@ -17,7 +17,7 @@ from corolistener.daemon.node.node import Node
 from corolistener.diagnosis.problems import asked, judged
 from corolistener.errors import RequestRefused
 from corolistener.history.outbox import ATTEMPT_MS
-from corolistener.host.programs import Programs, own_command
+from corolistener.host.programs import Programs, how, own_command
 from corolistener.host.threads import detached
 
 
@@ -35,15 +35,19 @@ class OwnDiagnosis:
         self._node = node
         self._programs = programs
         self._search: Search | None = None
+        self._failure = ""
 
     async def look(self) -> Diagnosed | None:
         """Return the daemon's answers with their problems, or None if they are not to be had now."""
         try:
             answers, layout = await detached(self._ask)
             if layout is not None:
-                answers["tolerance"] = await self._tolerance(layout)
+                tolerance = await self._tolerance(layout)
+                if tolerance is None:
+                    return None  # a look without it would end the problems about room
+                answers["tolerance"] = tolerance
             return await detached(lambda: judged(answers))
-        except (OSError, msgspec.DecodeError, ClientError, RequestRefused):
+        except (OSError, ClientError, RequestRefused):
             return None
         except Exception as error:  # noqa: BLE001 - a fault in one rule would end all notifications
             self._node.log.say("bug", action="diagnosis", why=repr(error))
@@ -53,10 +57,26 @@ class OwnDiagnosis:
         with connect_to_read(self._node.settings.paths.run) as daemon:
             return asked(daemon.request)
 
-    async def _tolerance(self, layout: Layout) -> Tolerance:
+    async def _tolerance(self, layout: Layout) -> Tolerance | None:
+        """If the search fails, as after a bad update, the last result stands. The other problems are then still reported."""
         if self._search is None or self._search.layout != layout:
-            words = [*own_command(self._node.settings.path), "notify", "tolerance"]
+            why = await self._search_anew(layout)
+            if why and why != self._failure:
+                self._node.log.say("effect-failed", action="notify tolerance", why=why)
+            self._failure = why
+        return None if self._search is None else self._search.tolerance
+
+    async def _search_anew(self, layout: Layout) -> str:
+        """Return why the search has failed, or ''."""
+        words = [*own_command(self._node.settings.path), "notify", "tolerance"]
+        try:
             async with asyncio.timeout(ATTEMPT_MS / 1000):
-                _, answer = await self._programs.output(words, msgspec.json.encode(layout))
+                program, answer = await self._programs.output(words, msgspec.json.encode(layout))
             self._search = Search(layout, msgspec.json.decode(answer))
-        return self._search.tolerance
+        except TimeoutError:
+            return f"it has not ended within {ATTEMPT_MS // 1000} s"
+        except OSError as error:
+            return f"it cannot be started: {error.strerror}"
+        except msgspec.DecodeError:
+            return f"it has ended with {how(program.code)}"
+        return ""
