@@ -186,6 +186,7 @@ def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: No
         if member not in listed:
             name = called(cluster_of(old, label).nodes, member)
             why = f"{name} is running and not in this nodelist: put it back, or stop its corosync first"
+            why += ", or run `corolistener leave --remove` there"
             raise ConfigError(label, lists[-1].line if lists else 0, why)
     # `new` equals `old` if an operator has edited the file in place and already raised its version. In that case, validate
     # `new` alone.

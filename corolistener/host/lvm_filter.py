@@ -50,10 +50,9 @@ def rival() -> Path | None:
     before, ours, after = _read(CONF)[0].partition(LINES)
     if not ours:
         return None
-    if SETS_FILTER.search(before + b"\n" + after):
-        return CONF
-    if SETS_FILTER.search(_read(MAIN_CONF)[0]):
-        return MAIN_CONF
+    for path, text in ((CONF, before + b"\n" + after), (MAIN_CONF, _read(MAIN_CONF)[0])):
+        if SETS_FILTER.search(text) and not _lists_devices():
+            return path
     return None
 
 

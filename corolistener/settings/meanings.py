@@ -22,8 +22,8 @@ def meant(key: str, kind: Kind, text: str) -> object | None:
     """Return the first reading of the text that is valid for the key, or None."""
     for value in _nothing(kind) if words.clears(text) else _readings(key, kind, text):
         with contextlib.suppress(ValueError, OverflowError):
-            kind.accept(value)
-            return value
+            accepted = kind.accept(value)
+            return accepted if kind is kinds.NETWORK else value  # 0.6.0 refuses a host's address as a network
     return None
 
 

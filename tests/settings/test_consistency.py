@@ -3,6 +3,8 @@
 import pytest
 
 from corolistener.settings import schema, shared
+from corolistener.settings.meanings import meant
+from corolistener.settings.types import NETWORK
 
 VMS = '[service]\nunit = "none"\n[vms]\nuri = "qemu:///system"\n'
 
@@ -49,3 +51,4 @@ def test_the_network_is_a_comment_for_earlier_releases(tmp_path):
 
 def test_an_address_with_a_prefix_names_its_network(tmp_path):
     assert examined(tmp_path, "", 'mirror_network = "10.0.0.1/24"').settings.vms.mirror_network == "10.0.0.0/24"
+    assert meant("mirror_network", NETWORK, "10.0.0.1/24") == "10.0.0.0/24"

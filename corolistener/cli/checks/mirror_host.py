@@ -59,11 +59,13 @@ def not_own(group: str, storages: Collection[str] = ()) -> str:
 
 
 def drbd_9_risk() -> str:
-    """Return which installed kernels would load DRBD 9, with the remedy, or ''. Raises OSError."""
+    """Return which installed kernels would load DRBD 9, or ''. The advice depends on the loaded version. Raises OSError."""
     lists = sorted(MODULES.glob("*/modules.dep"))
     kernels = [each.parent.name for each in lists if ONLY_IN_DRBD_9 in each.read_bytes()]
     if not kernels:
         return ""
+    if LOADED.exists() and not LOADED.read_text().startswith("version: 8."):
+        return "this host runs DRBD 9, with which mirrors were never tried; DRBD 8.4 cannot attach the copies that it has made"
     harm = "mirrors were never tried with it, and it cannot attach those that DRBD 8.4 has made"
     return f"DRBD 9 is installed for Linux {', '.join(kernels)}: {harm}; remove it, such as drbd-dkms, before the next boot"
 
