@@ -19,7 +19,7 @@ FILES = (
     "scripts/version",
     ".gitignore",
     "debian/changelog",
-    "docs/compatibility.md",
+    "docs/reference/compatibility.md",
     "tests/bench/figures.toml",
     "tests/bench/headlines.py",
 )

@@ -1,5 +1,6 @@
 """Builds the manual as a site with Zensical; scripts/docs calls it. The pages keep their places, and so their links."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -10,7 +11,8 @@ from pathlib import Path
 import tomlkit
 from lab import manual
 
-ROW = re.compile(r"(?m)^\|([^|]*)\| \[([^]]+)\]\(([^)]+)\) \|")
+INDEX = "docs/index.md"
+ROW = re.compile(r"(?m)^\| \[([^]]+)\]\(([^)]+)\) \|")
 MANUAL_PAGES = "Reference"
 """The part of the navigation that also gets the pages of docs/man."""
 
@@ -22,18 +24,17 @@ class SiteError(Exception):
 
 
 def navigation(top: Path) -> dict[str, Entries]:
-    """Return title and path of each page, by part, from the README's table. Raise SiteError if the pages differ."""
+    """Return title and path of each page, by part, from the tables of INDEX. Raise SiteError if the pages differ."""
     parts: dict[str, Entries] = {}
-    listed = {"README.md"}
-    current = ""
-    for part, title, path in ROW.findall((top / "README.md").read_text(encoding="utf-8").partition("\n## Pages\n")[2]):
-        current = part.strip() or current
-        parts.setdefault(current, []).append({title: path})
-        listed.add(path)
+    listed = {"README.md", INDEX}
+    for section in (top / INDEX).read_text(encoding="utf-8").split("\n## ")[1:]:
+        part, _, table = section.partition("\n")
+        for title, link in ROW.findall(table):
+            path = os.path.normpath(f"docs/{link}")
+            parts.setdefault(part, []).append({title: path})
+            listed.add(path)
     if odd := listed ^ {str(page.relative_to(top)) for page in manual.pages(top)}:
-        raise SiteError(
-            f"README.md: the table under 'Pages' must list exactly the pages; add or remove {', '.join(sorted(odd))}"
-        )
+        raise SiteError(f"{INDEX}: the tables must list exactly the pages; add or remove {', '.join(sorted(odd))}")
     return parts
 
 
@@ -81,7 +82,11 @@ def build(target: Path, top: Path = manual.TOP) -> None:
         (pages / path).write_text(manual_page(source, title), encoding="utf-8")
         parts[MANUAL_PAGES].append({title: path})
     config = tomlkit.parse((top / "docs/zensical.toml").read_text(encoding="utf-8")).unwrap()
-    config["project"]["nav"] = [{"Start": "README.md"}, *({part: entries} for part, entries in parts.items())]
+    config["project"]["nav"] = [
+        {"Start": "README.md"},
+        {"Contents": INDEX},
+        *({part: entries} for part, entries in parts.items()),
+    ]
     (target / "zensical.toml").write_text(tomlkit.dumps(config), encoding="utf-8")
     argv = [sys.executable, "-m", "zensical", "build", "--strict", "--clean"]
     done = subprocess.run(argv, cwd=target, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", check=False)

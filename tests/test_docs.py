@@ -15,11 +15,10 @@ from corolistener.cli.common.parser import Parser
 from corolistener.settings.schema import problems
 
 PAGES = manual.pages()
-BY_NAME = {page.name: page for page in PAGES}
 ROOTS = (TOP, TOP / "corolistener")
 FOLDERS = sorted({path.parent.name for path in TOP.glob("corolistener/*/__init__.py")} - {"corosync"})
 PATH = re.compile(rf"""(?<![\w/.$"}}-])(?:{"|".join(FOLDERS)}|conf|docs|scripts|tests|vmmgr_hooks)/[\w./-]*\w""")
-each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))
 
 
 @cache
@@ -59,28 +58,40 @@ def test_links_resolve_and_stay_in_the_package(page: Path) -> None:
 
 def test_paths_exist() -> None:
     texts = {name: text for name, text in sources().items() if name.startswith("corolistener/")}
-    texts |= {page.name: page.read_text(encoding="utf-8") for page in PAGES}
+    texts |= {str(page): page.read_text(encoding="utf-8") for page in PAGES}
     assert [f"{name}: {path}" for name, text in texts.items() for path in PATH.findall(text) if not exists(path)] == []
 
 
 def test_comments_name_pages_and_sections_that_exist() -> None:
     def resolves(page: str, anchor: str | None, title: str | None) -> bool:
         wanted = anchor or (title or "").lower().replace(" ", "-")
-        return page in BY_NAME and (not wanted or wanted in manual.anchors(BY_NAME[page]))
+        return any(not wanted or wanted in manual.anchors(each) for each in manual.named(page))
 
     named = found(r'(?<![\w*}-])([\w-]+\.md)\b(?:#([\w-]+)|, "([A-Z][^"\n]+)")?')
     assert [f"{name}: {match[0]}" for name, match in named if match[1] != "PAGE.md" and not resolves(*match.groups())] == []
-    assert [f"{name}: {match[0]}" for name, match in found(r"decisions/\d+|behaviour/\w+")] == [], "write design.md#SECTION"
+    assert [f"{name}: {match[0]}" for name, match in found(r"decisions/\d+|behaviour/\w+")] == [], "write PAGE.md#SECTION"
 
 
 def test_comments_name_rules_that_exist() -> None:
-    rules = manual.anchors(TOP / "docs/safety-rules.md")
+    rules = manual.rules()
     named = [
         (name, number) for name, match in found(r"[Ss]afety rules? ((?:\d+(?:, | and )?)+)") for number in match[1].split()
     ]
     assert len(named) > 50
-    assert [each for each in named if each[1][0].isdigit() and f"rule-{each[1].strip(',')}" not in rules] == []
+    assert [each for each in named if each[1][0].isdigit() and each[1].strip(",") not in rules] == []
     assert [name for name, _ in found(r"safety\.md, rule")] == [], "write: safety rule 4"
+
+
+def test_the_list_of_rules_has_each_rule_once() -> None:
+    listed = re.findall(r"(?m)^\| (\d+) \|", manual.text_of("rules"))
+    assert listed == sorted(manual.rules(), key=int)
+
+
+def test_messages_and_manual_pages_name_paths_of_pages_that_exist() -> None:
+    texts = sources() | {str(path): path.read_text(encoding="utf-8") for path in TOP.glob("docs/man/*")}
+    texts.pop("tests/test_site.py")  # it makes pages of its own
+    named = [(name, path) for name, text in texts.items() for path in re.findall(r"docs/[\w/\\-]+\.md", text)]
+    assert [(name, path) for name, path in named if not (TOP / path.replace("\\", "")).exists()] == []
 
 
 @each_page

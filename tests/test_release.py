@@ -37,7 +37,8 @@ def test_the_checked_commit_is_tagged_and_the_next_one_names_it(repository):
     assert repository.state()[2] == "## main"
     assert repository.read(SOURCE) == '__version__ = "0.2.1.dev0"\n'
     assert repository.read("debian/changelog").startswith("corolistener (0.2.1~dev0) UNRELEASED;")
-    assert re.search(rf"\| 0.2.0, commit `{released}` (.*)\n\| in development \1", repository.read("docs/compatibility.md"))
+    releases = repository.read("docs/reference/compatibility.md")
+    assert re.search(rf"\| 0.2.0, commit `{released}` (.*)\n\| in development \1", releases)
     assert "write what has changed under `## Unreleased` first" in refused(repository, "0.3.0")
 
 
@@ -72,7 +73,7 @@ def test_debians_changelog_has_the_version_of_the_source():
 def test_the_figures_from_before_the_last_release_are_named(repository):
     before = repository.git("rev-parse", "--short=8", "HEAD")
     assert repository.release("0.2.0")[0] == 0
-    runs = {headlines.RECIPE: before, headlines.DEFAULTS: repository.git("rev-parse", "main~")}
+    runs = dict.fromkeys(headlines.HEADLINES, repository.git("rev-parse", "main~")) | {headlines.RECIPE: before}
     repository.write("tests/bench/figures.toml", "".join(f'"{part}".commit = "{commit}"\n' for part, commit in runs.items()))
     repository.write("CHANGELOG.md", "## Unreleased\n\n- Newer.\n")
     repository.commit()

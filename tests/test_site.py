@@ -20,22 +20,24 @@ def test_the_site_shows_every_page_as_a_code_host_does_and_needs_no_other_server
     build(tmp_path)
     site = tmp_path / "site"
     for page in manual.pages():
-        folder = site if page.name == "README.md" else site / page.relative_to(TOP).with_suffix("")
+        place = site / page.relative_to(TOP)
+        folder = place.parent if page.name in ("README.md", "index.md") else place.with_suffix("")
         article = (folder / "index.html").read_text().partition("<article")[2].partition("</article>")[0]
         assert blocks(article) == blocks(MarkdownIt("commonmark").enable("table").render(page.read_text())), page
     searched = {item["location"].partition("#")[0] for item in json.loads((site / "search.json").read_text())["items"]}
     assert len(searched) == len([*manual.pages(), *TOP.glob("docs/man/*")])
-    assert {"docs/concepts/", "GLOSSARY/", "docs/man/corolistener-8/"} <= searched
+    assert {"docs/guide/concepts/", "GLOSSARY/", "docs/man/corolistener-8/"} <= searched
     for page in site.rglob("*.html"):
         assert re.findall(r'<(?:script|link|img)\b[^>]*="(?:https?:)?//[^"]*', page.read_text()) == [], page
 
 
 @pytest.fixture
 def top(tmp_path: Path) -> Path:
-    """Return a checkout with one page beside its README."""
+    """Return a checkout with one page beside its README and its index."""
     (tmp_path / "docs").mkdir()
     shutil.copy(TOP / "docs/zensical.toml", tmp_path / "docs")
-    (tmp_path / "README.md").write_text("# Start\n\n## Pages\n\n| part | page |\n|---|---|\n| Tasks | [One](docs/vms.md) |\n")
+    (tmp_path / "README.md").write_text("# Start\n")
+    (tmp_path / "docs/index.md").write_text("# Contents\n\n## Guide\n\n| page | content |\n|---|---|\n| [One](vms.md) | |\n")
     (tmp_path / "docs/vms.md").write_text("# One\n")
     return tmp_path
 

@@ -1,6 +1,6 @@
 """Tests the shipped systemd unit.
 
-The unit has the hardening options of design.md#hardening, but none that would break hooks or fence agents. It restarts a
+The unit has the hardening options of daemon.md#hardening, but none that would break hooks or fence agents. It restarts a
 repeatedly crashing daemon with an increasing back-off.
 """
 
@@ -23,7 +23,7 @@ from corolistener.host.systemd import LEAVE_S, stop_s
 ROOT = Path(__file__).parents[1]
 UNIT = ROOT / "conf/corolistener.service"
 DROP_IN = ROOT / "conf/corosync.service.d/corolistener.conf"
-DECISION = (ROOT / "docs/design.md").read_text().partition("\n### Hardening\n")[2].partition("\n#")[0]
+DECISION = (ROOT / "docs/internals/daemon.md").read_text().partition("\n### Hardening\n")[2].partition("\n#")[0]
 USED = ("CapabilityBoundingSet", "LockPersonality", "RestrictAddressFamilies", "SystemCallFilter", "SystemCallErrorNumber")
 needs_systemd = pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
 
@@ -37,7 +37,7 @@ def options(path: Path) -> dict[str, list[str]]:
 
 
 def refused() -> set[str]:
-    """Return the systemd options that the table in design.md#hardening marks with "no"."""
+    """Return the systemd options that the table in daemon.md#hardening marks with "no"."""
     rows = [line.split("|") for line in DECISION.splitlines() if line.startswith("| `")]
     return {
         word.partition("=")[0] for row in rows if row[2].strip() == "no" for word in re.findall(r"`([A-Z]\w+[^`]*)`", row[1])
@@ -167,7 +167,7 @@ def test_systemctl_accepts_the_changes_of_units_that_are_advised(tmp_path):
     shutil.copytree(ROOT / "conf", units)
     for name in ("corosync", "corosync-qdevice", "pacemaker", "manager"):
         (units / f"{name}.service").write_text("[Install]\nWantedBy=multi-user.target\n")
-    text = "\n".join([*qdevice.START, *qdevice.STOP, *(page.read_text() for page in ROOT.glob("docs/*.md"))])
+    text = "\n".join([*qdevice.START, *qdevice.STOP, *(page.read_text() for page in ROOT.glob("docs/*/*.md"))])
     for command in sorted(set(re.findall(r"systemctl ((?:add-wants|enable|disable|mask) [^`#&\n]+)", text))):
         assert "/" not in command, "a running systemd takes no path here"
         subprocess.run(["systemctl", f"--root={tmp_path}", *command.replace("--now", "").split()], check=True)

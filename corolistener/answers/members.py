@@ -1,4 +1,4 @@
-"""The answers about membership and votes (docs/cman.md)."""
+"""The answers about membership and votes (docs/coming-from/cman.md)."""
 
 from corolistener.answers.typed import Annotated, TypedDict
 

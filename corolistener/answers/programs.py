@@ -1,4 +1,4 @@
-"""The answers to the requests of local programs (docs/client.md)."""
+"""The answers to the requests of local programs (docs/reference/client.md)."""
 
 from corolistener.answers.typed import Annotated, TypedDict
 

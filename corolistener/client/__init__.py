@@ -1,7 +1,7 @@
 """A client library that gives programs on a node access to cluster membership, events and messages.
 
 The library talks to the local daemon. It is synchronous, starts no thread, and uses only the standard library.
-corolistener.client.aio offers the same API for asyncio. docs/client.md describes guarantees and limits, and has more examples.
+corolistener.client.aio offers the same API for asyncio. client.md describes guarantees and limits, and has more examples.
 
     from corolistener import client
 

@@ -1,4 +1,5 @@
-"""Decides whether one node's corosync.conf must give way to the file of the other nodes (design.md#reloads). Pure functions."""
+"""Decides whether one node's corosync.conf must give way to the file of the other nodes (configuration.md#reloads). Pure
+functions."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (design.md#passes)."""
+"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (daemon.md#passes)."""
 
 from corolistener.core.ledger import adopted
 from corolistener.core.model.lifecycle import Mode

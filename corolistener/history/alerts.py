@@ -1,4 +1,5 @@
-"""Decides what an operator must be told, and from when on (design.md#notifications). Pure. history/outbox decides who sends."""
+"""Decides what an operator must be told, and from when on (diagnosis.md#notifications). Pure. history/outbox decides who
+sends."""
 
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING

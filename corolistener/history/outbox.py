@@ -1,4 +1,4 @@
-"""Decides which node sends a notification, and when (design.md#notifications). Pure: messages in, messages and jobs out.
+"""Decides which node sends a notification, and when (diagnosis.md#notifications). Pure: messages in, messages and jobs out.
 
 Every node with a due subject claims its topic. All nodes hear the claims in the same order, and the first claim wins. The
 winner sends one notification for all subjects of the topic, and announces the result. If it fails, dies or is cut off, the

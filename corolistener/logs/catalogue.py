@@ -1,6 +1,6 @@
 """The catalogue of log lines: the severity, meaning, remedy and fields of each code.
 
-The severity of a line, docs/log.md and the manual page corolistener-log(7) are all derived from this catalogue
+The severity of a line and the manual page corolistener-log(7) are both derived from this catalogue
 (logs/pages).
 """
 
@@ -370,7 +370,7 @@ CATALOGUE: dict[str, Entry] = {
     "disks-not-freed": Entry(
         WARNING,
         "The storage hook has failed to end the locks of lost nodes. Their VMs wait until the storage ends the locks itself.",
-        "Mend what `why` names. docs/storage.md has what the shipped hook needs for NFS and for Ceph.",
+        "Mend what `why` names. docs/reference/storage.md has what the shipped hook needs for NFS and for Ceph.",
         fields=("nodes", "why"),
     ),
     "drill-step": Entry(INFO, "The drill of a node has reached this step.", fields=("node", "step")),
@@ -1193,7 +1193,7 @@ CATALOGUE: dict[str, Entry] = {
     "isolation-failed": Entry(
         ERROR,
         "An isolation could not be confirmed or ended. It is tried again. Without a lease, the watchdog starves meanwhile.",
-        "Mend what `why` names. See docs/fencing.md.",
+        "Mend what `why` names. See docs/reference/fencing.md.",
         fields=("why",),
     ),
     "isolation-resets": Entry(
@@ -1258,7 +1258,7 @@ CATALOGUE: dict[str, Entry] = {
     "nfs-locks-stay": Entry(
         WARNING,
         "The NFS server could not be told that a lost node has restarted. Its VMs may wait for the server's lock timeout.",
-        "Mend what `why` names. A node that answers a ping keeps its locks on purpose. See docs/storage.md.",
+        "Mend what `why` names. A node that answers a ping keeps its locks on purpose. See docs/reference/storage.md.",
         fields=("node", "why"),
     ),
     "watchdog-starves": Entry(

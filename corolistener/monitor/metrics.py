@@ -1,4 +1,4 @@
-"""The metrics for Prometheus (docs/monitoring.md). A scrape reads only the snapshot, and never waits for the daemon.
+"""The metrics for Prometheus (docs/guide/monitoring.md). A scrape reads only the snapshot, and never waits for the daemon.
 
 A node reports the cluster only while it has a quorum and a lease. So no query must filter out the outdated view of a minority.
 No label has the name of a VM or other free text, except the names of the cluster and its nodes.

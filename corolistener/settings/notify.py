@@ -60,7 +60,7 @@ WEBHOOK = Kind(f"a URL that begins with https:// or http://, of at most {TEXT_MO
 
 @dataclass(frozen=True, slots=True)
 class Notify:
-    """[notify]: the receivers of notifications (docs/monitoring.md). `webhook` and `smtp_password` must never be shown."""
+    """[notify]: the receivers of notifications (monitoring.md). `webhook` and `smtp_password` must never be shown."""
 
     mail: Annotated[tuple[str, ...], RECIPIENTS, LIVE] = ()
     webhook: Annotated[str | None, WEBHOOK, LIVE] = field(default=None, repr=False)

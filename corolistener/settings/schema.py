@@ -148,7 +148,7 @@ class Vmmgr:
 
 @dataclass(frozen=True, slots=True)
 class Fencing:
-    """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/safety.md)."""
+    """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/internals/safety.md)."""
 
     proofs: Annotated[tuple[ProofKind, ...], kinds.PROOFS, LIVE | SAME] = VmConfig().proofs
     heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000), LIVE | SAME] = 500
@@ -241,7 +241,7 @@ class Vms:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """[disk]: the heartbeat disk (docs/storage.md#the-heartbeat-disk). Without a `device` there is no such disk."""
+    """[disk]: the heartbeat disk (docs/guide/storage.md#the-heartbeat-disk). Without a `device` there is no such disk."""
 
     device: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
     beat_ms: Annotated[int, kinds.milliseconds(100, 60_000), RESTART | SAME] = DiskConfig().beat_ms
@@ -256,7 +256,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Xapi:
-    """[xapi]: corolistener as the cluster stack of xapi (docs/xapi.md). Without `config`, this mode is off."""
+    """[xapi]: corolistener as the cluster stack of xapi (docs/coming-from/xapi.md). Without `config`, this mode is off."""
 
     config: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
     health_check: Annotated[str, kinds.PATH, RESTART] = "/opt/xensource/libexec/xapi-health-check"
@@ -443,7 +443,7 @@ class Settings:
         return (*self.hooks(), *mgrctl, *storage, *mirror, *xapi, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
-        """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""
+        """Return the minimum lease duration in ms. A lease must outlast a membership change (proofs.md, "The numbers")."""
         return token_ms + consensus_ms + device_ms + 2 * self.fencing.heartbeat_ms + LEASE_SLACK_MS
 
     def with_least_lease(self) -> "Settings":

@@ -1,4 +1,4 @@
-"""Why a node feeds or starves its watchdog (safety.md#feed-or-starve)."""
+"""Why a node feeds or starves its watchdog (watchdog.md#feed-or-starve)."""
 
 from corolistener.answers.status import Watchdog
 from corolistener.text.render import word

@@ -1,4 +1,4 @@
-"""What a node with VMs costs at rest, against the last release and Pacemaker. docs/performance.md has the method."""
+"""What a node with VMs costs at rest, against the last release and Pacemaker. docs/reference/performance.md has the method."""
 
 import compileall
 import re
@@ -21,7 +21,7 @@ from lab.waiting import wait_for
 from bench import cost, defaults, pacemaker
 from bench.contenders import PacemakerVms
 from bench.figures import Figure
-from bench.headlines import CPU, MEMORY, ONE_VM, TEN_VMS
+from bench.headlines import CPU, MEMORY, ONE_VM, TEN_VMS, WAKE_UPS
 from bench.peers import OURS, PACEMAKER, RELEASED, Progress, against, each_of
 from bench.vm_scene import VmWorld
 from bench.vms import ORDINARY
@@ -34,7 +34,6 @@ WARM_S = 120
 LOOKS = 10
 """The memory is the median of this many looks in a period."""
 NODES = {TEN_VMS: 3, ONE_VM: 2}
-WAKE_UPS = "wake-ups at rest"
 OF_COROSYNC = f"{CPU}, of which corosync"
 OF_LIBVIRTD = f"{CPU}, libvirtd beside that"
 UNITS = {CPU: "% of a core", OF_COROSYNC: "% of a core", OF_LIBVIRTD: "% of a core", WAKE_UPS: "a second", MEMORY: "MB"}

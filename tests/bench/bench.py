@@ -382,7 +382,7 @@ def check_recordable(parts: Mapping[str, Part], rounds: int | None, quick: bool)
     """Raise ValueError if `pages.record` would refuse the run after all its work."""
     if quick:
         raise ValueError("--quick only tests the bench, so it cannot be used with --record")
-    shown = {part for part, _ in pages.SHOWN} - set(pages.ONE_PERIOD)
+    shown = {part for part, _ in pages.SHOWN} - {pages.AT_REST}
     for name, part in parts.items():
         if name in shown and (part.rounds or rounds or pages.LEAST_ROUNDS) < pages.LEAST_ROUNDS:
             raise ValueError(f"{name} is shown in {pages.PAGE}: --record needs at least {pages.LEAST_ROUNDS} rounds")

@@ -1,4 +1,4 @@
-"""Clusters with the default settings, and the failover of a VM in them. docs/performance.md has the method."""
+"""Clusters with the default settings, and the failover of a VM in them. docs/reference/performance.md has the method."""
 
 import re
 import sys

@@ -235,7 +235,7 @@ def run(keep: bool, token: int | None) -> None:
         print(f"  scripts/lab exec {survivor.name} corolistener status    runs a command on {survivor.name}")
         print(f"  scripts/lab start {master.name}                       powers {master.name} on again")
         print("  scripts/lab down                           ends the cluster and the page")
-        print("docs/tutorial.md goes on from here.")
+        print("docs/guide/tutorial.md goes on from here.")
 
 
 def parser() -> argparse.ArgumentParser:

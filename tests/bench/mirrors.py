@@ -98,7 +98,7 @@ def percent_at_rest(node: Computer) -> float:
 
 
 def figures(rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
-    """docs/performance.md has the method."""
+    """Let one pair with qnetd fail over from a share without locks, and then from a mirror."""
     with MirrorRecipe() as rack:
         rack.form()
         plain = without_mirrors(rack, rounds)

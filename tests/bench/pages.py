@@ -1,4 +1,4 @@
-"""The tables of docs/performance.md and README.md, which are generated from the data file. Their text is written by hand."""
+"""The tables of performance.md and README.md, which are generated from the data file. Their text is written by hand."""
 
 import fcntl
 import re
@@ -7,73 +7,25 @@ from pathlib import Path
 
 from lab.machine import CHECKOUT
 
-from bench import place, storage, vms
+from bench import place
 from bench.figures import Row
-from bench.headlines import AT_REST, DEFAULTS, HEADLINES, RECIPE
-from bench.peers import (
-    CPU,
-    CUT,
-    FALSE,
-    FASTEST,
-    KEEPALIVED,
-    KILL,
-    MEMORY,
-    OURS,
-    PACEMAKER,
-    STOP,
-    VM,
-)
+from bench.headlines import AT_REST, CPU, DEFAULTS, HEADLINES, LAUNCH, RECIPE, TEN_VMS, WAKE_UPS
+from bench.peers import OURS, PACEMAKER
 from bench.place import Run
 
 Runs = Mapping[str, Run]
 Key = tuple[str, str]
 """A part, and the name of one of its figures."""
 
-PAGE, README = "docs/performance.md", "README.md"
+PAGE, README = "docs/reference/performance.md", "README.md"
 LEAST_ROUNDS = 5
-LOAD = "peers/load"
-ONE_PERIOD = (LOAD, AT_REST)
-"""These parts measure one long period, so they need no rounds."""
+"""AT_REST is exempt: its figures are means over one long period."""
 
-ALL, WITH_RING = (OURS, PACEMAKER, KEEPALIVED, FASTEST), (OURS, PACEMAKER)
-COMPARED = (
-    ("peers/vm", VM, WITH_RING),
-    ("peers/address", KILL, ALL),
-    ("peers/address", CUT, ALL),
-    ("peers/address", STOP, ALL),
-    ("peers/rest", MEMORY, ALL),
-    ("peers/rest", CPU, ALL),
-    ("peers/rest", f"its corosync: {MEMORY}", WITH_RING),
-    ("peers/rest", f"its corosync: {CPU}", WITH_RING),
-    (LOAD, FALSE.format(seconds=300), ALL),
-)
-"""The part, the row, and the programs that have a figure in it."""
-BY_DEFAULT = tuple((part, what, WITH_RING) for part in (DEFAULTS, AT_REST) for what in HEADLINES[part])
-OF_RECIPE = tuple((RECIPE, what) for what in HEADLINES[RECIPE])
-MANY_VMS = (
-    ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
-    ("loss", "a node is lost: 3000 VMs : 300 VMs"),
-    ("vms/moves", vms.AGAINST_VIRSH),
-    ("vms/suspend", vms.SUSPENDED),
-    ("vms/suspend", vms.SUSPENDED_BUSY),
-)
-OTHERS = (
-    ("vms/kill", "node killed, token 1000: SIGKILL → its VM runs elsewhere"),
-    ("state", "UEFI and TPM, on the share: SIGKILL → the VM runs elsewhere"),
-    ("state", "UEFI and TPM, copied: SIGKILL → the VM runs elsewhere"),
-    ("database", "master killed: quorum callback → database writable"),
-    ("list", "corolistener -l with a daemon"),
-    ("planner", "plan, mixed, 1000 nodes, 100000 VMs, 1000 lost"),
-    ("monitor", "web page, 64 nodes, 3000 VMs: first paint"),
-)
-STORAGES = {title: [(f"storage/{kind}", name) for name in storage.STEPS] for kind, title in storage.KINDS.items()}
-SHOWN = (
-    *((part, f"{what}: {program}") for part, what, programs in (*BY_DEFAULT, *COMPARED) for program in programs),
-    *OF_RECIPE,
-    *MANY_VMS,
-    *OTHERS,
-    *(key for keys in STORAGES.values() for key in keys),
-)
+PROGRAMS = (OURS, PACEMAKER)
+OF_RECIPE = (RECIPE, LAUNCH)
+COMPARED = tuple((part, what) for part in (DEFAULTS, AT_REST) for what in HEADLINES[part])
+DETAILS = ((AT_REST, f"{CPU}, of which corosync, {TEN_VMS}"), (AT_REST, f"{WAKE_UPS}, {TEN_VMS}"))
+SHOWN = (OF_RECIPE, *((part, f"{what}: {program}") for part, what in (*COMPARED, *DETAILS) for program in PROGRAMS))
 
 
 class RefusedError(Exception):
@@ -83,7 +35,7 @@ class RefusedError(Exception):
 def find(runs: Runs, key: Key) -> Row | None:
     """Return a recorded figure, or None if it is missing or has too few rounds for a page."""
     part, name = key
-    least = 1 if part in ONE_PERIOD else LEAST_ROUNDS
+    least = 1 if part == AT_REST else LEAST_ROUNDS
     rows = runs[part].figures if part in runs else []
     return next((row for row in rows if row.name == name and int(row.n) >= least), None)
 
@@ -93,32 +45,22 @@ def _table(heads: Sequence[str], rows: Sequence[Sequence[str]], numbers: range) 
     return "".join(f"| {' | '.join(row)} |\n" for row in (heads, rule, *rows))
 
 
-def compared(runs: Runs, wanted: Sequence[tuple[str, str, Sequence[str]]], programs: Sequence[str]) -> str:
-    """Return the medians, with a column for each program."""
+def compared(runs: Runs, wanted: Sequence[Key]) -> str:
+    """Return the medians, with a column for each program. A figure without a program in its name is ours."""
     rows = []
-    for part, what, _ in wanted:
-        found = [find(runs, (part, f"{what}: {program}")) for program in programs]
-        if ours := found[0]:
-            rows.append([f"{what} ({ours.unit})", *(each.median if each else "" for each in found)])
-    return _table(["", *programs], rows, range(1, len(programs) + 1))
+    for part, what in wanted:
+        ours = find(runs, (part, f"{what}: {OURS}")) or find(runs, (part, what))
+        theirs = find(runs, (part, f"{what}: {PACEMAKER}"))
+        if ours:
+            rows.append([f"{what} ({ours.unit})", ours.median, theirs.median if theirs else ""])
+    return _table(["", *PROGRAMS], rows, range(1, len(PROGRAMS) + 1))
 
 
-def listed(runs: Runs, keys: Sequence[Key]) -> str:
-    """Return a row for each figure, with its range."""
-    rows = []
-    for key in keys:
-        if row := find(runs, key):
-            rows.append([row.name, f"{row.median} {row.unit}", f"{row.min} to {row.max}"])
-        else:
-            rows.append([key[1], "not measured", ""])
-    return _table(["figure", "median", "range"], rows, range(1, 3))
-
-
-def storages(runs: Runs) -> str:
-    """Return the medians of each kind of storage that has enough rounds."""
-    found = {title: [row.median for key in keys if (row := find(runs, key))] for title, keys in STORAGES.items()}
-    rows = [[title, *medians] for title, medians in found.items() if medians]
-    return _table(["storage", *storage.STEPS], rows, range(1, len(storage.STEPS) + 1))
+def listed(runs: Runs, key: Key) -> str:
+    """Return a figure with its range."""
+    row = find(runs, key)
+    cells = [row.name, f"{row.median} {row.unit}", f"{row.min} to {row.max}"] if row else [key[1], "not measured", ""]
+    return _table(["figure", "median", "range"], [cells], range(1, 3))
 
 
 def origins(runs: Runs) -> str:
@@ -143,15 +85,11 @@ def put(text: str, heading: str, table: str) -> str:
 def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
     """Yield each page, and its text with the tables of these runs."""
     page = {
-        "The README's pair": listed(runs, OF_RECIPE),
-        "With the default settings": compared(runs, BY_DEFAULT, WITH_RING),
-        "Against Pacemaker and keepalived": compared(runs, COMPARED, ALL),
-        "Many VMs": listed(runs, MANY_VMS),
-        "A failover on real storage": storages(runs),
-        "Other figures": listed(runs, OTHERS),
+        "A failover": listed(runs, OF_RECIPE),
+        "Against Pacemaker": compared(runs, (*COMPARED, *DETAILS)),
         "Measure it yourself": origins(runs),
     }
-    readme = {"Figures": page["The README's pair"], "In the lab": page["With the default settings"]}
+    readme = {"Figures": compared(runs, (OF_RECIPE, *COMPARED))}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():

@@ -1,6 +1,11 @@
 """corolistener, Pacemaker and keepalived side by side: takeovers, the cost at rest, and false takeovers under load.
 
-docs/performance.md has the method.
+Each program has three nodes of its own, and all take turns in every round, with the same observers. corosync has the tuned
+timers. Pacemaker moves an IPaddr2 without fencing. keepalived has VRRP 3, waits for three missed adverts, and has no quorum.
+
+- A takeover lasts from the fault to the kernel's notification of the address on the next node, or to its first ARP.
+- The figures at rest are those of the median node, without VMs. `at_rest` has the cost of a node with VMs.
+- A false takeover is an address that appears on another node, while four busy loops for each core run at normal priority.
 """
 
 import contextlib

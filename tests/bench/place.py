@@ -19,7 +19,7 @@ QUIET = 0.7
 """If the load average of the last minute is below this, the machine is free. A lab alone causes about 0.2."""
 DATA = "tests/bench/figures.toml"
 HEAD = f"""\
-# Written by `scripts/bench --record PART`: the last run of each part. docs/performance.md shows a selection.
+# Written by `scripts/bench --record PART`: the last run of each part. docs/reference/performance.md shows a selection.
 # A figure is: {", ".join(Row._fields)}.
 """
 

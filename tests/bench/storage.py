@@ -69,7 +69,7 @@ STEPS = ("detection", "proof", "lock")
 
 
 def figures(kind: str, rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
-    """Measure the steps of a failover on one of KINDS, and the time until the launch. docs/performance.md has the method."""
+    """Measure the steps of a failover on one of KINDS, and the time until QEMU's launch."""
     taken = []
     progress(f"{KINDS[kind]}: the rack boots")
     with Recipe() if kind == "readme" else Rack(kind) as rack:

@@ -61,8 +61,7 @@ def test_a_part_replaces_only_its_own_figures(top: Path) -> None:
     assert place.read(top) == {**before, **new}
     page, readme = ((top / name).read_text() for name in (pages.PAGE, pages.README))
     assert all("| node killed → its VM runs (ms) | 7654 | 7654 |\n" in text for text in (page, readme))
-    table = pages.listed(measured("loss", 5), pages.MANY_VMS)
-    assert ": processor time | 7654 ms | 7654 to 7654 |\n" in table
+    assert " other host | 7654 ms | 7654 to 7654 |\n" in pages.listed(measured("storage/readme", 5), pages.OF_RECIPE)
     assert "| `peers/defaults` | abcd1234 | a machine |\n" in page
     assert "detail" not in page
     pages.record({"peers/defaults": before["peers/defaults"]._replace(figures=new["peers/defaults"].figures)}, top)
@@ -71,19 +70,19 @@ def test_a_part_replaces_only_its_own_figures(top: Path) -> None:
 
 def test_a_page_shows_no_figure_with_fewer_than_five_rounds(top: Path) -> None:
     before = place.read(top)
-    for part in ("peers/vm", "storage/ceph", "database"):
+    for part in ("peers/defaults", "storage/readme"):
         with pytest.raises(pages.RefusedError, match="needs 5 rounds"):
             pages.record(measured(part, 4), top)
         assert not any("7654" in text for _, text in pages.rendered(measured(part, 4)))
         assert any("7654" in text for _, text in pages.rendered(measured(part, 5)))
     assert place.read(top) == before
-    pages.record({**measured(pages.LOAD, 1), **measured("xapi", 1)}, top)
-    assert "in one period of 300 s of full load (ms) | 7654 |" in (top / pages.PAGE).read_text()
+    pages.record({**measured(pages.AT_REST, 1), **measured("xapi", 1)}, top)
+    assert "CPU at rest, ten VMs (ms) | 7654 |" in (top / pages.PAGE).read_text()
 
 
 def test_too_few_rounds_are_refused_before_the_run() -> None:
-    check_recordable(chosen(["storage", "xapi:1", "peers/load:1"]), None, quick=False)
-    for word, rounds, quick in (("storage:4", None, False), ("peers/vm", 1, False), ("xapi", None, True)):
+    check_recordable(chosen(["storage", "xapi:1", "peers/at-rest:1"]), None, quick=False)
+    for word, rounds, quick in (("storage:4", None, False), ("peers/defaults", 1, False), ("xapi", None, True)):
         with pytest.raises(ValueError, match="--record"):
             check_recordable(chosen([word]), rounds, quick)
 

@@ -70,7 +70,7 @@ def moves(rounds: int, progress: Progress) -> Iterator[Figure]:
 
 
 def suspends(rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure how soon a node without quorum has suspended its VMs. docs/performance.md has the method."""
+    """Measure how soon a node without quorum has suspended its VMs, by QEMU's times. That must fit into `grace_ms`."""
     with VmWorld(hook=True, **ORDINARY) as vm_world:
         names = vm_world.populate(vm_world.node(3), MANY)
         yield cut(SUSPENDED, vm_world, names, rounds, progress)
@@ -101,7 +101,10 @@ def killed(vm_world: VmWorld, profile: str, rounds: int, progress: Progress) -> 
 
 
 def many_lost(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure the loss of a node with many VMs, and the same starts by virsh. docs/performance.md has the method."""
+    """Measure the loss of a node with many VMs, and the same starts by virsh.
+
+    In the same round, two hosts without corolistener get as many VMs by `virsh define` and `start`, four at a time on each.
+    """
     first = []
     ours = []
     plain = []

@@ -135,7 +135,7 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
 
 
 def test_each_code_has_its_remedy_in_the_manual():
-    page = (Path(__file__).parents[2] / "docs/troubleshooting.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/reference/troubleshooting.md").read_text()
     table = page.partition("\n## Problems\n")[2].partition("\n## ")[0]
     rows = re.findall(r"^\| `([a-z-]+)` \| (\w+) \| .+ \| .+ \|$", table, re.MULTILINE)
     assert sorted(rows) == sorted((code, rule.level) for code, rule in RULES.items())

@@ -29,7 +29,23 @@ class Step(NamedTuple):
 
 def pages(top: Path = TOP) -> list[Path]:
     """Return the pages of a checkout, or of the package's directory of documents."""
-    return sorted([*top.glob("*.md"), *top.glob("docs/*.md")])
+    return sorted([*top.glob("*.md"), *top.glob("docs/**/*.md")])
+
+
+def named(name: str) -> list[Path]:
+    """Return the pages with this file name. A topic of the guide goes on in the reference, under the same name."""
+    return [page for page in pages() if page.name == name]
+
+
+def text_of(page: str) -> str:
+    """Return the text of all pages PAGE.md, with a form feed between two."""
+    return "\f".join(each.read_text(encoding="utf-8") for each in named(f"{page}.md"))
+
+
+def rules() -> list[str]:
+    """Return the numbers of the safety rules."""
+    text = "".join(page.read_text(encoding="utf-8") for page in TOP.glob("docs/internals/*.md"))
+    return re.findall(r"(?m)^### Rule (\d+): ", text)
 
 
 def prose(page: Path) -> str:
@@ -55,10 +71,10 @@ def broken_links(page: Path) -> list[str]:
 
 
 def section(page: str, heading: str) -> str:
-    """Return the text under a heading of docs/PAGE.md."""
-    _, found, rest = (TOP / f"docs/{page}.md").read_text(encoding="utf-8").partition(f"\n## {heading}\n")
-    assert found, f"docs/{page}.md has no section {heading!r}"
-    return rest.partition("\n## ")[0]
+    """Return the text under a heading of PAGE.md."""
+    _, found, rest = text_of(page).partition(f"\n## {heading}\n")
+    assert found, f"{page}.md has no section {heading!r}"
+    return re.split(r"\n## |\n\f", rest)[0]
 
 
 def steps_in(text: str) -> list[Step]:
@@ -92,8 +108,8 @@ def commands(page: str, heading: str) -> list[str]:
 
 
 def session(page: str) -> list[Step]:
-    """Return all commands of docs/PAGE.md."""
-    return steps_in((TOP / f"docs/{page}.md").read_text(encoding="utf-8"))
+    """Return all commands of PAGE.md."""
+    return steps_in(text_of(page))
 
 
 def lacking(shown: list[str], output: str) -> list[str]:

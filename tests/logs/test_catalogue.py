@@ -154,8 +154,8 @@ def test_what_costs_somebody_a_vm_is_a_warning() -> None:
 def test_the_pages_are_the_catalogue(tmp_path: Path) -> None:
     (tmp_path / "man").mkdir()
     pages.write(tmp_path)
-    for page in ("log.md", "man/corolistener-log.7"):
-        assert (ROOT / "docs" / page).read_text() == (tmp_path / page).read_text()
+    page = "man/corolistener-log.7"
+    assert (ROOT / "docs" / page).read_text() == (tmp_path / page).read_text()
 
 
 def test_a_node_that_becomes_eligible_is_called_so() -> None:

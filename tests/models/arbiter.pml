@@ -1,4 +1,4 @@
-/* The arbiter on the heartbeat disk (corolistener/core/disk/arbiter.py; docs/safety-rules.md).
+/* The arbiter on the heartbeat disk (corolistener/core/disk/arbiter.py; safety rule 29).
  *
  * The model has no clock: every step may be delayed for any time, which covers paused nodes and slow disks. A node may see
  * itself in any half at any moment, whatever the others see. A daemon may die at any moment, and its write may land later.

@@ -222,7 +222,7 @@ tests:
           - exp_labels: {cluster: c, severity: critical}
             exp_annotations:
               summary: "VMs of c that should run and do not: 2"
-              runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#a-vm-does-not-start
+              runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-vm-does-not-start
 
   - name: a cluster is left disarmed, and has no quorum for a while
     interval: 1m

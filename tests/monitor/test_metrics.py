@@ -192,10 +192,11 @@ def test_the_names_follow_the_conventions(complete: Metrics) -> None:
 def test_every_alert_is_tested_and_links_to_a_remedy() -> None:
     cases, rules = Path(__file__).with_name("alerts_test.yml"), prometheus.RULES.read_text()
     promtool("test", "rules", cases)
-    alerts, links = re.findall(r"- alert: (\w+)", rules), re.findall(r"runbook_url: \S+/docs/troubleshooting.md#(\S+)", rules)
+    alerts = re.findall(r"- alert: (\w+)", rules)
+    links = re.findall(r"runbook_url: \S+/(docs/\S+)#(\S+)", rules)
     assert set(alerts) == set(re.findall(r'alertname="(\w+)"', cases.read_text()))
     assert len(links) == len(alerts)
-    assert set(links) <= manual.anchors(manual.TOP / "docs/troubleshooting.md")
+    assert [anchor for page, anchor in links if anchor not in manual.anchors(manual.TOP / page)] == []
 
 
 def test_rules_and_manual_name_the_metrics_that_exist(complete: Metrics) -> None:

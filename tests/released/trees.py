@@ -16,7 +16,7 @@ RELEASES = sorted(each.parent.name for each in HERE.glob("*/ring.json"))
 
 def numbered_releases() -> list[str]:
     """Return the commits of the releases that have a version, oldest first."""
-    page = (CHECKOUT / "docs/compatibility.md").read_text(encoding="utf-8")
+    page = (CHECKOUT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
     return re.findall(r"(?m)^\| [\d.]+, commit `(\w+)`", page)
 
 

@@ -17,6 +17,7 @@ from xml.etree import ElementTree
 
 import pytest
 from gate import TESTS
+from lab import manual
 
 TOP = TESTS.parent
 TABLE = tomllib.loads(Path(__file__).with_name("table.toml").read_text())
@@ -53,7 +54,7 @@ def python(top, *words):
 
 
 def test_every_rule_has_a_sabotage_or_needs_none():
-    rules = re.findall(r"^### Rule (\d+)$", (TOP / "docs/safety-rules.md").read_text(), re.MULTILINE)
+    rules = manual.rules()
     assert sorted([*TABLE, *OTHER_RULES]) == sorted([*rules, "argument", "database", "checkers"])
 
 

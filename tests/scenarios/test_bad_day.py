@@ -1,4 +1,4 @@
-"""Ordinary events (safety.md, "What ordinary events can cost"), on every kind of cluster and with every means of fencing.
+"""Ordinary events (limits.md, "What ordinary events can cost"), on every kind of cluster and with every means of fencing.
 
 Beside the checkers, each test looks at the simulated machines. The gate plays each story once, and the kinds of cluster and
 the means take turns. The stories in outages and the aim `site` play more.

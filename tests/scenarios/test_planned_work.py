@@ -74,7 +74,7 @@ def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: 
 
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_drain_stays_live_if_the_source_restarts_meanwhile(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This holds only with timely events. Late ones can cost a reboot (safety.md, "Known gaps")."""
+    """This holds only with timely events. Late ones can cost a reboot (limits.md, "Known gaps")."""
     monkeypatch.undo()
     commands = ["order n1 maintenance n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000"]
     test_a_drain_stays_live_across_a_restart_on_the_source(seed, commands)

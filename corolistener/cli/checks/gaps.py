@@ -1,4 +1,4 @@
-"""Warns of this host's settings that weaken a proof (safety.md#what-can-lose-data-or-run-a-vm-twice).
+"""Warns of this host's settings that weaken a proof (limits.md#what-can-lose-data-or-run-a-vm-twice).
 
 The VMs do fail over. So the warnings have no code, and cause no mail, and no `no` of `plan`.
 """

@@ -238,7 +238,7 @@ def _witness(found: Found) -> Iterator[Finding]:
         return
     targets = located({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_s() / 2)
     if unknown := [name for name, addresses in targets.items() if not addresses]:
-        mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/fencing.md)"
+        mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/reference/fencing.md)"
         yield Finding(WARNING, "witness", f"this node cannot ping {_some(unknown)}, for lack of an address: {mend}")
     else:
         yield Finding(OK, "witness", "every running VM has an address")

@@ -1,4 +1,4 @@
-"""Checks that exactly one of VMmanager and corolistener relocates VMs (docs/vmmanager.md)."""
+"""Checks that exactly one of VMmanager and corolistener relocates VMs (docs/coming-from/vmmanager.md)."""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Finds whether libvirt would migrate from one member to another (design.md#migration-probe)."""
+"""Finds whether libvirt would migrate from one member to another (moves.md#migration-probe)."""
 
 import os
 import time

@@ -185,7 +185,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if added and alone:
         return _add(args, found, present, _with_watchdog(wanted._replace(settings=added | for_mirrors), found))
     if added:
-        complain(f"the cluster has other nodes, so {_shown(added)} is not applied: install.md has the steps by hand")
+        complain(f"the cluster has other nodes, so {_shown(added)} is not applied: see docs/reference/install.md")
     if for_mirrors or mirroring.is_unfinished(args, found):
         return _add_mirrors(args, found, present, wanted)
     return _resume(args, found, present)

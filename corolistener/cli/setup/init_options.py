@@ -48,7 +48,8 @@ def arguments(parser: Parser) -> None:
         "--unit", help="the systemd unit that runs only on the master (default: VMmanager if it is installed, else 'none')"
     )
     service.add_argument("--hook", metavar="PROGRAM", help="a program that controls the service, instead of a unit")
-    parser.add_argument("--timers", choices=tuple(TIMERS), help="tuned: detect a lost node in 0.2 s, not 2 s; see fencing.md")
+    timers = "tuned: detect a lost node in 0.2 s, not 2 s; see docs/reference/fencing.md"
+    parser.add_argument("--timers", choices=tuple(TIMERS), help=timers)
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
     mirror = "with --vms: the local volume group for disks that are mirrored between two hosts"

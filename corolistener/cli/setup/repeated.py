@@ -28,7 +28,7 @@ def judge(args: argparse.Namespace, found: Settings, facts: Facts, added: Mappin
     if args.timers:
         example = read_facts(parse(Path(shipped(TIMERS[args.timers])).read_bytes()))
         if example.effective_token_ms != facts.effective_token_ms:
-            complain("--timers is not applied, because the cluster exists: fencing.md says how to change its timers")
+            complain("--timers is not applied, because the cluster exists: docs/reference/fencing.md says how to change them")
     if args.qdevice and not facts.qdevice:
         mend = f"with two nodes, `corolistener config qdevice {args.qdevice} --no-tls` adds it"
         complain(f"--qdevice is not applied, because the cluster exists: {mend}")

@@ -1,4 +1,5 @@
-"""`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run (design.md#rotation)."""
+"""`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run
+(configuration.md#rotation)."""
 
 import argparse
 import time

@@ -166,7 +166,8 @@ def _disconnects_agents(s: ConfigurationScope, cluster: Cluster) -> str:
 
 
 def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
-    """Return the total change of votes that the new file makes, counting only nodes in both nodelists (design.md#votes)."""
+    """Return the total change of votes that the new file makes, counting only nodes in both nodelists
+    (configuration.md#votes)."""
     before = {entry.id: entry.votes for entry in s.in_force.nodes}
     return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 

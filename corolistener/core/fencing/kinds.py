@@ -1,7 +1,7 @@
 """The kinds of proof that a lost node runs nothing. Each kind is a class in KINDS. Rules: safety.md, "The argument", 5.
 
 A new kind needs a value in `ProofKind` and a class here. If the kind depends on an observation, the core must also pass the
-observation to `Fencing.observed`. A member with an older version stores and accepts proofs of unknown kinds (design.md#rows).
+observation to `Fencing.observed`. A member with an older version stores and accepts proofs of unknown kinds (ledger.md#rows).
 """
 
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
@@ -25,7 +25,7 @@ class Proof:
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
         """Return how long (ms) after a node's loss this proof becomes valid by timeout alone; None if it has no timeout.
 
-        The lost node uses the same timeout to decide when to destroy its suspended instances (design.md#image-locks).
+        The lost node uses the same timeout to decide when to destroy its suspended instances (heartbeat-disk.md#image-locks).
         """
         return None
 

@@ -1,4 +1,4 @@
-"""The VM witness: before a lost node is fenced, every member pings the node's VMs (docs/fencing.md#the-vm-witness).
+"""The VM witness: before a lost node is fenced, every member pings the node's VMs (docs/reference/fencing.md#the-vm-witness).
 
 An answer holds the fence agents back, for at most `witness_hold_ms`. Silence proves nothing, so no other decision reads the
 answers. Proofs that need no agent do not wait, and neither does an operator's request to fence.

@@ -1,4 +1,4 @@
-"""Compares the definitions on this node's disk with the ledger, again and again (safety.md, "Definitions").
+"""Compares the definitions on this node's disk with the ledger, again and again (ledger.md, "Definitions").
 
 Only a sweep deletes definitions. The core first forgets all that the sweep may delete, so it never counts on a deleted file. A
 forgotten definition that is needed again is stored and sent like a new one.

@@ -1,4 +1,4 @@
-"""Decides whether the service (the VM manager) or the planner relocates the VMs of lost nodes (docs/vmmanager.md).
+"""Decides whether the service (the VM manager) or the planner relocates the VMs of lost nodes (docs/coming-from/vmmanager.md).
 
 With `[service] relocate`, the master does not plan relocations. The manager chooses the new nodes, in two ways. If it starts
 without the relocated lock, it starts the VMs of lost nodes with libvirt, whose hook asks the daemon. And while VMs of nodes
@@ -6,7 +6,7 @@ with a proof are left, the master passes them to the hook `relocate`. Each start
 checks as usual.
 
 The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs
-(design.md#delegation).
+(master.md#delegation).
 """
 
 from corolistener.core.fencing import proofs

@@ -4,7 +4,7 @@ Suppose that two nodes reach a third node, but not each other. Each of the two n
 node and without the other node. In a test with corosync 3.1.7, the third node was in a ring for only 2 of 45 seconds. So no
 node keeps a lease, and all VMs are suspended. A node without a lease therefore learns which links work (`LinksSurveyed`). All
 nodes compute the same stable ring from the links. A node outside this ring stops its own corosync. The node starts corosync
-again when its links allow it to join the ring, or when the other nodes need its votes for quorum (design.md#links).
+again when its links allow it to join the ring, or when the other nodes need its votes for quorum (lease.md#links).
 """
 
 from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring

@@ -358,7 +358,7 @@ class Group:
         return [self._round_ends(hello_ms), *(Instant(since + hello_ms) for since in self.spoke.values())]
 
     def _round_ends(self, hello_ms: int) -> Instant:
-        """Return when a missing Hello is overdue. corosync may have held all of them back (design.md#synchronisation)."""
+        """Return when a missing Hello is overdue. corosync may have held all of them back (lease.md#synchronisation)."""
         return Instant(max(self.round_since + hello_ms, self.own_hello_at + hello_ms // 4))
 
     def silences(self, lease_ms: int, last: Instant) -> list[Instant]:

@@ -4,7 +4,7 @@ At a reload, every node reads its own file and announces its expected votes, but
 Only such an announcement can lower the quorum threshold. While the nodes have different files, their announcements can race.
 For example, all nodes can end up expecting 3 votes while quorum still needs 4. Later reloads do not correct this, because no
 number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects
-(design.md#recount). core/model/quorum checks for a majority of all votes.
+(lease.md#recount). core/model/quorum checks for a majority of all votes.
 
 While nodes are out of sync, the ledger decides (core/membership/votes). votequorum forgets a lowered number at every reload and
 restart, so the daemon does not depend on it. It lowers the number only for corosync's other clients (safety rule 30).

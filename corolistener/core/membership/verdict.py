@@ -1,4 +1,4 @@
-"""May this side of the cluster act? The decision, `plan` and every view ask these functions (safety.md#the-verdict).
+"""May this side of the cluster act? The decision, `plan` and every view ask these functions (lease.md#the-verdict).
 
 The rooms keep the facts. `plan` passes the same facts, less the lost nodes. Each function is a table: its first match decides.
 """

@@ -158,7 +158,7 @@ SEND_MOST_MS = 1000
 FEED_MOST_MS = 500
 """The longest time between two feeds. A restart of the daemon has the rest of the watchdog's timeout."""
 LEASE_SLACK_MS = 500
-"""The shortest lease is the time for one membership change, two heartbeats, and this margin (docs/safety.md, "The numbers")."""
+"""The shortest lease is the time for one membership change, two heartbeats, and this margin (proofs.md, "The numbers")."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 The fields of a ledger row never change. An older daemon would drop a new field. Two ledgers with the same version could then
 have different content. New data goes into `later`, by name, or into a row of another kind (`Extra`). An older daemon stores and
-forwards such data without interpreting it (design.md#rows).
+forwards such data without interpreting it (ledger.md#rows).
 """
 
 from collections.abc import Collection

@@ -1,4 +1,4 @@
-"""Protocol levels: numbers that show which data the daemons of different versions understand (design.md#levels).
+"""Protocol levels: numbers that show which data the daemons of different versions understand (ledger.md#levels).
 
 A new version needs the next level if it writes data that older daemons cannot use. That version raises `PROTOCOL`, adds a
 constant `..._SINCE` here, and writes the new data only if the level of the view is at least that constant (`Group.level`).

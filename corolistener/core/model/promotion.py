@@ -1,4 +1,4 @@
-"""Decides whether a master's PostgreSQL server may become the primary (docs/database.md, "Which server is promoted").
+"""Decides whether a master's PostgreSQL server may become the primary (docs/reference/database.md, "Which server is promoted").
 
 The rule needs the positions of all servers after the former primary has stopped. The database hook reads them and calls
 `decide`, because a round trip through the daemon would double the time of a promotion. The simulator does the same.

@@ -1,4 +1,4 @@
-"""Which requests about a VM are refused in which state of the VM and of its node (docs/vms.md, "Commands and states").
+"""Which requests about a VM are refused in which state of the VM and of its node (vms.md, "Commands and states").
 
 Every such request passes here before anything changes. What depends on its arguments, such as room on a target, is checked
 where the request is carried out.

@@ -1,4 +1,4 @@
-"""A snapshot of the nodes and VMs, for plans about future losses (design.md#tolerance).
+"""A snapshot of the nodes and VMs, for plans about future losses (planner.md#tolerance).
 
 The snapshot shows the cluster as it will be when the moves and drains in progress have ended. It is plain data, so a client can
 search it without taking the daemon's time.

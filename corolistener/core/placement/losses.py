@@ -1,4 +1,4 @@
-"""Whether the planner would find a node for every VM after the loss of any N nodes (design.md#tolerance).
+"""Whether the planner would find a node for every VM after the loss of any N nodes (planner.md#tolerance).
 
 Nodes may be lost at once or one after another, and the proofs about nodes that are lost at once may come in any order. The
 planner decides differently in each case. All cases are tried if that is affordable; otherwise core/placement/reserve decides.

@@ -1,4 +1,4 @@
-"""The messages and the state of `corolistener drill` (design.md#drill)."""
+"""The messages and the state of `corolistener drill` (proofs.md#drill)."""
 
 from dataclasses import dataclass
 

@@ -2,7 +2,7 @@
 
 A move is stored in the VM's ledger row (`to`). During the move, neither node starts or resumes the VM on its own. The master
 ends the move only when it has reports from both nodes, or a proof that a lost node runs nothing. So a move survives a change of
-master, a daemon restart, and a migration that fails half-way on either side. Rules: safety.md, "Moves".
+master, a daemon restart, and a migration that fails half-way on either side. Rules: moves.md, "Moves".
 """
 
 from collections.abc import Sequence

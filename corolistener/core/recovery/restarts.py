@@ -1,4 +1,4 @@
-"""Where a VM may boot after a move in which its memory was lost (safety.md, "Moves").
+"""Where a VM may boot after a move in which its memory was lost (moves.md, "Moves").
 
 The planner gives no other node a VM with data that only its node has (`needs.own`). But it has chosen the target of a move
 earlier, and perhaps for a live migration, which would have carried that data.

@@ -1,4 +1,4 @@
-"""The guarantee of `[vms] tolerate`: whether a start, a move or a maintenance would give it up (design.md#tolerance)."""
+"""The guarantee of `[vms] tolerate`: whether a start, a move or a maintenance would give it up (planner.md#tolerance)."""
 
 from dataclasses import replace
 

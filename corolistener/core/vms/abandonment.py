@@ -1,4 +1,4 @@
-"""When a node without a lease gives up its suspended instances (design.md#image-locks; safety rule 28).
+"""When a node without a lease gives up its suspended instances (heartbeat-disk.md#image-locks; safety rule 28).
 
 Safety never needs this, because a node that returns compares with the ledger before it resumes. So the node waits for evidence
 that other nodes run its VMs. A timer replaces the evidence only to free an image lock that they may be waiting for.

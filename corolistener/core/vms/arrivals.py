@@ -1,4 +1,4 @@
-"""A live migration leaves the VM suspended on its target. Only the target's daemon resumes it (safety.md, "Moves").
+"""A live migration leaves the VM suspended on its target. Only the target's daemon resumes it (moves.md, "Moves").
 
 The hypervisors transfer a VM without the daemons. It can arrive late, on a node that has no daemon or counts as switched off.
 """

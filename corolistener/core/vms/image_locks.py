@@ -1,7 +1,7 @@
 """Locks on the disks of VMs.
 
 A leaving node destroys its suspended instances if other nodes need their locks (safety rule 8). The locks of a dead node stay
-with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks (design.md#image-locks).
+with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks (heartbeat-disk.md#image-locks).
 """
 
 from corolistener.core.fencing import schedule

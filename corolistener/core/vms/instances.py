@@ -93,7 +93,7 @@ class Instances:
     looked: Memo = field(default_factory=Memo)
     """The inputs of the last reconcile pass."""
     swept: Memo = field(default_factory=Memo)
-    """The inputs of the last reconcile pass that examined all instances (design.md#bursts)."""
+    """The inputs of the last reconcile pass that examined all instances (daemon.md#bursts)."""
     explained: int = -1
     """The part of `turn` that this pass has seen, or that concerns only `restless`. Any other increase concerns all."""
     restless: set[VmName] = field(default_factory=set)

@@ -1,4 +1,4 @@
-"""The table that ends every live move, from one value for each side (safety.md, "Moves").
+"""The table that ends every live move, from one value for each side (moves.md, "Moves").
 
 The values come from the members' reports, so the master and both nodes of the move read the same table.
 """

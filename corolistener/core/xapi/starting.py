@@ -1,4 +1,4 @@
-"""The start of a host: when it may form or join the liveset, when it is online, and why it fails (docs/xapi.md, "Starting")."""
+"""The start of a host: when it may form or join the liveset, when it is online, and why it fails (xapi.md, "Starting")."""
 
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter

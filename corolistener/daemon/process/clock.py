@@ -1,4 +1,4 @@
-"""The daemon's only clock: CLOCK_BOOTTIME in ms, which also runs during system suspend (docs/safety.md, "What is assumed")."""
+"""The daemon's only clock: CLOCK_BOOTTIME in ms, which also runs during system suspend (safety.md, "What is assumed")."""
 
 import time
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Starts, asks and ends the holder, a process that keeps an armed watchdog open (design.md#watchdog).
+"""Starts, asks and ends the holder, a process that keeps an armed watchdog open (watchdog.md#choices).
 
 The last close of the device feeds it, and systemd closes its store when the unit stops or fails. The reset would then come
 after the other nodes have their proof. This module imports no other library, so it works when the daemon's imports fail.

@@ -1,1 +1,1 @@
-"""The services for local programs: events, ports, barriers, the quorum device and notify.d (docs/client.md)."""
+"""The services for local programs: events, ports, barriers, the quorum device and notify.d (docs/reference/client.md)."""

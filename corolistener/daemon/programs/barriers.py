@@ -1,4 +1,4 @@
-"""The request `barrier`: programs on several nodes wait for each other (docs/client.md)."""
+"""The request `barrier`: programs on several nodes wait for each other (docs/reference/client.md)."""
 
 import asyncio
 import itertools

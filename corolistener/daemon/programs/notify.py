@@ -1,4 +1,4 @@
-"""Runs the programs in notify.d for each event, one at a time (docs/client.md). The programs never delay the core."""
+"""Runs the programs in notify.d for each event, one at a time (docs/reference/client.md). The programs never delay the core."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""The diagnosis of `corolistener status`, made inside the daemon for its notifications (design.md#notifications).
+"""The diagnosis of `corolistener status`, made inside the daemon for its notifications (diagnosis.md#notifications).
 
 A thread asks the daemon through the control socket, so the limits on the loop's time for clients apply. The search for the
 worst loss can take seconds. So a process makes it, `corolistener notify tolerance`, and only when the layout has changed.

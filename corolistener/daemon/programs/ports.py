@@ -1,4 +1,4 @@
-"""Handles the messages that local programs send to ports, and `bind`, `unbind`, `listeners` and `flush` (docs/client.md)."""
+"""Handles the messages that local programs send to ports, and `bind`, `unbind`, `listeners` and `flush` (client.md)."""
 
 import asyncio
 from collections import Counter

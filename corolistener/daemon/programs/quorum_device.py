@@ -1,4 +1,4 @@
-"""Requests that let a program act as this node's quorum device, through votequorum's qdevice calls (docs/client.md)."""
+"""Requests that let a program act as this node's quorum device, through votequorum's qdevice calls (client.md)."""
 
 import asyncio
 import contextlib

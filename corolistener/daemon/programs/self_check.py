@@ -1,4 +1,5 @@
-"""Runs `corolistener check` regularly, as a process of its own, and gives its findings to the core (design.md#self-check)."""
+"""Runs `corolistener check` regularly, as a process of its own, and gives its findings to the core
+(diagnosis.md#self-check)."""
 
 import asyncio
 import os

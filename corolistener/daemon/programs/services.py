@@ -53,7 +53,7 @@ class Services:
 
 
 def events(old: Outlook, new: Outlook) -> Iterator[Frame]:
-    """Yield the events for subscribers (docs/client.md)."""
+    """Yield the events for subscribers (docs/reference/client.md)."""
     if (old.ring, old.quorate, old.members, old.disallowed) != (new.ring, new.quorate, new.members, new.disallowed):
         yield {
             "event": "STATECHANGE",

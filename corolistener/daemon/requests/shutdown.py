@@ -1,6 +1,6 @@
 """The staged shutdown of this node: local programs vote, the node leaves gracefully, and corosync stops.
 
-A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: docs/cman.md and design.md#shutdown.
+A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: cman.md and leaving.md#shutdown.
 """
 
 import asyncio

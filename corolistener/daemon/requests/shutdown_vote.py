@@ -1,4 +1,4 @@
-"""Lets local programs vote on a shutdown of this node. The rules are in docs/cman.md, "Staged shutdown"."""
+"""Lets local programs vote on a shutdown of this node. The rules are in docs/coming-from/cman.md, "Staged shutdown"."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Holds back this process's requests while corosync synchronises a new ring (design.md#synchronisation)."""
+"""Holds back this process's requests while corosync synchronises a new ring (lease.md#synchronisation)."""
 
 import threading
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Rules for ordering the node's addresses so that the cloud IP is not used as a source address (design.md#cloud-ip).
+"""Rules for ordering the node's addresses so that the cloud IP is not used as a source address (master.md#cloud-ip).
 
 Linux takes the source address of an IPv4 connection from the matching subnet route. That source is the address for which the
 kernel created the route. If no such route matches, Linux uses the first address of the device. If a device has two addresses in

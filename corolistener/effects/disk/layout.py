@@ -1,4 +1,4 @@
-"""The position and the content of each cell of the heartbeat disk (design.md#cells).
+"""The position and the content of each cell of the heartbeat disk (heartbeat-disk.md#cells).
 
 A write that has failed can land at any later time, and a write can be torn. So a node's record, and the table of slots, have
 COPIES cells. The writer updates them one after the other and stops at the first failure. Readers take the newest intact copy.

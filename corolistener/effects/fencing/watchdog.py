@@ -1,4 +1,4 @@
-"""The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/safety.md).
+"""The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/internals/safety.md).
 
 - The daemon feeds only for FeedWatchdog and disarms only for DisarmWatchdog or SwitchWatchdog, because the other nodes
   rely on this node being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a

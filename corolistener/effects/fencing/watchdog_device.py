@@ -52,7 +52,7 @@ from corolistener.effects.fencing.watchdog_ioctls import (
 from corolistener.errors import EffectError
 
 TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
-"""The identities of the watchdogs that may reset the machine only when their timer has run out twice (docs/fencing.md)."""
+"""The identities of the watchdogs that may reset the machine only when their timer has run out twice (fencing.md)."""
 AMT = "iamt_wdt"
 """The identity of mei_wdt, which only raises an alarm. Older kernels do not show that option in sysfs."""
 IDENTITIES = {"softdog": "Software Watchdog"}

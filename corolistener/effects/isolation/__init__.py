@@ -1,1 +1,1 @@
-"""Freezes VMs, blocks this machine's traffic to NFS servers, and ends the locks of dead nodes (design.md#isolation)."""
+"""Freezes VMs, blocks this machine's traffic to NFS servers, and ends the locks of dead nodes (isolation.md#choices)."""

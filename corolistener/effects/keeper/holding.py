@@ -137,7 +137,7 @@ class Turns:
         return self._pause_ms(now)
 
     def _look_at_daemons(self, events: list[cpg.Value]) -> None:
-        """Ask only when a beat of this keeper is back, because corosync hardly synchronises then (design.md#synchronisation).
+        """Ask only when a beat of this keeper is back, because corosync hardly synchronises then (lease.md#synchronisation).
 
         That is enough: an older daemon that joins later counts its timeouts from after the sending of that beat.
         """

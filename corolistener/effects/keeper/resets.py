@@ -1,4 +1,4 @@
-"""When the watchdog resets this host, and the note by which the next boot knows that it did (design.md#incidents).
+"""When the watchdog resets this host, and the note by which the next boot knows that it did (diagnosis.md#incidents).
 
 Many drivers cannot report a reset. So the keeper stores a note just before the reset is due, and removes it if the host lives
 on. A host that loses its power, or that an agent switches off earlier, leaves no note.

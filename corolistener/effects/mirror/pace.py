@@ -1,4 +1,4 @@
-"""Divides `vms.resync_bandwidth_mib` among the resyncs and verifies of this host (design.md#drbd).
+"""Divides `vms.resync_bandwidth_mib` among the resyncs and verifies of this host (mirroring.md#drbd).
 
 DRBD 8.4 copies a mirror's rates to the peer at each change, and the hosts swap them when they connect. So the rates are read
 back, and never assumed. A host lowers a rate whenever it exceeds the share, but raises it only once for each new share. Two

@@ -1,4 +1,4 @@
-"""The configuration of one mirror for drbdadm (design.md#drbd)."""
+"""The configuration of one mirror for drbdadm (mirroring.md#drbd)."""
 
 import hmac
 import shlex

@@ -268,7 +268,7 @@ class Steps:
         await self._watch.volumes.read(row)
 
     async def verify(self, row: Mirror, offset: int) -> None:
-        """The hash is set on the live connection, and the peer adopts it (design.md#drbd)."""
+        """The hash is set on the live connection, and the peer adopts it (mirroring.md#drbd)."""
         if is_nine():
             raise failure("only DRBD 8.4 is scrubbed")
         await self._await_verify(row)  # an earlier daemon may have begun a slice

@@ -1,4 +1,4 @@
-"""Makes, extends, reads and deletes the volumes of mirrors (design.md#drbd). All methods raise EffectError and OSError."""
+"""Makes, extends, reads and deletes the volumes of mirrors (mirroring.md#drbd). All methods raise EffectError and OSError."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Tells whether a node is still heard on its links, to check a fence agent (design.md#hearing-a-fenced-node)."""
+"""Tells whether a node is still heard on its links, to check a fence agent (proofs.md#hearing-a-fenced-node)."""
 
 import math
 import time

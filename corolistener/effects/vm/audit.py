@@ -26,7 +26,7 @@ DAC = "seclabel[@model='dac']"
 
 
 class Risk(enum.Enum):
-    """A setting of a disk by which a failover can damage it (safety.md#what-can-lose-data-or-run-a-vm-twice)."""
+    """A setting of a disk by which a failover can damage it (limits.md#what-can-lose-data-or-run-a-vm-twice)."""
 
     IO_URING = enum.auto()
     OWN_CLIENT = enum.auto()

@@ -120,7 +120,7 @@ def written_disks(text: bytes, pools: Mapping[str, str]) -> list[str]:
 
 
 def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str], mirrored: bool = False) -> frozenset[str]:
-    """Return the declared storages without locks between nodes (design.md#image-locks). In doubt, a storage locks.
+    """Return the declared storages without locks between nodes (heartbeat-disk.md#image-locks). In doubt, a storage locks.
 
     Only local files are read, so nothing hangs with a storage. `mirrored`: True if the cluster uses mirrors.
     """

@@ -1,4 +1,4 @@
-"""The state file: a header, one slot for each host, and a heartbeat disk if it fits (docs/xapi.md, "The state file").
+"""The state file: a header, one slot for each host, and a heartbeat disk if it fits (xapi.md, "The state file").
 
 Only `ha_set_pool_state` writes the header, and only a host writes its slot. So no late write of a daemon can undo INVALID.
 """

@@ -1,4 +1,4 @@
-"""Keeps the disks of a VM open to QEMU's user (safety rule 8; design.md#owners-of-images).
+"""Keeps the disks of a VM open to QEMU's user (safety rule 8; late-writes.md#owners-of-images).
 
 When an instance ends, libvirt gives its images to root, although the VM may run on another node. An NFS server then refuses
 that guest's writes. libvirt does it between the hook's calls `stopped` and `release`, and passes over a read-only file. So each

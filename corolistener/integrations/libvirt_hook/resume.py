@@ -1,4 +1,4 @@
-"""Refuses an incoming migration whose QEMU could not write to its disks (safety rule 54; design.md#write-access-of-a-target).
+"""Refuses an incoming migration whose QEMU could not write to its disks (safety rule 54; moves.md#write-access-of-a-target).
 
 QEMU opens its images for writing only at the resume, when the source can no longer take the guest back. libvirt calls the hook
 with `started` after it has labelled the disks, and before the source sends a page. A failure then costs nothing.

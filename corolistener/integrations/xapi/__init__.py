@@ -1,1 +1,1 @@
-"""The programs that xapi runs from its directory of cluster stacks (docs/xapi.md)."""
+"""The programs that xapi runs from its directory of cluster stacks (docs/coming-from/xapi.md)."""

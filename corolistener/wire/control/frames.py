@@ -17,7 +17,7 @@ after that error, because the start of the next frame is unknown.
 The manual page corolistener-json(7) lists the verbs with their sockets, arguments and answers. Nodes are given by id. Keys are
 stable, and newer versions may add keys. The client library completes the answers of an older daemon (wire/control/older).
 
-An event is a frame without an id: {"event": "MASTER", "node": 2}. docs/client.md lists the events. The messages for a bound
+An event is a frame without an id: {"event": "MASTER", "node": 2}. client.md lists the events. The messages for a bound
 port arrive as {"event": "MESSAGES", "port": PORT, "node": ID, "uid": UID, "data": [BASE64, ...]}.
 
 A message is a frame without an id, and has no answer: {"send": PORT, "data": BASE64, "node": ID or null}. If the daemon refuses

@@ -1,4 +1,4 @@
-"""Parses the requests of local programs for ports, barriers and the quorum device (docs/client.md)."""
+"""Parses the requests of local programs for ports, barriers and the quorum device (docs/reference/client.md)."""
 
 from typing import Annotated
 

@@ -21,7 +21,7 @@ from corolistener.settings.schema import Cluster, Settings, Vms
 from .test_check import CONF, found
 
 TOP = Path(__file__).resolve().parents[3]
-MAN, PAGE = TOP / "docs/man/corolistener.8", TOP / "docs/install.md"
+MAN, PAGE = TOP / "docs/man/corolistener.8", TOP / "docs/guide/install.md"
 HERE, OTHER = "127.0.0.1", "127.0.0.4"
 PAIR = CONF[: CONF.index("\tnode {\n\t\tring0_addr: 203.0.113.8")].replace("203.0.113.4", OTHER) + "}\n"
 

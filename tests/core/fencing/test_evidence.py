@@ -32,7 +32,7 @@ def loss(known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclus
 
 
 def test_nothing_is_subtracted_from_the_deadline() -> None:
-    assert deadline_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130, "the example in docs/safety.md"
+    assert deadline_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130
     assert deadline_ms(ProofKind.WATCHDOG, UNARMED, TIMING) is None
     assert deadline_ms(ProofKind.SUSPEND, UNARMED, TIMING) == 8_130
     assert deadline_ms(ProofKind.AGENT, ARMED, TIMING) is None

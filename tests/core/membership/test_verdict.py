@@ -64,7 +64,9 @@ def test_the_first_proof_about_each_node_counts():
 
 
 def test_the_manual_has_every_reason():
-    table = (Path(__file__).parents[3] / "docs/safety.md").read_text().partition("## The verdict")[2].partition("\n## ")[0]
+    table = (
+        (Path(__file__).parents[3] / "docs/internals/lease.md").read_text().partition("## The verdict")[2].partition("\n## ")[0]
+    )
     assert set(re.findall(r"^\| `([a-z-]+)` \|", table, re.MULTILINE)) == {each.value for each in (*Wait, *Need)}
 
 

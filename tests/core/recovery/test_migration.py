@@ -1,4 +1,4 @@
-"""Tests how a VM move ends: with up-to-date reports from both nodes, or with a proof (docs/safety.md, "Moves")."""
+"""Tests how a VM move ends: with up-to-date reports from both nodes, or with a proof (docs/internals/moves.md, "Moves")."""
 
 from dataclasses import replace
 

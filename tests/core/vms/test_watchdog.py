@@ -36,7 +36,7 @@ def test_no_other_reason_for_a_reset_hides_that_the_vms_need_an_isolation():
 
 def test_each_answer_has_facts_a_text_and_a_row_in_the_manual():
     answers = {*Idle, *Feed, *Starve}
-    manual = (Path(__file__).parents[3] / "docs/safety.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/internals/watchdog.md").read_text()
     rows = re.findall(r"^\| `(\S+)` \|.*\| (idle|feed|starve) \|$", manual, re.MULTILINE)
     assert set(map(needs.of, HOSTS)) == answers
     assert watchdog_text.WHY.keys() == {"stopped", *(each.value for each in answers)}

@@ -1,4 +1,4 @@
-"""Every request on both sockets, as root and as another user, against the table in docs/client.md."""
+"""Every request on both sockets, as root and as another user, against the table in docs/reference/client.md."""
 
 import os
 import re
@@ -11,7 +11,7 @@ from fuzz.asker import Readers
 from corolistener.wire.control.frames import ADMIN, CLIENT, Decoder, encode
 from daemon.serving import VERBS, Told, serving
 
-MANUAL = (Path(__file__).parents[3] / "docs/client.md").read_text()
+MANUAL = (Path(__file__).parents[3] / "docs/reference/client.md").read_text()
 BOTH, CLIENT_ONLY = (set(re.findall("`(.*?)`", re.findall(rf"\n\| {row} \|.*", MANUAL)[0])) for row in ("both", "client"))
 
 

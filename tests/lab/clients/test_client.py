@@ -18,7 +18,7 @@ from lab.conftest import MakeCluster, raise_cluster
 from lab.stories import CALM, FENCING, PATIENT, QUICK, noted, settled
 
 LIMIT_S = 90
-MANUAL = (CHECKOUT / "docs/client.md").read_text()
+MANUAL = (CHECKOUT / "docs/reference/client.md").read_text()
 EXAMPLES = re.findall(r"```python\n([^`]*)```\n```text\n([^`]*)```", MANUAL)
 (DEVICE_EXAMPLE,) = [each for each in EXAMPLES if "quorum_device" in each[0]]
 KEEP = {"cluster": {"on_takeover": "keep"}}

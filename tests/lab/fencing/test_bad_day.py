@@ -1,4 +1,4 @@
-"""An ordinary bad day costs no VM: the ordinary events of docs/fencing.md on real nodes, with default durations.
+"""An ordinary bad day costs no VM: the ordinary events of docs/guide/fencing.md on real nodes, with default durations.
 
 Most play on one kind of cluster. tests/scenarios/test_bad_day.py plays them on all kinds.
 """

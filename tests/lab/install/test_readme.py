@@ -16,7 +16,7 @@ from lab.packages import BUILD_LIMIT_S
 
 
 def test_two_fresh_hosts_fail_a_vm_over(rack: Cluster, package: Path) -> None:
-    install, _, _, init, join, copy, start, plan, watch, incident = manual.commands("../README", "Protect a VM")
+    install, _, _, init, join, copy, start, plan, watch, incident = manual.commands("README", "Protect a VM")
     first, second = hosts = rack.add_hosts(2, "readme")
     image, began = rack.storage.directory / "web.qcow2", time.monotonic()
 

@@ -1,4 +1,5 @@
-"""corosync loads a corosync.conf that only one node has. That node gives way, and no healthy node pays (design.md#reloads)."""
+"""corosync loads a corosync.conf that only one node has. That node gives way, and no healthy node pays
+(configuration.md#reloads)."""
 
 import re
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""What fails on a living master is noticed, repaired or handed over, and shown on every node (docs/service.md#watching)."""
+"""What fails on a living master is noticed, repaired or handed over, and shown on every node (service.md#watching)."""
 
 import re
 from typing import Any

@@ -62,7 +62,7 @@ def await_vm(node: Node, name: str, **wanted: object) -> None:
 
 
 def install_web(made: Vms, typist: Typist) -> None:
-    """Create web on n1, as docs/vms.md does. The guest is emulated, because it boots slowly under nested KVM."""
+    """Create web on n1, as docs/guide/vms.md does. The guest is emulated, because it boots slowly under nested KVM."""
     image = made.cluster.storage.create_image("web")
     made.node(1).run(["qemu-img", "convert", "-O", "qcow2", image, f"{SHARED}/web.qcow2"])
     install = manual.commands("vms", "Protect a VM")[0]

@@ -1,4 +1,4 @@
-"""Plays the part of docs/backups.md that needs ssh. tests/lab/rack/test_backups.py plays the rest."""
+"""Plays the part of docs/guide/backups.md that needs ssh. tests/lab/rack/test_backups.py plays the rest."""
 
 import pytest
 

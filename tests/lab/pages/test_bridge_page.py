@@ -1,4 +1,4 @@
-"""docs/bridge.md on a Debian host with ifupdown."""
+"""docs/guide/bridge.md on a Debian host with ifupdown."""
 
 import re
 

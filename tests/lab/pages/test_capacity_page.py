@@ -1,4 +1,4 @@
-"""Plays docs/capacity.md."""
+"""Plays docs/reference/capacity.md."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Plays docs/database.md on three nodes with Debian's PostgreSQL."""
+"""Plays docs/reference/database.md on three nodes with Debian's PostgreSQL."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Plays docs/jobs.md."""
+"""Plays docs/reference/jobs.md."""
 
 import pytest
 

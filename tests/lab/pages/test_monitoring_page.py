@@ -1,4 +1,4 @@
-"""The outputs of docs/monitoring.md, on a pair with a heartbeat disk."""
+"""The outputs of docs/guide/monitoring.md, on a pair with a heartbeat disk."""
 
 from functools import partial
 

@@ -1,4 +1,4 @@
-"""Plays docs/placement.md."""
+"""Plays docs/reference/placement.md."""
 
 import pytest
 

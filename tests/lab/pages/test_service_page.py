@@ -1,4 +1,4 @@
-"""Plays docs/service.md on Debian hosts, with a real unit."""
+"""Plays docs/reference/service.md on Debian hosts, with a real unit."""
 
 from pathlib import Path
 

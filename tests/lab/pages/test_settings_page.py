@@ -1,4 +1,4 @@
-"""Plays docs/settings.md."""
+"""Plays docs/reference/settings.md."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Plays docs/storage.md on two Debian hosts. tests/lab/rack/test_new_nas.py plays the parts that need real NFS."""
+"""Plays docs/guide/storage.md on two Debian hosts. tests/lab/rack/test_new_nas.py plays the parts that need real NFS."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Plays docs/vms.md."""
+"""Plays docs/guide/vms.md."""
 
 import re
 

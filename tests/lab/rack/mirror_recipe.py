@@ -1,4 +1,4 @@
-"""The clusters of docs/mirrors.md: two hosts with a disk each, and a third node or qnetd, set up by the commands of the page.
+"""The clusters of mirrors.md: two hosts with a disk each, and a third node or qnetd, set up by the commands of the page.
 
 The ring, qnetd and migrations use the switch RING, and the mirrors use STORAGE. The VM `web` begins on n1, and `db` on n2.
 """

@@ -29,7 +29,7 @@ class Recipe(Rack):
         self._nas = nas
         self._package = package
         self._export = export
-        self._commands = manual.commands("../README", "Protect a VM")
+        self._commands = manual.commands("README", "Protect a VM")
 
     def command(self, beginning: str) -> str:
         """Return the page's command that begins so, with the addresses of the rack."""

@@ -1,4 +1,4 @@
-"""The kinds of storage, each with Debian's server and client and their defaults, set up as docs/storage.md says.
+"""The kinds of storage, each with Debian's server and client and their defaults, set up as docs/guide/storage.md says.
 
 Each has:
 

@@ -1,4 +1,4 @@
-"""Plays docs/backups.md on a pair with mirrors and a share, with AppArmor and TLS. The page's `web` is `www` here."""
+"""Plays docs/guide/backups.md on a pair with mirrors and a share, with AppArmor and TLS. The page's `web` is `www` here."""
 
 import re
 
@@ -32,7 +32,8 @@ def prepare(rack):
     for node in rack.nodes:
         install_scripts(node)
         node.sh(f"mkdir -p {SHARE}/backup /srv/backup; mount --bind {SHARE}/backup /srv/backup")
-        node.sh(manual.commands("backups", NIGHTLY)[0])
+        for command in manual.commands("backups", NIGHTLY)[:2]:
+            node.sh(command)
     install = rack.command("virt-install").replace("/dev/mirror/web", f"{SHARE}/www.qcow2").replace("web", "www")
     rack.nodes[0].sh(f"cp /root/web.qcow2 {SHARE}/www.qcow2; {install}")
     rack.wait_for(lambda: "www" in rack.hosts(), "the VM is managed")

@@ -187,7 +187,7 @@ def test_the_target_dies_during_a_migration(story):
 
 
 def test_a_user_migrates_with_virsh(story):
-    """The first attempt loses the mirror's link. The command is that of docs/vms.md."""
+    """The first attempt loses the mirror's link. The command is that of docs/guide/vms.md."""
     (command,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
     command = command.replace("192.0.2.1", story.peer.address())
     with migrating(story, command):

@@ -1,4 +1,4 @@
-"""The tasks of docs/mirrors.md with their outputs, and what failing disks do. The tests share one rack."""
+"""The tasks of docs/guide/mirrors.md with their outputs, and what failing disks do. The tests share one rack."""
 
 import re
 import time

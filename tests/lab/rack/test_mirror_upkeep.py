@@ -1,4 +1,4 @@
-"""docs/mirror-upkeep.md on the README's mirrored cluster, under guests that count their writes. The tests share one rack."""
+"""mirror-upkeep.md on the README's mirrored cluster, under guests that count their writes. The tests share one rack."""
 
 import contextlib
 import re

@@ -1,4 +1,4 @@
-"""Plays the parts of docs/storage.md that need real NFS on the README's cluster, above all the move to a new NAS."""
+"""Plays the parts of docs/guide/storage.md that need real NFS on the README's cluster, above all the move to a new NAS."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Plays what docs/backups.md says about a mirror with a qcow2 image, and the live import of docs/mirrors.md.
+"""Plays what docs/guide/backups.md says about a mirror with a qcow2 image, and the live import of docs/guide/mirrors.md.
 
 The guest of `web` counts in sector 1. QEMU's monitor writes the other data.
 """

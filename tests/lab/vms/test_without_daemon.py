@@ -1,4 +1,4 @@
-"""What an operator sees and can do on hosts whose daemon does not run (docs/troubleshooting.md)."""
+"""What an operator sees and can do on hosts whose daemon does not run (docs/guide/troubleshooting.md)."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Judges the progress of one live migration from the hypervisor's counters (design.md#migrations).
+"""Judges the progress of one live migration from the hypervisor's counters (moves.md#migrations).
 
 The hypervisor sends the memory in rounds. Each round sends the pages that the guest has changed during the round before. So the
 memory that is left falls within every round, and only the sizes of the rounds show whether the migration will end.

@@ -1,4 +1,4 @@
-"""What this node knows about its side of a VM's live migration (safety.md, "Moves")."""
+"""What this node knows about its side of a VM's live migration (moves.md, "Moves")."""
 
 from dataclasses import dataclass
 from enum import Enum

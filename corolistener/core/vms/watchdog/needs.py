@@ -1,4 +1,4 @@
-"""Is the watchdog idle, fed or starved, and why? The decision and `status` ask this table (safety.md#feed-or-starve).
+"""Is the watchdog idle, fed or starved, and why? The decision and `status` ask this table (watchdog.md#feed-or-starve).
 
 The invariant: when the deadline of the other nodes is over, this host runs and writes nothing that they may take.
 The rooms keep the facts, and `feeding.facts` gathers them. The first match decides.

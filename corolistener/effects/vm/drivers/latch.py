@@ -1,4 +1,4 @@
-"""The latch: a QEMU that has sent all of its memory refuses to run the guest again (safety rule 54, design.md#latch).
+"""The latch: a QEMU that has sent all of its memory refuses to run the guest again (safety rule 54, moves.md#latch).
 
 QEMU deactivates all block nodes at the end of a migration, and runs the guest again only if it can activate them all. The
 latch is a node of no disk, whose activation always fails.

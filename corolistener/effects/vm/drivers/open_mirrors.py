@@ -1,4 +1,4 @@
-"""Refuses the live migration of a VM whose mirror something else on this host holds open (design.md#drbd).
+"""Refuses the live migration of a VM whose mirror something else on this host holds open (mirroring.md#drbd).
 
 DRBD does not demote an open device, so both hosts would stay primary.
 """

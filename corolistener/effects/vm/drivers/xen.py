@@ -1,4 +1,4 @@
-"""Xen through libvirt's driver libxl (docs/xen.md, safety rule 35).
+"""Xen through libvirt's driver libxl (docs/coming-from/xen.md, safety rule 35).
 
 libvirt only remembers what it has done to a guest. So the state comes from `xl`, and libvirt adds whether it has a *job* for
 the guest: it holds one during every start, reboot and migration, while it calls the guest "shut off" or "running".

@@ -1,1 +1,1 @@
-"""Trial starts: whether libvirt and QEMU on this node would start a definition (design.md#trial-starts)."""
+"""Trial starts: whether libvirt and QEMU on this node would start a definition (planner.md#trial-starts)."""

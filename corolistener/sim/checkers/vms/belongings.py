@@ -56,7 +56,7 @@ class Copies:
 
 
 def _note_ended_sources(vm_world: VmWorld, s: State) -> None:
-    """No daemon can tell whether such a VM has run on the target (safety.md#a-failed-move-may-cost-state)."""
+    """No daemon can tell whether such a VM has run on the target (limits.md#a-failed-move-may-cost-state)."""
     for name in s.replica.ledger.moving:
         row = s.replica.ledger.placements[name]
         write = vm_world.belongings.last.get(row.vm.uuid)
