@@ -58,7 +58,8 @@ class SqliteFile:
         # discards the events of the last few seconds.
         for pragma in ("journal_mode = WAL", "synchronous = NORMAL", f"cache_size = -{CACHE_KIB}"):
             self._run(f"PRAGMA {pragma}").fetchall()
-        self._run("PRAGMA wal_checkpoint")  # the next write then uses the last process's WAL again, instead of extending it
+        with contextlib.suppress(sqlite3.OperationalError):  # on a full disk, the WAL may still have room
+            self._run("PRAGMA wal_checkpoint")  # the next write then uses the last process's WAL again, instead of extending it
         with self.begin() as run:
             if not run("SELECT 1 FROM sqlite_master WHERE name = 'alembic_version'").fetchall():
                 for statement in Path(__file__).with_name("sqlite.sql").read_text(encoding="ascii").split(";"):

@@ -567,12 +567,19 @@ def test_an_idle_store_is_closed_and_still_works_on_a_full_disk(tmp_path: Path, 
         for number in range(1, 11):  # the WAL grows, and is then used again from its start
             found.add(record(number))
             until(lambda number=number: len(read(disk / "store.db")) == number)
-        until(lambda: not Path(f"/proc/self/task/{found._writer.native_id}/children").read_text())
+
+        def is_closed() -> bool:
+            return not Path(f"/proc/self/task/{found._writer.native_id}/children").read_text()
+
+        until(is_closed)
         (disk / "ballast").write_bytes(bytes(os.statvfs(disk).f_bavail * os.statvfs(disk).f_frsize))
         assert len(read(disk / "store.db")) == 10
-        found.add(record(11))
+        for number in range(11, 14):  # the database would have to grow, so no checkpoint succeeds
+            found.add(record(number, **{f"why{each}": "x" * 900 for each in range(6)}))
+            until(lambda number=number: len(read(disk / "store.db")) == number)
+            until(is_closed)
         found.close(LIMIT_S)
-        assert [each["boot_ms"] for each in read(disk / "store.db")] == list(range(1, 12))
+        assert [each["boot_ms"] for each in read(disk / "store.db")] == list(range(1, 14))
         assert said == []
 
     in_mounts_of_its_own(story)
