@@ -4,6 +4,7 @@ Only plain values are stored, because nodes of earlier releases read the same sh
 """
 
 import contextlib
+import ipaddress
 import os
 import tomllib
 from collections.abc import Iterator
@@ -22,8 +23,8 @@ def meant(key: str, kind: Kind, text: str) -> object | None:
     """Return the first reading of the text that is valid for the key, or None."""
     for value in _nothing(kind) if words.clears(text) else _readings(key, kind, text):
         with contextlib.suppress(ValueError, OverflowError):
-            accepted = kind.accept(value)
-            return accepted if kind is kinds.NETWORK else value  # 0.6.0 refuses a host's address as a network
+            kind.accept(value)
+            return value
     return None
 
 
@@ -40,6 +41,9 @@ def _readings(key: str, kind: Kind, text: str) -> Iterator[object]:
         yield text.split()
     yield text
     yield FLAGS.get(text.lower())
+    if kind is kinds.NETWORK and "%" not in text:
+        with contextlib.suppress(ValueError):
+            yield str(ipaddress.ip_network(text, strict=False))  # `ip address` shows 10.1.0.1/24
     if kind is kinds.TIMEOUT_OR_NEVER and text.lower() in NEVER:
         yield 0
     with contextlib.suppress(ValueError):

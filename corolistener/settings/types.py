@@ -104,7 +104,7 @@ def _address(value: object) -> str:
 
 
 def _network(value: object) -> str:
-    network = ipaddress.ip_network(_text(value), strict=False)  # `ip address` shows 10.1.0.1/24
+    network = ipaddress.ip_network(_text(value))
     if network.num_addresses < 2 or not network.prefixlen or network.is_multicast or network.is_loopback or "%" in str(value):
         raise ValueError
     return str(network)

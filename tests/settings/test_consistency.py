@@ -2,6 +2,7 @@
 
 import pytest
 
+from corolistener.cli.setup import mirroring
 from corolistener.settings import schema, shared
 from corolistener.settings.meanings import meant
 from corolistener.settings.types import NETWORK
@@ -49,6 +50,8 @@ def test_the_network_is_a_comment_for_earlier_releases(tmp_path):
     assert examined(tmp_path, "", line).settings.vms.mirror_network == "10.0.0.0/24"
 
 
-def test_an_address_with_a_prefix_names_its_network(tmp_path):
-    assert examined(tmp_path, "", 'mirror_network = "10.0.0.1/24"').settings.vms.mirror_network == "10.0.0.0/24"
+def test_a_typed_address_names_its_network_but_a_file_must_have_the_form_that_0_6_0_reads(tmp_path):
+    (fault,) = examined(tmp_path, "", 'mirror_network = "10.0.0.1/24"').problems
+    assert 'write "10.0.0.0/24"' in str(fault)
+    assert mirroring.network("10.0.0.1/24") == "10.0.0.0/24"
     assert meant("mirror_network", NETWORK, "10.0.0.1/24") == "10.0.0.0/24"

@@ -8,6 +8,7 @@ from corolistener.cli.checks import mirror_host
 from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.errors import RequestRefused
 from corolistener.host import lvm_filter
+from corolistener.settings import meanings
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE, clears
@@ -24,7 +25,8 @@ def group_or_none(text: str) -> str:
 
 def network(text: str) -> str:
     """Parse the value of --mirror-network."""
-    return _accepted(kinds.NETWORK, text)
+    meant = meanings.meant("mirror_network", kinds.NETWORK, text.strip())
+    return _accepted(kinds.NETWORK, str(meant or text))
 
 
 def _accepted(kind: kinds.Kind, text: str) -> str:
