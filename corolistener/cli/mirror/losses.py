@@ -43,10 +43,9 @@ def of_recovery(status: Status, without: Collection[int]) -> Iterator[str]:
             yield f"the mirror {name} stays down: the copy on {survivor} is stale; wait for {lost}, or lose writes by {discard}"
         elif staying["failing"]:
             why = f"only the copy on {survivor} will count, and its disk FAILS"
-            has = "HAS" if staying["disk"] == "outdated" else "may have"
-            yield f"the mirror {name} stays down: {why}; the copy on {lost} is kept, and {has} newer writes"
+            yield f"the mirror {name} stays down: {why}; the copy on {lost} is kept, and may have newer writes"
         elif staying["disk"] == "outdated":
-            why = f"the copy on {survivor} is known to be OUTDATED"
-            yield f"the mirror {name} LOSES the writes that only {lost} has: {why}; the other is kept until {discard}"
+            why = f"the copy on {survivor} is marked OUTDATED"
+            yield f"the mirror {name} LOSES any writes that only {lost} has: {why}; the other is kept until {discard}"
         else:
             yield f"the mirror {name} may lose writes that only {lost} has; that copy is kept until {discard}"

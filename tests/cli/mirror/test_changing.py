@@ -110,5 +110,5 @@ def test_an_outdated_copy_is_no_mere_risk(pair, typed):
     (mirror,) = status["mirrors"]
     next(each for each in mirror["copies"] if each["node"] == 1)["disk"] = "outdated"
     (warning,) = losses.of_recovery(status, [2])
-    assert warning.startswith("the mirror web LOSES the writes that only n2 has: the copy on n1 is known to be OUTDATED")
+    assert warning.startswith("the mirror web LOSES any writes that only n2 has: the copy on n1 is marked OUTDATED")
     assert "ARE LOST" in losses.of_discard(mirror, 2, {})[1]
