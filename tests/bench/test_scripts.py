@@ -39,7 +39,7 @@ def have_shape(parts: tuple[str, ...], names: tuple[str, ...]) -> None:
     found = json.loads(done.stdout)
     assert "load average" in found["where"]
     figures = {figure["name"]: figure for figure in found["figures"]}
-    shown = {name for part, name in pages.SHOWN if part in chosen(parts) and part != pages.ONE_PERIOD}
+    shown = {name for part, name in pages.SHOWN if part in chosen(parts)}
     assert shown - figures.keys() == set()
     for name in names:
         figure = figures.pop(name)

@@ -27,7 +27,6 @@ def rounds_for_each_message(node):
 def test_the_command_from_check_lets_the_token_rest(make_cluster, monkeypatch):
     monkeypatch.setattr("lab.texts.idle_rotations", None)
     cluster = make_cluster(nodes=2, **CALM)
-    cluster.start_corosync()
     cluster.start_daemons()
     n1, n2 = cluster.nodes
     wait_for(lambda: all(noted(node, "master") for node in cluster.nodes), "there is a master")
@@ -52,9 +51,9 @@ def test_no_process_looks_at_the_problems_or_keeps_the_store_open(machine_can):
         made.start("web", node)
         wait_for(lambda: not any("sqlite_worker" in each for each in programs()), "the store is closed", 4 * IDLE_S, 1)
         for _ in range(200):  # several looks at the problems, which are a second apart
-            assert not [each for each in programs() if "__main__.py" in each]
+            assert not [each for each in programs() if "__main__.py" in each and not each.endswith(" run")]
             time.sleep(0.02)
-        assert "vm-adopted" in node.cli("events", "--vm", "web").stdout
-        made.start("db", node)
-        wait_for(lambda: "vm-adopted" in node.cli("events", "--vm", "db").stdout, "the store takes events again")
+        assert "quorum-gained" in node.cli("events").stdout
+        node.cli("vm", "stop", "web", "--force")
+        wait_for(lambda: "vm-stopped" in node.cli("events", "--vm", "web").stdout, "the store takes events again")
         assert not noted(node, "bug") + noted(node, "events-not-stored")

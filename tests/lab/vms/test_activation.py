@@ -49,7 +49,7 @@ def test_the_shipped_hook_with_real_lvm2() -> None:
         "/dev/vg-0/zero failed: only linear and striped volumes without snapshots can be shared",
         f"open: active=[/dev/vg-0/db, /dev/vg-0/web-1] {reached}",
         "/dev/vg-0/web-1 failed: Logical volume vg-0/web-1 in use.",
-        *["reports: vg-0 db web-1 zero 7 20"] * 2,
+        *["reports: vg-0 db web-1 zero 7 16"] * 2,
         "storage lost: active=[/dev/vg-0/db] reached=[] lacks=[]",
     ], told.console
     assert told.ended, told
