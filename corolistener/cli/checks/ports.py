@@ -130,21 +130,23 @@ def look(found: Found) -> Iterator[Finding]:
     others = [node for node in found.facts.nodes if node.nodeid != here and node.addresses]
     ports = table(found.settings, found.document)
     tcp = [port for port in ports if port.protocol == "TCP"]
-    wrong = _probe(found.settings, found.document, found.facts, others, tcp)
+    needed = {node: [pull(found.settings)] if found.is_without_vms(node.nodeid) else tcp for node in others}
+    wrong = _probe(found.settings, found.document, found.facts, needed)
     yield from (Finding(WARNING, "ports", text) for text in wrong)
     if others and not wrong:  # corosync's own ports can be checked only with the knet transport
         asked = ports if found.ring is not None and found.facts.transport == "knet" else tcp
         yield Finding(OK, "ports", f"the other nodes answer on {', '.join(map(str, asked))}")
 
 
-def _probe(settings: Settings, document: Document, facts: Facts, others: Sequence[NodeFacts], tcp: Sequence[Port]) -> list[str]:
+def _probe(settings: Settings, document: Document, facts: Facts, needed: Mapping[NodeFacts, Sequence[Port]]) -> list[str]:
     """Probe the other nodes (TCP ports, ring links and TLS handshake), and return a message for each failure."""
-    with_tls = others if certificates.LIBVIRT in tls.needed(settings) else []
+    uses_tls = certificates.LIBVIRT in tls.needed(settings)
+    with_tls = [node for node, tcp in needed.items() if uses_tls and migration(settings)[0] in tcp]
     handshakes = [started(partial(_handshake, node, migration(settings)[0])) for node in with_tls]
-    answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], remote_s())
+    answers = reach([(node.addresses[0], port.first) for node, tcp in needed.items() for port in tcp], remote_s())
     silent = silent_ring(document, facts)
     wrong = list[str]()
-    for node in others:
+    for node, tcp in needed.items():
         links = [text for (number, _), text in silent.items() if number == node.nodeid]
         wrong += _wrong(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
     return wrong + [text for each in handshakes if (text := each.result())]

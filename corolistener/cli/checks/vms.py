@@ -189,11 +189,12 @@ def _rivals(found: Found) -> Iterator[Finding]:
 
 
 def _agents(found: Found) -> Iterator[Finding]:
-    """Check that each other node has a fence agent."""
+    """Check that each other node with VMs has a fence agent."""
     nodes = found.facts.nodes if found.facts is not None else ()
     me = node_here(nodes)
     served = {node for agent in found.settings.agents for node in agent.nodes}
-    without = [node.name or str(node.nodeid) for node in nodes if node.nodeid != me and not {node.nodeid, node.name} & served]
+    hosts = [node for node in nodes if node.nodeid != me and not found.is_without_vms(node.nodeid)]
+    without = [node.name or str(node.nodeid) for node in hosts if not {node.nodeid, node.name} & served]
     if without and _timeouts_prove(found):
         yield Finding(NOTE, "vms", f"no fence agent for {', '.join(without)}: failover waits for the watchdog's timeout")
     elif without:

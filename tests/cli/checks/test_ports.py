@@ -2,6 +2,7 @@
 real firewall."""
 
 import configparser
+import dataclasses
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -94,6 +95,17 @@ def test_a_port_on_which_no_program_listens(listening: int) -> None:
         [finding] = ports.look(found(settings, conf=PAIR))
     place = f"TCP port {settings.cluster.pull_port} of {OTHER} (b)"
     assert (finding.level, finding.text) == (WARNING, f"{place} is closed: corolistener does not run there")
+
+
+@pytest.mark.parametrize(("why", "vms", "level"), [("settings", 0, OK), ("settings", 1, WARNING), ("maintenance", 0, WARNING)])
+def test_a_node_without_vms_needs_no_libvirt(listening, why, vms, level):
+    with socket.socket() as closed:
+        closed.bind((OTHER, 0))
+        migrate = f"qemu+tls://{{address}}:{closed.getsockname()[1]}/system"
+        settings = Settings(cluster=Cluster(pull_port=listening), vms=Vms(uri="qemu:///system", migrate_uri=migrate))
+        status = {"vms": {"nodes": [{"id": 4, "why": why, "vms": vms}]}}
+        findings = ports.look(dataclasses.replace(found(settings, conf=PAIR), status=status))
+        assert {each.level for each in findings} == {level}
 
 
 def test_libvirt_listens_but_this_node_has_no_certificate(
