@@ -192,7 +192,8 @@ def _disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         how = "it fails its reads, or does not answer" if found[0].copy["failing"] else "DRBD has detached it"
         text = f"the disk of {_listed(found)} on {names(node)} has FAILED: {how}"
         repair = f"`corolistener mirror repair {found[0].mirror['name']}`"
-        remedy = f"see `journalctl -k` there, mend or replace the disk, then run {repair}{_likewise(found)}"
+        remedy = f"see `journalctl -k` there; if the disk works again, run {repair}{_likewise(found)}"
+        remedy += "; docs/guide/mirrors.md shows how to replace it"
         if frozen := [each for each in found if each.copy["frozen"] and each.other["state"] == "current"]:
             _, thaw = _thaw(answers, frozen[0], names)  # the views show no remedy of a consequence
             remedy = f"{thaw}; also {remedy}"

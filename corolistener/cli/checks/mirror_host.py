@@ -45,7 +45,8 @@ def _lacks_in_lvm(group: str) -> Iterator[str]:
         yield f"the volume group mirror has {DIRECTORY}, which mirrors need: rename it with vgrename"
     if group not in groups:
         others = f", only {', '.join(groups)}" if groups else ""
-        yield not_own(group) or f"this machine has no volume group {group}{others}: `vgcreate {group} DEVICE` makes it"
+        mend = f"if it had one, look for its disk; otherwise `vgcreate {group} DEVICE` makes it, and overwrites that device"
+        yield not_own(group) or f"this machine has no volume group {group}{others}: {mend}"
 
 
 def not_own(group: str, storages: Collection[str] = ()) -> str:
