@@ -15,7 +15,7 @@ def of_discard(mirror: MirroredDisk, node: int, names: dict[int, str]) -> list[s
     winner = vm_text.called(names, staying["node"])
     if going["state"] == "kept":
         loss = f"acknowledged writes MAY BE LOST: all that only {loser} had at `recover --without`"
-    elif mirror["sole"] == node or staying["disk"] == "outdated":
+    elif mirror["sole"] == node:
         loss = f"acknowledged writes ARE LOST: all since the copy on {winner} fell behind"
     elif staying["disk"] == "up-to-date":
         loss = f"no acknowledged write is lost: the copy on {winner} is current"
@@ -44,7 +44,7 @@ def of_recovery(status: Status, without: Collection[int]) -> Iterator[str]:
         elif staying["failing"]:
             why = f"only the copy on {survivor} will count, and its disk FAILS"
             yield f"the mirror {name} stays down: {why}; the copy on {lost} is kept, and may have newer writes"
-        elif staying["disk"] == "outdated":
+        elif staying["disk"] == "outdated" and mirror["sole"] != staying["node"]:
             why = f"the copy on {survivor} is marked OUTDATED"
             yield f"the mirror {name} LOSES any writes that only {lost} has: {why}; the other is kept until {discard}"
         else:

@@ -111,4 +111,15 @@ def test_an_outdated_copy_is_no_mere_risk(pair, typed):
     next(each for each in mirror["copies"] if each["node"] == 1)["disk"] = "outdated"
     (warning,) = losses.of_recovery(status, [2])
     assert warning.startswith("the mirror web LOSES any writes that only n2 has: the copy on n1 is marked OUTDATED")
-    assert "ARE LOST" in losses.of_discard(mirror, 2, {})[1]
+    assert "MAY BE LOST" in losses.of_discard(mirror, 2, {})[1]
+
+
+def test_the_source_of_a_broken_resync_is_outdated_and_has_every_write(pair, typed):
+    pair(*ON_N2, "kill n2", "advance 20s", begin=NO_THIRD)
+    status = json.loads(typed("status", "--json").out)
+    (mirror,) = status["mirrors"]
+    mirror["sole"] = 1
+    next(each for each in mirror["copies"] if each["node"] == 1)["disk"] = "outdated"
+    (warning,) = losses.of_recovery(status, [2])
+    assert "OUTDATED" not in warning
+    assert "ARE LOST" not in losses.of_discard(mirror, 2, {})[1]
