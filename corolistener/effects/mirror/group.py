@@ -138,7 +138,7 @@ class Group:
         except EffectError as error:
             self.why = error.why
             if f'"{self.name}" not found' in error.why:
-                self.why = f"there is no volume group {self.name}; make it with vgcreate, or correct [vms] mirror_group"
+                self.why = f"there is no volume group {self.name}; run `corolistener check` on that host"
             raise EffectError(error.action, self.why) from None
         finally:
             self._changed()
