@@ -160,6 +160,11 @@ def test_maintenance_and_hypervisors_that_are_silent() -> None:
     )
 
 
+def test_a_host_whose_libvirt_is_gone_still_has_a_hypervisor():
+    teller = cluster("fault capacity-unknown n2", "kill n3", "advance 10s")
+    assert [each["hypervisor"] for each in frame(teller)["nodes"]] == [True, True, None]
+
+
 # -- plans
 
 

@@ -78,9 +78,9 @@ class Found:
         return entry.name if entry is not None and entry.name else f"node {node}"
 
     def is_without_vms(self, node: int) -> bool:
-        """Return whether the daemon knows that a node has no VMs and accepts none, as after `join --vms none`."""
+        """Return whether the daemon knows that a node has neither VMs nor a hypervisor, as after `join --vms none`."""
         carriers = self.status["vms"]["nodes"] if self.status is not None and "vms" in self.status else []
-        return any(each["id"] == node and each["why"] == "settings" and not each["vms"] for each in carriers)
+        return any(each["id"] == node and each.get("hypervisor") is False and not each["vms"] for each in carriers)
 
     def said(self, key: str) -> object:
         """Return the value of a cmap key, or None if corosync does not respond or the key does not exist."""

@@ -43,6 +43,7 @@ def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int
         "id": node,
         "name": name,
         "here": node in s.group.present,
+        "hypervisor": peer.hypervisor if peer is not None and node in s.group.present else None,
         "takes": takes,
         "why": "" if takes else _closed(s, node),
         **_capacity(s, node, used_kib),

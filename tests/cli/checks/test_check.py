@@ -377,6 +377,19 @@ def test_whether_another_node_can_fence_this_one(
 
 
 @pytest.mark.parametrize(
+    ("hypervisor", "gaps", "told"), [(False, [], []), (False, [{"why": "no-proof"}], ["error"]), (True, [], ["error"])]
+)
+def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hypervisor, gaps, told):
+    there = fencing(found(Settings(agents=(Agent((4,), "/bin/true"),))), [4], [2], [2, 4])
+    status = {
+        **there.status,
+        "vms": {"nodes": [{"id": 8, "hypervisor": hypervisor, "vms": 0}]},
+        "failover": {"losses": [{"lose": [8], "gaps": gaps}]},
+    }
+    assert [each.level for each in check_fencing.coverage(replace(there, status=status))] == told
+
+
+@pytest.mark.parametrize(
     ("agent", "told"),
     [
         (Agent((4,), "/usr/sbin/fence_scsi"), ["error"]),

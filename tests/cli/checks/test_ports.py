@@ -97,13 +97,22 @@ def test_a_port_on_which_no_program_listens(listening: int) -> None:
     assert (finding.level, finding.text) == (WARNING, f"{place} is closed: corolistener does not run there")
 
 
-@pytest.mark.parametrize(("why", "vms", "level"), [("settings", 0, OK), ("settings", 1, WARNING), ("maintenance", 0, WARNING)])
-def test_a_node_without_vms_needs_no_libvirt(listening, why, vms, level):
+@pytest.mark.parametrize(
+    ("told", "level"),
+    [
+        ({"hypervisor": False, "vms": 0}, OK),
+        ({"hypervisor": False, "vms": 1}, WARNING),
+        ({"hypervisor": True, "vms": 0}, WARNING),
+        ({"hypervisor": None, "vms": 0}, WARNING),
+        ({"vms": 0}, WARNING),  # a daemon of 0.6.0
+    ],
+)
+def test_a_node_without_vms_needs_no_libvirt(listening, told, level):
     with socket.socket() as closed:
         closed.bind((OTHER, 0))
         migrate = f"qemu+tls://{{address}}:{closed.getsockname()[1]}/system"
         settings = Settings(cluster=Cluster(pull_port=listening), vms=Vms(uri="qemu:///system", migrate_uri=migrate))
-        status = {"vms": {"nodes": [{"id": 4, "why": why, "vms": vms}]}}
+        status = {"vms": {"nodes": [{"id": 4, "why": "settings", **told}]}}
         findings = ports.look(dataclasses.replace(found(settings, conf=PAIR), status=status))
         assert {each.level for each in findings} == {level}
 
