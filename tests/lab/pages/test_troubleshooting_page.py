@@ -79,13 +79,14 @@ def lose_a_daemon(made: Vms, typist: Typist) -> None:
 
 
 def lose_an_image(made: Vms, typist: Typist) -> None:
-    show, start = steps("A VM does not start")
+    show, start, refusals, _ = steps("A VM does not start")
     typist.type("corolistener vm stop web --force")
     typist.type("mv /srv/vms/web.qcow2 /srv/vms/renamed")
     typist.type(start.command, code=1)
     typist.repeat(show)
     typist.type("mv /srv/vms/renamed /srv/vms/web.qcow2")
     typist.type(start)
+    typist.type(refusals)
 
 
 def lose_a_host_and_then_the_survivor(made: Vms, typist: Typist) -> None:
