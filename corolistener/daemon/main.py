@@ -22,6 +22,7 @@ from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.node import conf_edits, keeper_renewal, kept_uri, old_protocol, stale_config
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
+from corolistener.daemon.process import arenas
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.restart_job import host_reboots, host_stops, restart_job, stop_jobs
@@ -77,6 +78,7 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
             signal.signal(number, lambda *_: None)
         # Defer SIGTERM, because the node may have to release the cloud IP, locks and service before the daemon exits.
         signal.signal(signal.SIGTERM, lambda *_: early.append(True))
+    arenas.use_one()
     kept = take_kept((WATCHDOG,))
     try:
         settings, wrong = last_good.load(path)

@@ -2,6 +2,7 @@
 
 import re
 import time
+from pathlib import Path
 
 import pytest
 
@@ -39,6 +40,23 @@ def test_the_command_from_check_lets_the_token_rest(make_cluster, monkeypatch):
     assert "seqno_unchanged_const: 3" in n2.corosync_conf
     assert rounds_for_each_message(n2) < before / 2
     assert not [each for each in checked(n1) if "seqno_unchanged_const" in each]
+
+
+def further_arenas(pid):
+    """glibc aligns the memory of each arena but the first to 64 MiB."""
+    mappings = [line.split() for line in Path(f"/proc/{pid}/maps").read_text().splitlines()]
+    anonymous = [words[0] for words in mappings if words[1] == "rw-p" and len(words) == 5]
+    reserved = {words[0].partition("-")[0] for words in mappings if words[1] == "---p"}
+    bounds = [each.split("-") for each in anonymous]
+    return [start for start, end in bounds if int(start, 16) % 2**26 == 0 and end in reserved]
+
+
+def test_the_threads_of_the_daemon_share_their_free_memory(make_cluster):
+    cluster = make_cluster(nodes=1, **CALM)
+    cluster.start_daemons()
+    (node,) = cluster.nodes
+    wait_for(lambda: noted(node, "master"), "there is a master")
+    assert not further_arenas(node.pid("daemon"))
 
 
 @pytest.mark.long

@@ -1,0 +1,18 @@
+"""Keeps the daemon's memory from growing with the threads that come and go.
+
+glibc gives threads their own arenas of malloc, up to eight for each processor, and each keeps much of the memory that was freed
+in it. They let threads allocate in parallel, which Python's threads hardly do.
+"""
+
+import contextlib
+
+from corolistener.host import kernel
+
+M_ARENA_MAX = -8
+"""A parameter of mallopt(3)."""
+
+
+def use_one() -> None:
+    """Let all later threads allocate from the first arena. Hooks would inherit the variable MALLOC_ARENA_MAX, but not this."""
+    with contextlib.suppress(OSError):  # another C library
+        kernel.call("mallopt", M_ARENA_MAX, 1)
