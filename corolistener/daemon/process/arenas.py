@@ -1,7 +1,8 @@
 """Keeps the daemon's memory from growing with the threads that come and go.
 
 glibc gives threads their own arenas of malloc, up to eight for each processor, and each keeps much of the memory that was freed
-in it. They let threads allocate in parallel, which Python's threads hardly do.
+in it. With one arena, the loop can have to wait for a thread that was preempted while it allocated, in SQLite or libvirt. It
+waits for the interpreter's lock in the same way, and far more often.
 """
 
 import contextlib
