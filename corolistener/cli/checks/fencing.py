@@ -71,16 +71,19 @@ def coverage(found: Found) -> Iterator[Finding]:
     if agents or any(row["fences"] for row in rows):
         names: dict[int, str] = {node.nodeid: node.name for node in found.facts.nodes}
         for node in found.facts.nodes:
-            if _needs_no_agent(found, node.nodeid):
+            if _needs_no_agent(found, rows, node.nodeid):
                 continue
             own = node.nodeid == me and bool(fence.levels(agents, node.nodeid, node.name))
             yield from _covered(rows, node.nodeid, names, node.nodeid == me, own)
 
 
-def _needs_no_agent(found: Found, node: int) -> bool:
-    """Return whether a node has no VMs, and the daemon foresees no obstacle after its loss."""
+def _needs_no_agent(found: Found, rows: Sequence[Node], node: int) -> bool:
+    """Return whether a node has no VMs, and the daemon foresees no obstacle after its loss although nobody can fence it."""
+    able, _ = _fencers(rows, node)
+    if able or not found.is_without_vms(node):
+        return False
     losses = found.status["failover"]["losses"] if found.status is not None and "failover" in found.status else []
-    return found.is_without_vms(node) and any(loss["lose"] == [node] and not loss["gaps"] for loss in losses)
+    return any(loss["lose"] == [node] and not loss["gaps"] for loss in losses)
 
 
 def _covered(rows: Sequence[Node], node: int, names: dict[int, str], here: bool, own: bool) -> Iterator[Finding]:

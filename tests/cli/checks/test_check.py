@@ -377,10 +377,16 @@ def test_whether_another_node_can_fence_this_one(
 
 
 @pytest.mark.parametrize(
-    ("hypervisor", "gaps", "told"), [(False, [], []), (False, [{"why": "no-proof"}], ["error"]), (True, [], ["error"])]
+    ("hypervisor", "gaps", "fences", "told"),
+    [
+        (False, [], [4], []),
+        (False, [{"why": "no-proof"}], [4], ["error"]),
+        (True, [], [4], ["error"]),
+        (False, [], [4, 8], ["warning"]),  # perhaps there is no gap only because node 2 would be the next master
+    ],
 )
-def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hypervisor, gaps, told):
-    there = fencing(found(Settings(agents=(Agent((4,), "/bin/true"),))), [4], [2], [2, 4])
+def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hypervisor, gaps, fences, told):
+    there = fencing(found(Settings(agents=(Agent((4,), "/bin/true"),))), fences, [2], [2, 4])
     status = {
         **there.status,
         "vms": {"nodes": [{"id": 8, "hypervisor": hypervisor, "vms": 0}]},

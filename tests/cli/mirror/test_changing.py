@@ -114,7 +114,7 @@ def test_an_outdated_copy_is_no_mere_risk(pair, typed):
     assert "MAY BE LOST" in losses.of_discard(mirror, 2, {})[1]
 
 
-def test_the_source_of_a_broken_resync_is_outdated_and_has_every_write(pair, typed):
+def test_the_source_of_a_broken_resync_is_outdated_but_need_not_lack_a_write(pair, typed):
     pair(*ON_N2, "kill n2", "advance 20s", begin=NO_THIRD)
     status = json.loads(typed("status", "--json").out)
     (mirror,) = status["mirrors"]
