@@ -165,6 +165,13 @@ def test_a_host_whose_libvirt_is_gone_still_has_a_hypervisor():
     assert [each["hypervisor"] for each in frame(teller)["nodes"]] == [True, True, None]
 
 
+def test_a_node_without_vms_has_no_hypervisor():
+    teller = cluster()
+    peers = teller.w.daemons[NodeId(1)].pump.core.state.group.peers
+    peers[NodeId(3)] = replace(peers[NodeId(3)], hypervisor=False)
+    assert [each["hypervisor"] for each in frame(teller)["nodes"]] == [True, True, False]
+
+
 # -- plans
 
 

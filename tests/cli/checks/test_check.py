@@ -390,7 +390,7 @@ def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hy
     status = {
         **there.status,
         "vms": {"nodes": [{"id": 8, "hypervisor": hypervisor, "vms": 0}]},
-        "failover": {"losses": [{"lose": [8], "gaps": gaps}]},
+        "failover": {"losses": [{"lose": [4], "gaps": []}, {"lose": [8], "gaps": gaps}]},
     }
     assert [each.level for each in check_fencing.coverage(replace(there, status=status))] == told
 
