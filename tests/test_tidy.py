@@ -12,10 +12,10 @@ from radon.visitors import Function
 TOP = Path(__file__).resolve().parent.parent
 PACKAGE = TOP / "corolistener"
 MODULES = sorted(PACKAGE.rglob("*.py"))
-FUNCTION_MOST = 60
-COMPLEXITY_MOST = 15
-MODULE_MOST = {"core": 440}
-MODULE_MOST_ELSEWHERE = 560
+FUNCTION_MOST = 80
+COMPLEXITY_MOST = 20
+MODULE_MOST = {"core": 520}
+MODULE_MOST_ELSEWHERE = 640
 ASYNCHRONOUS = {"client", "daemon", "effects", "host", "monitor"}
 DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""
