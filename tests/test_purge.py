@@ -12,6 +12,7 @@ from corolistener.host import lvm_filter
 CHECKOUT = Path(__file__).parents[1]
 LEFTOVERS = (
     *(f"etc/corosync/{name}" for name in ("authkey.previous", "authkey.left-20260101-120000", ".authkey.0a1b2c3d")),
+    "etc/corosync/corolistener-old-nodes",
     *(f"etc/corolistener/{name}" for name in ("key", "key.next", "corolistener.toml.old")),
     *(f"var/lib/{name}/last-good-settings.json" for name in ("corolistener", "corolistener.left-20260101-120000")),
 )

@@ -199,10 +199,6 @@ class Questions:
         reports = {node: each for node, each in s.shared.reports.items() if node in reporting}
         return shared_settings.current(s), reports | {s.me: SettingsReport(s.config.shared, s.shared.why)}
 
-    def levels(self) -> dict[NodeId, int]:
-        """Return the protocol level of each node in the view."""
-        return {node: peer.protocol for node, peer in self.state.group.peers.items()}
-
     def awaited(self) -> tuple[NodeId, ...]:
         """Return the nodes whose fencing is postponed because they may still be booting."""
         return tuple(self.state.fencing.awaited)

@@ -19,7 +19,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.daemon import let_go, start
 from corolistener.daemon.control.server import ControlServer
 from corolistener.daemon.control.sessions import Sessions
-from corolistener.daemon.node import conf_edits, keeper_renewal, kept_uri, old_protocol, stale_config
+from corolistener.daemon.node import conf_edits, keeper_renewal, kept_uri, stale_config
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process import arenas
@@ -222,7 +222,6 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "catching-up": stale_config.catch_up(node),
         "surveying": _survey(node),
         "watching": conf_edits.watch(node),
-        "old-protocol": old_protocol.follow(node, operators.pull),
         "reminding": _remind(node),
         "keeping": node.keeper.watch(),
         "keeper-renewal": keeper_renewal.run(lambda: node.core.keeper_dispensable(now()), node.log),
@@ -328,7 +327,7 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
     server = PullServer(node.config.me, keyring.keys, read, own, RecentLinks(), events, keyring)
     server.keep_tokens(Path(settings.paths.run, join_tokens.FILE), boot_id())
     server.restart = partial(restart, node)
-    server.shared, server.combined = node.shared.store.find, lambda: node.shared.store.combined(own())
+    server.shared = node.shared.store.find
     if node.vms.belongings is not None:
         server.copy = node.vms.belongings.store.read
     return server

@@ -669,11 +669,6 @@ CATALOGUE: dict[str, Entry] = {
         fields=("program", "event", "why"),
     ),
     "notify-ran": Entry(INFO, "A program in notify.d has handled an event.", fields=("program", "event", "exit")),
-    "old-protocol": Entry(
-        INFO,
-        "These nodes may run an earlier release. While there is such a node, the old protocol of `config pull` is allowed.",
-        fields=("nodes",),
-    ),
     "overcommitted": Entry(
         WARNING,
         "A start, a move or a maintenance was accepted, although VMs may then not survive the losses of [vms] tolerate.",

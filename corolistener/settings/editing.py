@@ -46,15 +46,6 @@ def without_fencing_of(text: str, node: int, name: str) -> str:
     return text if wanted == tomllib.loads(text) else _checked(document, wanted, "")
 
 
-def combined(own: str, shared: str) -> str:
-    """Return one text with the values that a node gets from these two."""
-    tables = tomllib.loads(shared)
-    for name, table in tomllib.loads(own).items():
-        agents = [*table.get("agent", ()), *tables.get(name, {}).get("agent", ())]
-        tables[name] = tables.get(name, {}) | table | ({"agent": agents} if agents else {})
-    return tomlkit.dumps(tables)
-
-
 def _put(tables: Any, table: str, key: str, *, value: object) -> None:
     if value is not None:
         tables.setdefault(table, {})

@@ -44,14 +44,6 @@ class SharedStore:
         texts = (shared.read(str(path)) for path in paths)
         return next((text for text in texts if shared.identity(text).sha256 == sha256), b"") if sha256 else self.installed()
 
-    def combined(self, own: bytes) -> bytes:
-        """Return the node's own file with the shared settings written into it, for a machine with an earlier release."""
-        if not (text := self.installed()):
-            return own
-        from corolistener.settings import editing  # tomlkit is not needed otherwise
-
-        return shared.marked(editing.combined(shared.body(own), shared.body(text)).encode())
-
     def stage(self, text: bytes) -> None:
         """Store an offered version, so that it survives a loss of power."""
         self.directory.mkdir(mode=0o700, exist_ok=True)

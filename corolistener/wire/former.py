@@ -11,7 +11,7 @@ CODES = {"vm-rogue": "vm-stray", "node-maintenance": "node-excused", "settings-w
 """The former code of each renamed log code. The log has a line with each code, and `events --code` accepts both."""
 FIELDS = {"vm-failed": {"operation": "deed"}}
 """The former name of each renamed field, by log code. A log entry has both fields."""
-UNUSED_CODES = {"config-refused": (), "ledger-differs": (), "message-too-long": ("why",)}
+UNUSED_CODES = {"config-refused": (), "ledger-differs": (), "message-too-long": ("why",), "old-protocol": ("nodes",)}
 """Log codes that are never written, with their fields. `events --code` accepts them."""
 
 ORDERS = {"excuse": "maintenance", "wish": "policy"}

@@ -16,7 +16,7 @@ direction from the secret and both nonces. Each key encrypts one message, with A
 - There is no forward secrecy: the secret opens a recorded connection.
 
 Frames from an unauthenticated peer are limited to GREETING_MOST, QUESTION_MOST or ANSWER_MOST bytes. The decoding functions
-raise only PeerError, for any input. wire/pull_old has version 1, which earlier releases speak.
+raise only PeerError, for any input.
 """
 
 import base64
@@ -80,7 +80,7 @@ Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_B
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag="corolistener pull 1"):
-    """The server's first frame. A server of an earlier release sends no `version`, and such a client ignores it."""
+    """The server's first frame. Releases before 0.2.0 send no `version`."""
 
     nonce: Nonce
     version: int = 1
@@ -254,7 +254,7 @@ class Restart(Request, frozen=True, tag="restart"):
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag="done"):
     """The result of a request: the server's corosync.conf afterwards, and what the request has asked for.
 
-    `settings` is the server's own settings file. `old_nodes` are the listed nodes that may run an earlier release.
+    `settings` is the server's own settings file. The position after `events` is not free: 0.7.0 has a list of node ids there.
     """
 
     file: File
@@ -262,12 +262,12 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag="done"):
     settings: bytes = b""
     shared: bytes = b""
     events: bytes = b""
-    old_nodes: tuple[int, ...] = ()
 
 
 T = TypeVar("T")
 
 _greeting = msgspec.msgpack.Decoder(Greeting)
+_sealed_request = msgspec.msgpack.Decoder(SealedRequest)
 _request: msgspec.msgpack.Decoder[Request] = msgspec.msgpack.Decoder(
     GetFile | GetSettings | GetShared | GetCopy | GetEvents | Join | Remove | Rotate | Restart
 )
@@ -352,6 +352,11 @@ def length(head: bytes, most: int) -> int:
 def read_greeting(body: bytes) -> Greeting:
     """Decode the server's first frame. Raises PeerError."""
     return decoded(_greeting, body)
+
+
+def read_sealed_request(body: bytes) -> SealedRequest:
+    """Decode the client's frame. The result is not authenticated yet. Raises PeerError."""
+    return decoded(_sealed_request, body)
 
 
 def greeting() -> Greeting:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 from released.growth import lost, releases_with
-from released.record_peers import FILE, KEYS, SECRET
+from released.record_peers import CHANNEL, REPLIES, REQUESTS
 from released.trees import HERE
 
 from corolistener.core.model.rows import Version
@@ -16,7 +16,7 @@ from corolistener.core.protocol.events import Delivered
 from corolistener.core.protocol.messages import Heartbeat, Hello
 from corolistener.effects.store import sharing
 from corolistener.engine.transport import Speech
-from corolistener.wire import ports, pull, pull_old, ring
+from corolistener.wire import ports, pull, ring
 
 unpacked = msgspec.msgpack.decode
 
@@ -77,36 +77,16 @@ def test_heartbeats_have_the_first_names_only_beside_level_1():
 @releases_with("peers.json")
 def test_config_pull(recorded):
     found = {name: data[pull.LENGTH_BYTES :] for name, data in frames(recorded).items()}
-    greeting, question = pull.read_greeting(found["greeting"]), pull_old.read_question(found["question"])
-    assert question.token_id == pull.token_id(SECRET)
-    assert pull_old.authentic(question, SECRET, greeting)
-    assert pull_old.verified(pull_old.read_reply(found["answer"]), SECRET, greeting, question) == (pull.File(*FILE), KEYS)
-    assert pull_old.read_reply(found["refusal"]) == pull.Refusal("bad-key", "no")
-    answer = pull_old.answer(SECRET, greeting, question, pull.File(*FILE), KEYS)
-    old = pull_old.read_reply(found["answer"])
-    assert (answer.keys, list(lost(unpacked(old.file), unpacked(answer.file)))) == (old.keys, [])
-    for name, today in (("greeting", greeting), ("question", question), ("answer", old)):
-        assert list(lost(unpacked(found[name]), unpacked(pull.frame(today)[pull.LENGTH_BYTES :]), name)) == []
+    assert pull.read_greeting(found["greeting"]) == pull.Greeting(CHANNEL.server_nonce, pull.VERSION)
+    for request in REQUESTS:
+        assert CHANNEL.open_request(pull.read_sealed_request(found[type(request).__name__])) == request
+    for reply in REPLIES:
+        assert CHANNEL.open_reply(found[type(reply).__name__]) == reply
 
 
-def test_the_other_purposes_of_config_pull():
-    found = {name: data[pull.LENGTH_BYTES :] for name, data in frames(HERE / "8fce17c4/peers.json").items()}
-    greeting, question = pull.read_greeting(found["greeting"]), pull_old.read_question(found["whole question"])
-    answer = pull_old.read_reply(found["whole answer"])
-    assert pull_old.authentic(question, SECRET, greeting)
-    assert (question.settings, question.events, question.leaver) == (True, b"?", 3)
-    assert pull_old.newcomer_in(question) == pull.Newcomer(
-        ring=("192.0.2.4",), own=("192.0.2.5",), name="n4", corosync="3.1.7", clock_ms=9
-    )
-    assert pull_old.rotation_in(question, SECRET, greeting) == pull.Rotation(pull.Step.OFFER, KEYS)
-    file, _ = pull_old.verified(answer, SECRET, greeting, question)
-    assert (file.clock_ms, file.hears) == (5, (1, 3))
-    assert pull_old.settings_in(answer, SECRET, greeting, question) == b"settings"
-    assert pull_old.events_in(answer, SECRET, greeting, question) == b"events"
-
-
-def test_ports_and_queries_of_events():
-    found = frames(HERE / "8fce17c4/peers.json")
+@releases_with("peers.json")
+def test_ports_and_queries_of_events(recorded):
+    found = frames(recorded)
     again = {"ports": ports.encode(ports.decode(found["ports"]))}
     again |= {name: sharing.encoded(unpacked(found[name], type=sharing.Question)) for name in ("newest", "during", "at")}
     again["sent"], found["sent"] = msgspec.msgpack.encode(sharing.received(found["sent"])), zlib.decompress(found["sent"])

@@ -398,7 +398,6 @@ CHECKS = (
     Check("room", host.replaceable),
     Check(shared_settings.TOPIC, shared_settings.look, "the daemon"),
     Check("key", _key),
-    Check("versions", check_ring.old_protocol),
     Check("drop-in", _drop_in),
     Check("systemd", host.units, "systemd"),
     Check("machine", host.machine),

@@ -18,7 +18,6 @@ from corolistener.corosync.errors import CsError
 from corolistener.corosync.votequorum import Flag, VoteQuorum
 from corolistener.effects.config import corosync_check
 from corolistener.effects.keys.keys import AUTHKEY
-from corolistener.effects.peer import old_nodes
 from corolistener.effects.peer.pull import TOO_OLD, Pull, PullResult, compare
 from corolistener.errors import ConfigError
 from corolistener.host.resolver import address_of, unresolved
@@ -126,14 +125,6 @@ def others(found: Found) -> Iterator[Finding]:
         if why.startswith("refused: ") or why == TOO_OLD:
             yield Finding(WARNING, "key", f"{address} does not answer `config pull` of this node: {why}")
     yield from _clocks(found, asked, names)
-
-
-def old_protocol(found: Found) -> Iterator[Finding]:
-    """Report the nodes because of which this node still speaks the old protocol."""
-    conf = Path(found.settings.cluster.corosync_conf)
-    if nodes := ", ".join(map(found.called, sorted(old_nodes.read(conf, None)))):
-        text = f"the old protocol is still allowed, because {nodes} may run an earlier release"
-        yield Finding(WARNING, "versions", f"{text}: upgrade and start it, or remove it")
 
 
 def _clocks(found: Found, asked: PullResult, names: str) -> Iterator[Finding]:

@@ -5,14 +5,12 @@ import os
 import sys
 import time
 from collections.abc import Callable, Collection
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.core.model.config import ConfigId
-from corolistener.effects.peer import old_nodes
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import text_files
 from corolistener.settings import schema, shared, toml_text
@@ -83,11 +81,6 @@ def submit(config: str | None, text: str, base: Version | None, keys: Collection
     sys.stdout.flush()
     for _, line in settings_text.remarks(state, own_path(config), keys):
         complain(line)
-    old = old_nodes.read(Path(session.load(config).cluster.corosync_conf), None)
-    for node in state["nodes"]:
-        if node["id"] in old and not node["member"]:
-            name = node["name"] or f"node {node['id']}"
-            complain(f"{name} may run an earlier release: it ignores the shared settings until it is upgraded")
 
 
 def own_path(config: str | None) -> str:

@@ -102,7 +102,7 @@ class _Cluster:
                 return why.removeprefix("refused: ")
             if now and why == pull.CLOSED:
                 return ""  # systemd has ended the daemon before it could answer
-            if why in (pull.CLOSED, pull.TOO_OLD):
+            if why == pull.CLOSED:
                 return "it does not know this request, and may run an earlier release"
         return why
 

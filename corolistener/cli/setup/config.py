@@ -28,7 +28,7 @@ ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen", "qdevice")
 PUSHED = "pushed file"
 """Placeholder for the file name in the daemon's errors about `config push`. The daemon gets only the file's content."""
 TOKEN_FILE = "read the token from a file that only its owner can read"
-OLD_PROTOCOL = "allow the old protocol, because the node to ask runs an earlier release"
+OLD_PROTOCOL = "has no effect"
 TOKEN_MOST = 4096
 """The maximum number of bytes to read for a token."""
 TEXT_MOST = 512 * 1024
@@ -216,7 +216,7 @@ def _pull(args: argparse.Namespace) -> int:
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
     wanted = replace(wanted, adapted=lambda copied: machine_keys.kept(own, copied))
-    wanted, before = replace(wanted, old_protocol=args.old_protocol), _text(wanted.conf)
+    before = _text(wanted.conf)
     if not args.source:
         wanted = replace(wanted, connect_s=REACH_S)
     found = _given_way(wanted, pull(wanted))
@@ -263,10 +263,8 @@ def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":
 
 def _report_pull(found: "PullResult") -> None:
     """Print the failures, the warnings, the written files and the result of a pull."""
-    from corolistener.effects.peer.pull import TOO_OLD
-
     for address, why in found.failures:
-        complain(f"{address}: {why}" + "; --old-protocol allows it" * (why == TOO_OLD))
+        complain(f"{address}: {why}")
     for warning in found.warnings:
         complain(warning)
     for path in found.keys:

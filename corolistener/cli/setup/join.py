@@ -13,7 +13,7 @@ from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.imported import startable
 from corolistener.coroconf.tree import parse
-from corolistener.effects.peer import old_nodes, settings_files
+from corolistener.effects.peer import settings_files
 from corolistener.effects.peer.pull import (
     CLOSED,
     TOO_OLD,
@@ -122,7 +122,6 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
         timeout_s=ASK_S,
         settings=steps.settings_file(args),
         newcomer=newcomer,
-        old_protocol=args.old_protocol,
     )
 
 
@@ -147,7 +146,6 @@ def _replaced(wanted: Pull) -> tuple[Path, ...]:
         wanted.conf,
         wanted.settings,
         settings_files.shared_of(wanted.settings),
-        old_nodes.path_of(wanted.conf),
         *wanted.key_paths,
     )
 
@@ -244,7 +242,7 @@ def _why(wanted: Pull, found: PullResult) -> str:
     if found.failures[0][1] != why:
         return f"{wanted.source} refuses: {why}"
     if why == TOO_OLD:
-        return f"{wanted.source} runs an earlier release, with a weaker cipher: upgrade it, or give --old-protocol"
+        return f"{wanted.source}: {why}"
     mend = f"is corolistener running there, and is TCP port {wanted.port} open?"
     if why == CLOSED and wanted.newcomer is not None:
         mend = LISTED.format(shlex.quote(wanted.newcomer.name))

@@ -25,7 +25,7 @@ from corolistener.corosync.errors import CsError, LibraryUnavailable, NotExist
 from corolistener.effects.keys import certificates
 from corolistener.effects.mirror import teardown
 from corolistener.effects.mirror.names import volume_path
-from corolistener.effects.peer import old_nodes, settings_files
+from corolistener.effects.peer import settings_files
 from corolistener.effects.peer.pull import Pull, ask_removal
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.effects.state import state_lock
@@ -224,7 +224,6 @@ def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
         Path(found.cluster.corosync_conf),
         steps.settings_file(args),
         settings_files.shared_of(steps.settings_file(args)),
-        old_nodes.path_of(Path(found.cluster.corosync_conf)),
         *steps.key_paths(found),
         Path(found.paths.state),
     ]

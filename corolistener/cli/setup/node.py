@@ -32,7 +32,7 @@ def arguments(parser: Parser) -> None:
     add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_addresses, help=words)
     add.add_argument("--address", type=_addresses, help="the same as one ADDRESS")
     add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest unused id from 2)")
-    add.add_argument("--old-protocol", action="store_true", help="let a machine with an earlier release use the token")
+    add.add_argument("--old-protocol", action="store_true", help="has no effect")
     _facts(add)
     edit = verbs.add_parser("edit", help="change the name, priority, replication or address of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
@@ -165,9 +165,8 @@ def _tell_next(args: argparse.Namespace, addresses: list[str]) -> None:
     """Print the join command, and a separate join token for each node."""
     what = f"{args.name or addresses[0]} is" if len(addresses) == 1 else f"{vm_text.enumerated(addresses)} are"
     print(f"{what} in the nodelist. On {'the' if len(addresses) == 1 else 'each'} new machine, as root:")
-    old = {"old_protocol": True} if args.old_protocol else {}
     try:
-        answers: list[JoinToken] = [session.request(args.config, "join-token", old) for _ in addresses]
+        answers: list[JoinToken] = [session.request(args.config, "join-token", {}) for _ in addresses]
     except RequestRefused as error:
         complain(f"no token: {error}; copy the key to the new machine first")
         print("  corolistener config pull --from ADDRESS-OF-A-MEMBER")

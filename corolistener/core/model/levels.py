@@ -36,8 +36,6 @@ DISK_SINCE = 4
 """The first level that knows `DiskReport`, and at which the master sends poison requests (core/disk)."""
 VOLUMES_SINCE = 4
 """The first level that knows `VolumeReport` (core/vms/activation)."""
-SEALED_SINCE = 4
-"""The first level that speaks version 2 of the protocol outside the ring (wire/pull)."""
 SETTINGS_SINCE = 4
 """The first level that has shared settings (core/configuration/shared_settings)."""
 XAPI_SINCE = 4

@@ -461,11 +461,11 @@ class Operators:
     @verb("join-token")
     async def _join_token(self, request: Request) -> JoinToken:
         """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list.
-        With `old_protocol`: true, a machine with an earlier release can use it."""
+        `old_protocol` has no effect."""
         adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: `corolistener config keygen`, then restart the daemon")
-        token = self.pull.tokens.new(adds, yes_in(request.args, "old_protocol", False))
+        token = self.pull.tokens.new(adds)
         return {"token": token, "from": self.node.status()["node"]["address"]}
 
     # Asking the core

@@ -28,17 +28,16 @@ class Token:
 
     - `uses`: the number of nodes that can still join with this token.
     - `adds`: True if a joining node is added to the nodelist, False if the node must already be listed.
-    - `old`: True if the operator allows the old protocol for this token.
     """
 
     secret: bytes = field(repr=False)
     end_s: float
     uses: int
     adds: bool
-    old: bool = False
 
 
 Stored = tuple[bytes, list[tuple[bytes, float, int, bool, bool]]]
+"""The scope, and a row for each token. The last column is unused, but 0.7.0 reads and writes it."""
 
 
 class Tokens:
@@ -63,9 +62,9 @@ class Tokens:
                 return
             stored_for, rows = msgspec.msgpack.decode(path.read_bytes(), type=Stored)
             if stored_for == scope():
-                self._valid = {wire.token_id(row[0]): Token(*row) for row in rows}
+                self._valid = {wire.token_id(row[0]): Token(*row[:-1]) for row in rows}
 
-    def new(self, adds: int = 0, old: bool = False) -> str:
+    def new(self, adds: int = 0) -> str:
         """Create a token, which the operator copies to the new node.
 
         If `adds` is 0, the token is valid for one node that is already in the nodelist. Otherwise the token is valid for `adds`
@@ -74,7 +73,7 @@ class Tokens:
         token = wire.new_token()
         while len(self._valid) >= wire.TOKENS_MOST:
             del self._valid[next(iter(self._valid))]
-        self._valid[wire.token_id(token)] = Token(token, self._clock_s() + TOKEN_S, adds or 1, adds > 0, old)
+        self._valid[wire.token_id(token)] = Token(token, self._clock_s() + TOKEN_S, adds or 1, adds > 0)
         self._store()
         return wire.token_text(token)
 
@@ -111,7 +110,7 @@ class Tokens:
         except OSError:
             return False
         live = [each for each in self._valid.values() if self._clock_s() < each.end_s]
-        if rows := [(each.secret, each.end_s, each.uses, each.adds, each.old) for each in live]:
+        if rows := [(each.secret, each.end_s, each.uses, each.adds, False) for each in live]:
             with contextlib.suppress(OSError), open(self._path, "xb", opener=_private) as file:
                 file.write(msgspec.msgpack.encode((self._scope(), rows)))
         return True

@@ -26,7 +26,7 @@ from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.effects.keys.keys import KEY_PATHS, install_keys, load_key
-from corolistener.effects.peer import old_nodes, removal, settings_files
+from corolistener.effects.peer import removal, settings_files
 from corolistener.errors import ConfigError, PeerError, RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import node_here, own_addresses
@@ -34,7 +34,6 @@ from corolistener.host.resolver import resolved
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
-from corolistener.wire import pull_old
 
 TIMEOUT_S = 5.0
 """Timeout of a pull. It limits how long this node's startup is delayed if no other node answers."""
@@ -44,8 +43,8 @@ DEAD_MS = 10_000
 """TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
 """Error text for a connection that closed without a reply. The other node may have changed the nodelist nevertheless."""
-TOO_OLD = "it offers only the old protocol, and no node of an earlier release is listed here"
-"""Error text for a server with which this node may not speak (compatibility.md#the-old-protocol)."""
+TOO_OLD = "it runs a release before 0.2.0: upgrade it"
+"""Error text for a server that offers only version 1 of the protocol."""
 
 
 class TermsFirst(Exception):
@@ -104,7 +103,6 @@ class Pull:
     - `rotation`: a step of a key rotation that the member is asked to perform.
     - `restart`: False asks whether the member's daemon can be restarted, and True asks it to restart.
     - `nodes`: if set, the addresses of each node to ask, instead of the addresses in `conf`.
-    - `old_protocol`: True if an operator allows the old protocol for this request.
     - `connect_s`: the timeout for connecting, which is short even if `timeout_s` is long.
     - `asks_terms`: True if a join raises TermsFirst in a cluster that has terms.
     """
@@ -125,7 +123,6 @@ class Pull:
     rotation: wire.Rotation | None = None
     nodes: tuple[tuple[str, ...], ...] = ()
     shared: str = ""
-    old_protocol: bool = False
     restart: bool | None = None
     connect_s: float = TIMEOUT_S
     copy: tuple[str, str] | None = None
@@ -160,7 +157,6 @@ class Answered:
     - `ahead_s`: the minimum number of seconds by which that node's clock is ahead of ours (negative if behind). The value is 0
       if network delay can explain the measured difference.
     - `hears`: the nodes from which corosync on that node receives packets.
-    - `old`: True if the node spoke the old protocol. `old_nodes`: the nodes that may run an earlier release, after a join.
     """
 
     address: str
@@ -174,8 +170,6 @@ class Answered:
     hears: tuple[NodeId, ...] = ()
     events: bytes = b""
     shared: bytes = b""
-    old: bool = False
-    old_nodes: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,12 +203,11 @@ class Local:
 
 @dataclass(frozen=True, slots=True)
 class Asker:
-    """A pull, and the secret that authenticates it. An empty `cluster` accepts any cluster. `old`: may use the old protocol."""
+    """A pull, and the secret that authenticates it. An empty `cluster` accepts any cluster."""
 
     wanted: Pull
     secret: bytes = field(repr=False)
     cluster: bytes
-    old: bool
 
 
 def pull(wanted: Pull) -> PullResult:
@@ -227,15 +220,9 @@ def pull(wanted: Pull) -> PullResult:
     if not found.answers:
         return found
     settled = _settled(found, wanted, local)
-    if settled.result is Pulled.REFUSED:
+    if settled.result is Pulled.REFUSED or wanted.settings is None:
         return settled
     first = found.answers[0]
-    if wanted.token:
-        old_nodes.write(wanted.conf, first.old_nodes)
-    if old := ", ".join(each.address for each in found.answers if each.old):
-        settled = replace(settled, warnings=(*settled.warnings, f"{old}: an earlier release, so the old protocol was used"))
-    if wanted.settings is None:
-        return settled
     return replace(settled, settings=settings_files.install(wanted.settings, wanted.adapted(first.settings), first.shared))
 
 
@@ -275,9 +262,7 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
     local = _local(wanted)
     any_cluster = local is None or wanted.token or wanted.force
     cluster = b"" if local is None or any_cluster else encoded(local.facts.cluster_name)
-    others = [node.nodeid for node in local.facts.nodes if node.nodeid != wanted.me] if local is not None else None
-    old = wanted.old_protocol or (not wanted.token and bool(old_nodes.read(wanted.conf, others)))
-    asker = Asker(wanted, secret, cluster, old)
+    asker = Asker(wanted, secret, cluster)
     wire.load_cipher()
     answers, failures = asyncio.run(_ask_all(lambda: _addresses(wanted, local), asker, wanted.timeout_s))
     result = Pulled.UNANSWERED if failures else Pulled.CURRENT
@@ -359,39 +344,28 @@ async def _exchange(address: str, asker: Asker) -> Answered:
         raise PeerError(0, "no answer in time") from None
     try:
         greeting = wire.read_greeting(await receive(reader, wire.GREETING_MOST))
+        if greeting.version < wire.VERSION:
+            raise PeerError(0, TOO_OLD)
         request = asker.wanted.request(asker.cluster, writer.get_extra_info("sockname")[0])
-        frame, opened = _spoken(asker, greeting, request)
+        token_id = wire.token_id(asker.secret) if asker.wanted.token else b""
+        channel = wire.client_channel(asker.secret, greeting, token_id)
+        frame = wire.frame(channel.seal_request(request))
         asked = time.time()
         writer.write(frame)
         body, answered = await _reply(reader, writer), time.time()
     finally:
         writer.transport.abort()
-    if isinstance(reply := opened(body), wire.Refusal):
+    if isinstance(reply := channel.open_reply(body), wire.Refusal):
         raise PeerError(0, f"refused: {reply.why}")
     if isinstance(reply, wire.Terms):
         raise TermsFirst(reply)
-    file, old = reply.file, greeting.version < wire.VERSION
+    file = reply.file
     facts = _understood(address, file, asker)
     here = asker.wanted.me or await detached(lambda: node_here(facts.nodes))
     ahead_s = _ahead(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
     which, hears = cluster_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
-    olds = tuple(node.nodeid for node in facts.nodes if node.nodeid != here) if old else reply.old_nodes
     sent = (reply.keys, ahead_s, reply.settings, hears, reply.events, reply.shared)
-    return Answered(address, NodeId(file.node), which, file.text, here, *sent, old, olds)
-
-
-def _spoken(
-    asker: Asker, greeting: wire.Greeting, request: wire.Request
-) -> tuple[bytes, Callable[[bytes], wire.Reply | wire.Refusal | wire.Terms]]:
-    """Return the request's frame in the server's protocol, and the function that opens the reply. Raises PeerError."""
-    secret, token_id = asker.secret, wire.token_id(asker.secret) if asker.wanted.token else b""
-    if greeting.version >= wire.VERSION:
-        channel = wire.client_channel(secret, greeting, token_id)
-        return wire.frame(channel.seal_request(request)), channel.open_reply
-    if not asker.old or isinstance(request, wire.GetCopy):
-        raise PeerError(0, TOO_OLD)
-    question = pull_old.ask(secret, greeting, token_id, request)
-    return wire.frame(question), lambda body: pull_old.reply_in(body, secret, greeting, question)
+    return Answered(address, NodeId(file.node), which, file.text, here, *sent)
 
 
 async def _reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:

@@ -28,16 +28,12 @@ from corolistener.host.resolver import Address, resolved
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
-from corolistener.wire import pull_old
 
 CLIENTS_MOST = 16
 CLIENT_S = 5.0
 """Timeout of a whole exchange with a client. It equals the client's default timeout."""
 ADMIT_S = 90.0
 """Timeout of an exchange that changes the nodelist or the keys. It is long, because a joining node may wait for others."""
-NO_OLD = (
-    "this node no longer speaks the old protocol: upgrade, or use a token of `corolistener node add ADDRESS --old-protocol`"
-)
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """Socket options (linux/in.h, linux/in6.h) that allow listening on an address that no interface has yet."""
 
@@ -90,14 +86,10 @@ class PullServer:
         the callback removes the node only if `admit` had added that node."""
         self.restart: Callable[[bool], Awaitable[None]] | None = None
         """Callback that raises RequestRefused unless the daemon can be restarted. With True, it also begins the restart."""
-        self.old_nodes: frozenset[NodeId] = frozenset()
-        """The listed nodes that may run an earlier release. The old protocol is spoken only while there is such a node."""
         self.shared: Callable[[str], bytes] = lambda sha256: b""
         """Returns the shared settings with this checksum, or for "" those in use. Runs in a thread, like `settings`."""
         self.copy: Callable[[str, str], bytes] = lambda uuid, sha256: b""
         """Returns a copy of a VM's belongings. Runs in a thread."""
-        self.combined: Callable[[], bytes] = lambda: self._settings()
-        """Returns the own and the shared settings as one file, for a machine with an earlier release. Runs in a thread."""
         self.counts = Counts()
         self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
         self._events, self._keyring = events, keyring
@@ -170,8 +162,7 @@ class PullServer:
     async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, limit: asyncio.Timeout) -> None:
         greeting = wire.greeting()
         writer.write(wire.frame(greeting))
-        sent = pull_old.read_question(await receive(reader, wire.QUESTION_MOST))
-        old = isinstance(sent, pull_old.Question)
+        sent = wire.read_sealed_request(await receive(reader, wire.QUESTION_MOST))
         seal: Callable[[Any], msgspec.Struct] = lambda plain: plain  # noqa: E731
         reply: wire.Reply | wire.Refusal | wire.Terms | None
         try:
@@ -182,7 +173,7 @@ class PullServer:
                 reply = await self._terms(request, token)
             if reply is None:
                 await self._carry_out(request, token, limit)
-                reply = await self._reply(request, sent.token_id, old)
+                reply = await self._reply(request, sent.token_id)
         except Refused as refused:
             code, why = refused.args
             reply = wire.Refusal(code, why[:200])
@@ -190,28 +181,19 @@ class PullServer:
         writer.write(wire.frame(await detached(partial(seal, reply))))
         await writer.drain()
 
-    def _token(self, sent: wire.SealedRequest | pull_old.Question) -> Token | None:
-        """Return the token that the client names, if any. Raises Refused for a bad token, or a forbidden protocol."""
+    def _token(self, sent: wire.SealedRequest) -> Token | None:
+        """Return the token that the client names, if any. Raises Refused for a bad token."""
         token = self.tokens.find(sent.token_id) if sent.token_id else None
         if sent.token_id and token is None:
             raise Refused("bad-token", "this token is not known here, was used, or is older than an hour")
-        if isinstance(sent, pull_old.Question):
-            if sent.nonce.endswith(pull_old.CAPABLE):
-                raise Refused("downgrade", "both sides know the new protocol, so the greeting was changed on its way")
-            if not self.old_nodes and not (token is not None and token.old):
-                raise Refused("old-protocol", NO_OLD)
         return token
 
     def _opened(
-        self, greeting: wire.Greeting, sent: wire.SealedRequest | pull_old.Question, token: Token | None
+        self, greeting: wire.Greeting, sent: wire.SealedRequest, token: Token | None
     ) -> tuple[wire.Request, Callable[[Any], msgspec.Struct]]:
         """Authenticate the request. Returns it, and the function that encrypts the reply. Raises Refused, PeerError."""
         valid = self._keyring.valid if self._keyring is not None else (self._keys[0].secret,)
         for secret in (token.secret,) if token is not None else valid:
-            if isinstance(sent, pull_old.Question):
-                if (request := pull_old.request_in(sent, secret, greeting)) is not None:
-                    return request, partial(pull_old.answer_with, secret=secret, greeting=greeting, asked=sent)
-                continue
             channel = wire.Channel(secret, greeting.nonce, sent.nonce, sent.token_id)
             if (request := channel.open_request(sent)) is not None:
                 return request, channel.seal_reply
@@ -246,7 +228,7 @@ class PullServer:
                 if token is not None or isinstance(request, wire.Join):
                     raise Refused("bad-token", "a join needs a token, and a token serves only a join")
 
-    async def _reply(self, request: wire.Request, token_id: bytes, old: bool) -> wire.Reply:
+    async def _reply(self, request: wire.Request, token_id: bytes) -> wire.Reply:
         """Return the reply to a request that is carried out. A join spends its token. Raises Refused."""
         file = await detached(self._file)
         if request.cluster and request.cluster != file.cluster:
@@ -258,9 +240,9 @@ class PullServer:
         self.counts.joined += joins
         match request:
             case wire.Join() | wire.GetSettings():
-                own = await _read(self.combined if old else self._settings, wire.SETTINGS_MOST)
+                own = await _read(self._settings, wire.SETTINGS_MOST)
                 shared = await _read(partial(self.shared, ""), wire.SETTINGS_MOST)
-                return wire.Reply(file, self._keys if joins else (), own, shared, old_nodes=tuple(self.old_nodes))
+                return wire.Reply(file, self._keys if joins else (), own, shared)
             case wire.GetShared():
                 return wire.Reply(file, shared=await _read(partial(self.shared, request.sha256), wire.SETTINGS_MOST))
             case wire.GetCopy():

@@ -189,7 +189,6 @@ def test_a_node_keeps_its_last_versions_and_a_manual_edit(here):
     store.path.write_bytes(edited := text + b"# by hand\n")
     assert store.find(shared.identity(text).sha256) == text
     assert store.install(text).read_bytes() == edited
-    assert tomllib.loads(store.combined(b"[vms]\nmanage = 'all'\n").decode()) == {"vms": {"tolerate": 1, "manage": "all"}}
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from corolistener.effects.keys import certificates, keys
@@ -21,8 +20,6 @@ from corolistener.errors import RequestRefused
 from corolistener.host import systemd
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
-from corolistener.wire import pull as wire
-from corolistener.wire import pull_old
 from corolistener.wire.pull import Key, Rotation, Step
 from effects.pullers import KEY, Asking, address, text
 
@@ -173,13 +170,3 @@ def test_only_a_node_rotates_and_no_machine_joins_meanwhile(tmp_path: Path) -> N
         assert asking.key.read_bytes() == NEW.secret
 
     Asking(tmp_path).run(scene)
-
-
-def test_new_keys_can_be_neither_read_nor_changed_on_the_wire() -> None:
-    greeting, rotation = wire.greeting(), Rotation(Step.OFFER, (NEW, Key("authkey", b"n" * 256)))
-    sent = wire.frame(pull_old.question(KEY.secret, greeting, b"", rotation=rotation))
-    assert b"n" * 8 not in sent
-    asked = pull_old.read_question(sent[wire.LENGTH_BYTES :])
-    assert pull_old.rotation_in(asked, KEY.secret, greeting) == rotation
-    for changed in (b"", asked.rotation[::-1]):
-        assert not pull_old.authentic(msgspec.structs.replace(asked, rotation=changed), KEY.secret, greeting)

@@ -14,7 +14,6 @@ from corolistener.effects.peer.pull import Pull, Pulled, pull, receive
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
-from corolistener.wire import pull_old
 from effects.conffiles import conf, mount_small, names
 from effects.conftest import in_mounts_of_its_own
 from effects.pullers import KEY, OTHER_KEY, Asking, Stranger, address, greeted, request, text
@@ -201,7 +200,7 @@ def with_key(file: wire.File, secret: bytes = KEY.secret) -> Stranger:
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         greeting = wire.greeting()
         writer.write(wire.frame(greeting))
-        sent = pull_old.read_question(await receive(reader, wire.QUESTION_MOST))
+        sent = wire.read_sealed_request(await receive(reader, wire.QUESTION_MOST))
         writer.write(wire.frame(wire.Channel(secret, greeting.nonce, sent.nonce).seal_reply(wire.Reply(file))))
         await reader.read()
 
@@ -216,6 +215,7 @@ REFUSAL = wire.frame(wire.Refusal("x", "go\naway \x1b[31m"))
     [
         (closing, "the connection was closed"),
         (saying(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "not a frame of config pull: 1213486160 bytes announced"),
+        (saying(wire.frame(wire.Greeting(bytes(wire.NONCE_BYTES)))), "it runs a release before 0.2.0"),
         (saying(b"\0\0\0\x02\xc0\xc0"), "not a frame of config pull"),
         (saying(wire.frame(wire.greeting()), b"\xff\xff\xff\xff"), "not a frame of config pull"),
         (saying(wire.frame(wire.greeting()), wire.frame(wire.greeting())), "not a frame of config pull"),

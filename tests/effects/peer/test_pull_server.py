@@ -6,6 +6,7 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+import msgspec
 import pytest
 from gate import examples
 from hypothesis import given, settings
@@ -529,6 +530,29 @@ def test_a_token_survives_a_restart_but_not_its_use_its_hour_a_boot_or_the_key(t
     late = wire.token_of(started().new())
     now[0] += TOKEN_S
     assert started().find(wire.token_id(late)) is None
+
+
+def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
+    path = tmp_path / "join-tokens"
+    token = wire.new_token()
+    path.write_bytes(msgspec.msgpack.encode([b"scope", [[token, 2000.0, 2, True, True]]]))
+    path.chmod(0o600)
+    tokens = Tokens(lambda: 1000.0)
+    tokens.keep_in(path, lambda: b"scope")
+    assert tokens.spend(wire.token_id(token))
+    assert msgspec.msgpack.decode(path.read_bytes()) == [b"scope", [[token, 2000.0, 1, True, False]]]
+
+
+def test_a_token_serves_only_a_join(asking):
+    async def scene(asking):
+        server = await asking.node(2, FILE)
+        token = wire.token_of(server.tokens.new())
+        reader, writer = await connect(asking, 2)
+        writer.write(request(token, await greeted(reader), b"", wire.token_id(token)))
+        await replied(reader)
+        assert (server.counts.answered, server.counts.failed) == (0, 1)
+
+    asking.run(scene)
 
 
 def test_the_oldest_token_makes_way() -> None:

@@ -1,7 +1,6 @@
 """Versions beside each other: a cluster with VMs is upgraded from each release, node by node, and loses nodes meanwhile."""
 
 import json
-import sys
 from pathlib import Path
 
 import pytest
@@ -154,34 +153,6 @@ def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
         assert listed(n3) == {"web": 2}
         assert [each["id"] for each in json.loads(n1.cli("node", "list", "--json").stdout) if each["maintenance"]] == [3]
         assert not [line for node in made.cluster.nodes for line in noted(node, "ledger-damaged")]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("previous", [FIRST, SECOND], indirect=True)
-def test_the_old_protocol_ends_with_the_last_old_node(previous: Path) -> None:
-    def pulled(node: Node, source: Node, release: Path, *more: str) -> int:
-        words = ["env", f"PYTHONPATH={release}", sys.executable, "-P", "-m", "corolistener", "config", "pull"]
-        return node.run([*words, "--from", source.address, *more], check=False).returncode
-
-    def token(node: Node, **args: bool) -> str:
-        asked = f"from corolistener.client import *; print(connect_admin().request('join-token', {args})['token'])"
-        return "--token=" + node.run([sys.executable, "-c", asked]).stdout.strip()
-
-    with cluster_of(previous) as made:
-        n1, n2, n3 = made.cluster.nodes
-        for node in (n1, n2):
-            switch(made, node, None)
-        wait_for(lambda: noted(n1, "old-protocol", nodes=3), "n1 knows that only n3 is old")
-        assert (pulled(n3, n1, previous), pulled(n1, n2, CHECKOUT)) == (0, 0)
-        assert "so the old protocol was used" in n1.cli("config", "pull", "--from", n3.address).stderr
-        assert "because n3 may run an earlier release" in n1.cli("check", check=False).stdout
-        assert "upgrade all nodes first" in n2.cli("settings", "set", "vms.tolerate=1", check=False).stderr
-        assert [pulled(n2, n3, CHECKOUT, token(n3), *allowed) for allowed in ([], ["--old-protocol"])] == [1, 0]
-        switch(made, n3, None)
-        wait_for(lambda: noted(n1, "old-protocol", nodes="none"), "n1 knows that no node is old")
-        assert (pulled(n3, n1, previous), pulled(n3, n1, CHECKOUT)) == (1, 0)
-        assert "in force on 3 of 3 nodes" in n2.cli("settings", "set", "vms.tolerate=1").stdout
-        assert [pulled(n3, n1, previous, token(n1, old_protocol=allowed)) for allowed in (False, True)] == [1, 0]
 
 
 @pytest.mark.long

@@ -293,7 +293,7 @@ def test_kept_versions_are_pruned(make_cluster: MakeCluster) -> None:
     in_force(cluster, 13)
     for each in cluster.nodes:
         names = {path.name for path in each.path("/etc/corosync").iterdir()}
-        assert names == {"corosync.conf", "corolistener-old-nodes", *(f"corosync.conf.{version}" for version in range(3, 13))}
+        assert names == {"corosync.conf", *(f"corosync.conf.{version}" for version in range(3, 13))}
 
 
 # -- rollback
