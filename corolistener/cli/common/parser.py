@@ -59,7 +59,8 @@ class Parser(argparse.ArgumentParser):
             known = self.options()
             late = "--" in words and unknown[0].partition("=")[0] in known
             mend = "; options must be before --" if late else nearest(unknown[0], known)
-            self.error(f"unknown {_kind(unknown[0])} {unknown[0]!r}{mend}")
+            kind = "option" if unknown[0].startswith("-") else "word"
+            self.error(f"unknown {kind} {unknown[0]!r}{mend}")
         return args
 
     def options(self, valued: bool = False) -> list[str]:
@@ -128,10 +129,6 @@ def redaction(parser: Parser) -> None:
     """Add the options --redact, which is the default, and --no-redact."""
     text = "hide passwords, tokens and VM definitions (the default); --no-redact includes them"
     parser.add_argument("--redact", action=argparse.BooleanOptionalAction, default=True, help=text)
-
-
-def _kind(word: str) -> str:
-    return "option" if word.startswith("-") else "word"
 
 
 def nearest(word: str, known: Iterable[str]) -> str:

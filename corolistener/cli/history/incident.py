@@ -278,10 +278,6 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
             yield ms, f"{who} {DUTIES[code]}"
 
 
-def _nodes(nodes: list[int], names: dict[int, str]) -> str:
-    return vm_text.enumerated([vm_text.called(names, node) for node in nodes])
-
-
 def _noticed(mark: Mark, names: dict[int, str]) -> Iterator[str]:
     who = vm_text.called(names, mark.by)
     if mark.kind == POWER:
@@ -290,4 +286,5 @@ def _noticed(mark: Mark, names: dict[int, str]) -> Iterator[str]:
         yield incident_text.failed(_failure(mark), names) + (f": {mark.why}" if mark.why else "")
     elif mark.nodes:
         former = f"; {vm_text.called(names, mark.node)} was master" if mark.node else ""
-        yield f"{who} detects the loss of {_nodes(list(mark.nodes), names)}{former}"
+        lost = vm_text.enumerated([vm_text.called(names, node) for node in mark.nodes])
+        yield f"{who} detects the loss of {lost}{former}"

@@ -160,8 +160,13 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
     status = _status(args)
     cluster, _ = Versions(settings.cluster.corosync_conf).load()
     nodes = {int(each.id): each for each in cluster.nodes}
-    own, elected, ring, quorate = _standing(status)
-    me, master = nodes.get(own), nodes.get(elected)
+    me = master = ring = None
+    quorate = False
+    if status:
+        me = nodes.get(status["node"]["id"])
+        master = nodes.get(status["master"] or 0)
+        ring = status["ring"]
+        quorate = status["quorate"]
     if verb in COPYING:
         if not args.dry_run and (master in (None, me) or not quorate):
             raise RequestRefused(
@@ -175,11 +180,6 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
     if verb == "moved":
         return {"former": master.id if master and master != me else None, "ring": ring}
     return {"reason": "elected", "ring": ring, "ports": cluster.ports}
-
-
-def _standing(status: Status | None) -> tuple[int, int, str | None, bool]:
-    """Return the ids of this node and of the master (0 if unknown), the ring, and whether this node has quorum."""
-    return (status["node"]["id"], status["master"] or 0, status["ring"], status["quorate"]) if status else (0, 0, None, False)
 
 
 def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:

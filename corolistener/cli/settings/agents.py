@@ -119,7 +119,9 @@ def _options(words: list[str]) -> dict[str, Any]:
 def _list(args: argparse.Namespace) -> int:
     """List the agents of this node's own file, which have no number, and then the shared agents."""
     session.head_listing(args.config)
-    shared, settings = _shared(changing.installed(args.config)), session.load(args.config)
+    shared_text = changing.installed(args.config).text
+    shared = schema.read_alone(shared_text.encode(), "").made_elements(showing.AGENTS)
+    settings = session.load(args.config)
     own = settings.own_agents()
     numbered: list[tuple[int | None, Agent]] = [*((None, each) for each in own), *enumerate(shared, 1)]
     rows = [
@@ -143,10 +145,6 @@ def _list(args: argparse.Namespace) -> int:
         head = ("number", "nodes", "program", "timeout", "then", "group", "options")
         print_lines(render.table([head, *(_row(each, names) for each in rows)]))
     return 0
-
-
-def _shared(version: Version) -> tuple[Agent, ...]:
-    return schema.read_alone(version.text.encode(), "").made_elements(showing.AGENTS)
 
 
 def _row(agent: ListedAgent, names: dict[str, str]) -> tuple[str, ...]:

@@ -169,7 +169,10 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
 def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
     """Raise RequestRefused unless the local nodelist contains both this machine and the member at ADDRESS."""
     members = {address for node in present.nodes for address in node.addresses}
-    if node_here(present.nodes) is None or not resolved([args.source])[args.source] & _all(members):
+    if node_here(present.nodes) is None:
+        raise steps.other_cluster(conf, present)
+    source_ips = resolved([args.source])[args.source]
+    if not any(source_ips & ips for ips in resolved(members).values()):
         raise steps.other_cluster(conf, present)
 
 
@@ -186,10 +189,6 @@ def _again(args: argparse.Namespace, present: Facts) -> int:
     if systemd.systemd():
         systemd.restart(only_start=True)
     return _wait(args, present)
-
-
-def _all(names: set[str]) -> frozenset[object]:
-    return frozenset().union(*resolved(names).values())
 
 
 def _wait(args: argparse.Namespace, facts: Facts) -> int:

@@ -84,7 +84,8 @@ def _require_ready(config: str | None, move: Move, name: str) -> None:
         if len(status["nodes"]) == 1:
             mend = f"stop corolistener and corosync, edit {move.path}, and run `corolistener config keygen --tls` if it has VMs"
         raise RequestRefused("running", f"{why}: {mend}")
-    if status["file"]["version"] == _version(move.before) and status["file"]["sha256"] != _sha256(move.before):
+    local_sha256 = hashlib.sha256(move.before).hexdigest()
+    if status["file"]["version"] == _version(move.before) and status["file"]["sha256"] != local_sha256:
         raise RequestRefused("refused", f"{move.path} has an edit that is not in force: see `corolistener config diff`")
 
 
@@ -98,7 +99,3 @@ def _like(text: bytes, present: bytes) -> bytes:
 
 def _version(text: bytes) -> int:
     return read_facts(parse(text)).config_version
-
-
-def _sha256(text: bytes) -> str:
-    return hashlib.sha256(text).hexdigest()

@@ -51,10 +51,6 @@ def _title(columns: Row, rows: list[Row]) -> Row:
     return Row([title * any(each.cells[at] for each in rows) for at, title in enumerate(columns.cells)], level="title")
 
 
-def _worst_first(rows: list[Row]) -> list[Row]:
-    return sorted(rows, key=lambda each: ORDER.index(each.level))
-
-
 def _heading(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
     taken = history_text.when(datetime.now(UTC) - timedelta(seconds=snapshot.age_s))
     yield Row(text=f"{status['cluster']}, as {vm_text.called(names, status['node']['id'])} saw it at {taken}", level="title")
@@ -107,7 +103,7 @@ def _nodes(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
                 level=level,
             )
         )
-    return _worst_first(rows)
+    return sorted(rows, key=lambda each: ORDER.index(each.level))
 
 
 def _load(carrier: Carrier | None) -> tuple[str, str, str]:

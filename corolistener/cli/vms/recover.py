@@ -51,17 +51,15 @@ def run(args: argparse.Namespace) -> int:
     if args.ledger:
         opened: Committed = session.request(args.config, "open-ledger", {})
         print("the ledger is open" if opened["in_force"] else "the ledger will open once a majority has stored the request")
-        _warn_of_mirrors(session.request(args.config, "status", {}))
+        status: Status = session.request(args.config, "status", {})
+        absent = [each["id"] for each in status["nodes"] if not each["member"]]
+        for line in losses.of_recovery(status, absent):
+            complain(f"warning: {line}")
         return 0
     answer: Committed = session.request(args.config, "recover", {})
     later = "recovery requested; the panic ends once a quorum with a master has stored the request"
     print("the panic is over" if answer["in_force"] else later)
     return 0
-
-
-def _warn_of_mirrors(status: Status) -> None:
-    for line in losses.of_recovery(status, [each["id"] for each in status["nodes"] if not each["member"]]):
-        complain(f"warning: {line}")
 
 
 def _without(args: argparse.Namespace) -> int:
