@@ -197,7 +197,10 @@ def _voided(s: LedgerScope) -> tuple[NodeId, ...]:
     """Return the members about which the ledger still has a proof."""
     present = tuple(node for node in s.group.present if node in s.replica.ledger.proofs)
     for node in present:
-        _log_if_refuted(s, s.replica.ledger.proofs[node])
+        proof = s.replica.ledger.proofs[node]
+        if proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR) and proof.boot == s.group.peers[proof.node].boot:
+            # The member was reported as switched off, but has not rebooted. Its VMs may have run on two nodes at once.
+            s.out.note(NoteCode.PROOF_REFUTED, node=proof.node, proof=proof.kind.value, by=proof.by)
     return present
 
 
@@ -214,12 +217,6 @@ def _owned(s: LedgerScope, rows: Rows, opener: str) -> Rows:
     known = ((peer.owned, peer.owner) for peer in peers if peer.owner and not peer.doubt)
     owned, owner = max(known, default=(False, opener))
     return replace(rows, cluster=owner, owned=owned)
-
-
-def _log_if_refuted(s: LedgerScope, proof: Proven) -> None:
-    """Warn if a member was reported as switched off but has not rebooted. Its VMs may have run on two nodes at once."""
-    if proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR) and proof.boot == s.group.peers[proof.node].boot:
-        s.out.note(NoteCode.PROOF_REFUTED, node=proof.node, proof=proof.kind.value, by=proof.by)
 
 
 def _announced(s: LedgerScope) -> tuple[Known, ...]:

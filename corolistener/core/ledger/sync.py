@@ -197,7 +197,8 @@ def brought_in(s: LedgerScope, returning: frozenset[NodeId]) -> Rows:
         peer = s.group.peers[node]
         wanted[node] = _in_sync(peer.boot) if halves(s) and not peer.leaving else ""
     changed = (row(node, text) for node, text in sorted(wanted.items()) if text != _text(ledger, node))
-    return Rows(extras=(*changed, *_unnamed(ledger, wanted), *_deferring(s)))
+    unnamed = (Extra(NAMED, str(node)) for node in sorted(named(ledger).intersection(wanted)))
+    return Rows(extras=(*changed, *unnamed, *_deferring(s)))
 
 
 def _deferring(s: LedgerScope) -> list[Extra]:
@@ -210,10 +211,6 @@ def _deferring(s: LedgerScope) -> list[Extra]:
         if _text(ledger, node) and defers != ((DEFERS, str(node)) in ledger.extras):
             found.append(Extra(DEFERS, str(node), "true" if defers else ""))
     return found
-
-
-def _unnamed(ledger: Ledger, nodes: Iterable[NodeId]) -> list[Extra]:
-    return [Extra(NAMED, str(node)) for node in sorted(named(ledger).intersection(nodes))]
 
 
 def removed(s: LedgerScope, node: NodeId) -> tuple[Extra, ...]:
