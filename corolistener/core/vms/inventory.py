@@ -174,6 +174,7 @@ def inventory(
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
     unmanaged = _unmanaged(instances, ledger)
+    ended = {name for name, instance in instances.vms.items() if instance.ended}
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
 
     def report(each: Instance) -> Report:
@@ -181,7 +182,7 @@ def inventory(
 
     return Inventory(
         instances=tuple(unchanged.get(each.vm.name) or report(each) for each in said),
-        ended=_ended(instances),
+        ended=tuple(sorted(instances.replaced.keys() | ended)),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,
         dormant=dormant,
@@ -197,10 +198,6 @@ def inventory(
         forced=tuple(sorted(instances.forced.items())),
         requested=store.requested,
     )
-
-
-def _ended(instances: Instances) -> tuple[VmName, ...]:
-    return tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended)))
 
 
 def _addressed(report: Report, instances: Instances) -> Report:

@@ -83,18 +83,14 @@ def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     s.instances.compared.clear()
 
 
-def _coming(s: VmsScope) -> set[VmName]:
-    ledger = s.replica.ledger
-    return {name for name in ledger.moving if ledger.placements[name].to == s.me}
-
-
 def seen(
     s: VmsScope,
     event: HypervisorEvent,
     now: Instant,
 ) -> None:
     """Process a report of the hypervisor."""
-    coming = _coming(s)
+    ledger = s.replica.ledger
+    coming = {name for name in ledger.moving if ledger.placements[name].to == s.me}
     steady = admission.may_run_vms(s, now) and not s.instances.unadmitted and s.departure.emptying is None
     before = s.instances.turn
     match event:

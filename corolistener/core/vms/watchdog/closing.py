@@ -26,7 +26,7 @@ def disarm(s: VmsScope) -> bool:
     if s.arming.unwatched or (s.replica.blank and s.instances.any and not s.lease.ever_held):
         _close(s)  # no other node relies on it: this node has stood down, or no ledger contains its VMs
         return True
-    if _disarms_unannounced(s):
+    if (_unheard(s) or _leaves_vms_behind(s)) and dangers.suspended(s) and not s.instances.any:
         # Without quorum, the ledger cannot record the disarming. No VM is here, so it is safe to disarm anyway. Otherwise the
         # watchdog would reset the node during its shutdown.
         _close(s)
@@ -46,10 +46,6 @@ def _close(s: VmsScope) -> None:
     else:
         s.watchdog.closing = Closing.CLOSED_UNANNOUNCED
     s.out.do(DisarmWatchdog(s.out.ticket()))
-
-
-def _disarms_unannounced(s: VmsScope) -> bool:
-    return (_unheard(s) or _leaves_vms_behind(s)) and dangers.suspended(s) and not s.instances.any
 
 
 def _leaves_vms_behind(s: VmsScope) -> bool:

@@ -34,14 +34,12 @@ def facts(s: VmsScope, now: Instant) -> HostFacts:
 
 
 def _leased_until(s: VmsScope, now: Instant) -> Until | None:
-    if s.lease.ends is None or not _is_leased(s, now):
+    if s.lease.ends is None or not admission.may_run_vms(s, now):
         return None
-    return Until(s.group.ring, s.lease.ends)
-
-
-def _is_leased(s: VmsScope, now: Instant) -> bool:
     admitted = not s.instances.unadmitted or s.standing.volunteered
-    return admission.may_run_vms(s, now) and (s.guard.bound or admitted or dangers.all_exempt(s, now))
+    if s.guard.bound or admitted or dangers.all_exempt(s, now):
+        return Until(s.group.ring, s.lease.ends)
+    return None
 
 
 def feed(s: VmsScope, now: Instant) -> None:
