@@ -74,15 +74,13 @@ def _awaited(s: RecoveryScope, row: Placed) -> bool:
 
     The master relocates before it looks for voluntary moves. So a VM that stays on a node with a proof fits nowhere.
     """
-    if row.frozen or _exists(s, row):
+    if row.frozen:
+        return False
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    if report is not None and report.state is not None and member_reports.complete(s, row.node):
         return False
     if row.node not in s.group.present:
         return s.replica.ledger.proven(row.node) is None
     troubles = s.group.peers[row.node].inventory.troubles
     given_up = any(each.name == row.vm.name and each.given_up == row.generation for each in troubles)
     return not given_up and not needs.own(row.vm, needs.LAST_DISKS)
-
-
-def _exists(s: RecoveryScope, row: Placed) -> bool:
-    report = member_reports.report_of(s, row.vm.name, row.node)
-    return report is not None and report.state is not None and member_reports.complete(s, row.node)

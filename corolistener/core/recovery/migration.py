@@ -69,7 +69,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
     destination = move_table.destination_of(s, row, lost)
     if source is not Source.GONE and not row.live:
         return _not_shut_down(s, row, here, lost, now)
-    if row.asked and _sends_again(here):
+    if row.asked and here is not None and can_migrate(here) and not here.stuck:
         # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
         return replace(row, asked=False)
@@ -88,10 +88,6 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
         return _vanished(s, row, lost, now)
     assert here is not None
     return _not_moved(s, row, here, ending, lost, now)
-
-
-def _sends_again(here: Report | None) -> bool:
-    return here is not None and can_migrate(here) and not here.stuck
 
 
 def _not_shut_down(s: RecoveryScope, row: Placed, here: Report | None, lost: set[NodeId], now: Instant) -> Placed | None:
