@@ -114,7 +114,8 @@ def choose(
     """
     stay = {row.vm.name: why for row in rows if live and (why := immovable(s, row))}
     vms = {row.vm.name: leaving(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
-    bound = tuple(Unplaced(row.vm, (_stays(stay[row.vm.name]),), (row.vm.name,)) for row in rows if row.vm.name in stay)
+    refusals = {name: Refusal(Obstacle.IMMOVABLE, 0, why) for name, why in stay.items()}
+    bound = tuple(Unplaced(row.vm, (refusals[row.vm.name],), (row.vm.name,)) for row in rows if row.vm.name in stay)
     if not vms:
         return Plan((), bound)
     nodes = takers(s, without)
@@ -150,10 +151,6 @@ def with_instance(s: MirrorsScope, rows: Iterable[Placed]) -> set[VmName]:
 def _despite_trials(capacity: Capacity, stopped: Collection[VmName]) -> Capacity:
     """Return the capacity in which failed trial starts count only for the VMs that the move would stop."""
     return replace(capacity, refused=tuple((why, names.intersection(stopped)) for why, names in capacity.refused))
-
-
-def _stays(why: str) -> Refusal:
-    return Refusal(Obstacle.IMMOVABLE, 0, why)
 
 
 def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
