@@ -30,7 +30,11 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     incarnation = peer.incarnation if request.leaving and peer is not None else ""
     found = s.replica.ledger.maintenance.get(node)
     if request.leaving and found is not None and not found.incarnation:
-        return _leaves(s, found, incarnation, request.drain)
+        # The node shuts down during an operator's maintenance. The row gets no incarnation, so that it outlasts the reboot.
+        s.planning.leaves(found.node, incarnation)
+        if request.drain and not found.drained:
+            return Rows(maintenance=(replace(found, drained=True),))
+        return EMPTY
     admission.maintenance(request)
     if held := endangered(s, {node}):
         danger = f"a shutdown of {presence.called(s, node)} would reset the held {presence.listed(s, held)}"
@@ -49,12 +53,6 @@ def _marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
     if request.stay and s.group.level >= VOLUNTARY_SINCE:
         marks.append(homes.STAY)
     return tuple(marks)
-
-
-def _leaves(s: OperatorsScope, found: Maintenance, incarnation: str, drain: bool) -> Rows:
-    """A node shuts down during an operator's maintenance. The row gets no incarnation, so that it outlasts the reboot."""
-    s.planning.leaves(found.node, incarnation)
-    return Rows(maintenance=(replace(found, drained=True),)) if drain and not found.drained else EMPTY
 
 
 def _readmitted(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:
