@@ -67,7 +67,8 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
     state = said.state
     source = state.resyncing and state.good
     host = knowledge.offers(s).get(node) or MirrorHost("", "")
-    pause_s = _pause_s(s, row, node)
+    other = knowledge.report_of(s, row, row.other(node))
+    pause_s = 0 if other is None else other.pause_s
     word = _word(s, row, node, report)
     if word == "missing" and host.why and said.failed is None:  # the source is not read for it, so it does not try
         said = replace(said, failed=MirrorStep.MAKE, why=host.why)
@@ -101,11 +102,6 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "unreadable": _unreadable(s, row, said),
         "fragile": host.fragile,
     }
-
-
-def _pause_s(s: StatusScope, row: Mirror, node: NodeId) -> int:
-    report = knowledge.report_of(s, row, row.other(node))
-    return 0 if report is None else report.pause_s
 
 
 def _apart(s: StatusScope, row: Mirror, node: NodeId, pause_s: int) -> str:

@@ -125,11 +125,9 @@ def _address(s: StatusScope, now: Instant, had: bool | None) -> Address | None:
 def _service_state(s: StatusScope) -> str:
     if s.config.serving.absent:
         return "none"
-    return "stopped" if _service_failed(s) else RUNS[s.duties.service.had]
-
-
-def _service_failed(s: StatusScope) -> bool:
-    return s.role.acting and any(each.duty == "service" and each.condition is Condition.FAILED for each in duties_of(s))
+    if s.role.acting and any(each.duty == "service" and each.condition is Condition.FAILED for each in duties_of(s)):
+        return "stopped"
+    return RUNS[s.duties.service.had]
 
 
 def _nodes(s: StatusScope, now: Instant) -> list[Node]:

@@ -206,7 +206,7 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if VmState.RUNNING in states:
         return VmState.RUNNING.value
     if row.on and row.node in members.held:
-        return _state_on_held_node(s, row)
+        return IN_DOUBT if row.to or has_stopped(s, row) else "held"
     if not present:
         return _state_without_node(s, row)
     if VmState.SUSPENDED in states:
@@ -216,10 +216,6 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if reports:
         return _state_in_operation(row, reports)
     return _state_without_instance(s, row, present, members)
-
-
-def _state_on_held_node(s: StatusScope, row: Placed) -> str:
-    return IN_DOUBT if row.to or has_stopped(s, row) else "held"
 
 
 def _state_without_node(s: StatusScope, row: Placed) -> str:

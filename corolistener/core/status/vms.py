@@ -79,7 +79,7 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
         "states": {},
         "owed": {},
         "misplaced": len(broken),
-        "unprotected": _unprotected(s),
+        "unprotected": sum(s.group.peers[node].inventory.unprotected for node in s.group.present),
         "notable": [],
         "nodes": carriers_of(s) if first else [],
         "unmanaged": _unmanaged(s, unmanaged) if first else [],
@@ -92,10 +92,6 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
     if selection.explain and len(page) == 1:
         answer["candidates"] = candidates_of(s, page[0])
     return answer
-
-
-def _unprotected(s: StatusScope) -> int:
-    return sum(s.group.peers[node].inventory.unprotected for node in s.group.present)
 
 
 def _notable(s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]], known: networks.Meanings) -> list[Notable]:
@@ -115,6 +111,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
     pause = _first(each.pause for each in held)
     instances = list(starmap(_instance, sorted(reports.items())))
+    goal = wishes.goal_of(s, row)
     return {
         "name": vm.name,
         "node": row.node,
@@ -124,7 +121,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "pause": pause if state == VmState.SUSPENDED.value else "",
         "asleep": pause == Pause.ASLEEP.value,
         "left": outside.has_left(row),
-        "wish": _wish(s, row),
+        "wish": "" if goal is None else goal.value,
         "ending": any(each.ending for each in held),
         "on": row.on,
         "frozen": row.frozen,
@@ -144,7 +141,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "local": unshared(s, row, members),
         "unmanaged": _first(each.unmanaged for each in held),
         "unkept": _first(each.unkept for each in held),
-        "agent_said": _agent_said(s, row, why),
+        "agent_said": _first(agents.last_words(s, node) for node in row.holders) if why == "no-proof" else "",
         "witness": vm_witness.finding(s, row.node),
         "volumes": [{"path": path, "active": list(nodes)} for path, nodes in activation.active_on(s, row)],
         "addresses": list(addresses.of(vm)),
@@ -166,17 +163,8 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
     }
 
 
-def _wish(s: StatusScope, row: Placed) -> str:
-    goal = wishes.goal_of(s, row)
-    return "" if goal is None else goal.value
-
-
 def _first(texts: Iterable[str]) -> str:
     return next(filter(None, texts), "")
-
-
-def _agent_said(s: StatusScope, row: Placed, why: str) -> str:
-    return _first(agents.last_words(s, node) for node in row.holders) if why == "no-proof" else ""
 
 
 def _instance(node: NodeId, report: Report) -> Instance:
