@@ -124,7 +124,8 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     names = _names(s, old)
     streaming = _streaming_unlisted(names, me, others)
     removed = {*old.standbys, *streaming} - {s.me, *(each.node for each in others)}
-    idle = _idle_nodes(s, me, others) | (removed - streaming)
+    idle_listed = frozenset(each.node for each in others if _idle(s, each, me))  # they confirm no commits now
+    idle = idle_listed | (removed - streaming)
     # An idle node is out once other standbys have all that it may have confirmed.
     covered = previous.position > 0 and sum(each >= previous.position for each in received) >= me.sync
     out = idle & (_out_before(old, others, me) | (state.idle if covered else set())) if me.sync else frozenset()
@@ -152,11 +153,6 @@ def _streaming_unlisted(names: tuple[Server, ...], me: Server, others: list[Serv
     """Return the former standbys whose servers stream on, as after `node edit --replication off`."""
     unlisted = {each.name for each in me.streams} - {each.name[:63] for each in others}
     return {each.node for each in names if each.name in unlisted}
-
-
-def _idle_nodes(s: MastershipScope, me: Server, others: list[Server]) -> frozenset[int]:
-    """Return the listed nodes that confirm no commits now."""
-    return frozenset(each.node for each in others if _idle(s, each, me))
 
 
 def _out_before(old: Lineage, others: list[Server], me: Server) -> set[int]:
