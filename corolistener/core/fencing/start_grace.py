@@ -59,7 +59,7 @@ def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
         awaited = fencing.awaited.get(node)
         if awaited is None:
             awaited = fencing.awaited[node] = Awaited(now, Instant(now + grace_ms))
-        alive = _alive(s, node)
+        alive = node in s.group.ring_nodes or node in fencing.linked
         if alive or awaited.alive:
             awaited.until = max(awaited.until, min(longest(s, awaited), Instant(now + grace_ms)))
         awaited.alive = alive
@@ -81,10 +81,6 @@ def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:
             futile.add(node)
     if was or node in futile:
         s.fencing.spare((node,), Instant(now + s.config.timing.start_grace_ms))
-
-
-def _alive(s: FencingScope, node: NodeId) -> bool:
-    return node in s.group.ring_nodes or node in s.fencing.linked
 
 
 def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
