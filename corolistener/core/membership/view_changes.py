@@ -35,7 +35,7 @@ from corolistener.ids import Instant, NodeId
 
 
 def ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
-    s.out.note(NoteCode.RING, ring=event.ring, nodes=_names(event.nodes))
+    s.out.note(NoteCode.RING, ring=event.ring, nodes=",".join(map(str, event.nodes)))
     if s.group.ring == NO_RING:
         s.connectivity.out = False  # corosync runs again, even if this daemon did not start it
     alive, pending = set(s.group.peers), dict(s.group.pending)
@@ -399,7 +399,3 @@ def deadline(s: MembershipScope, now: Instant) -> list[Instant]:
     if s.lease.ends is not None:
         at += group.silences(timing.lease_ms, now)
     return at
-
-
-def _names(nodes: tuple[NodeId, ...]) -> str:
-    return ",".join(str(node) for node in nodes)
