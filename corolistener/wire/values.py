@@ -77,12 +77,9 @@ def _record(value: Any, brief: bool) -> Any:
         return pack(later.pairs_of(value))
     if not dataclasses.is_dataclass(value) or isinstance(value, type):
         raise TypeError(f"{type(value).__name__} is not a value of the core")
-    return {"!": type(value).__name__, **_fields(value, brief)}
-
-
-def _fields(value: Any, brief: bool) -> dict[str, Any]:
     fields = ((field, getattr(value, field.name)) for field in dataclasses.fields(value))
-    return {field.name: pack(each, brief) for field, each in fields if not brief or each != field.default}
+    packed = {field.name: pack(each, brief) for field, each in fields if not brief or each != field.default}
+    return {"!": type(value).__name__, **packed}
 
 
 def unpack(data: Any) -> Any:
