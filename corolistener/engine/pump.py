@@ -126,7 +126,8 @@ class Pump:
             event = self.speech.taken(self.events.popleft(), now)
             if event is not None:
                 self._step(event, now)
-                self._advance(now)
+                for lane in self.lanes.values():
+                    lane.advance(self.core.ring, now)
             self._send(now)
 
     def pass_time(self, now: Instant) -> None:
@@ -252,7 +253,3 @@ class Pump:
                 self.send_at = Instant(now + SEND_AGAIN_MS)
                 return
             self.speech.sent(frame)
-
-    def _advance(self, now: Instant) -> None:
-        for lane in self.lanes.values():
-            lane.advance(self.core.ring, now)
