@@ -46,11 +46,6 @@ class Ability:
         return tuple(sorted(storage for storage, share in self.shares.items() if share.server != watched))
 
 
-def _to_block(storages: Mapping[str, str], mirrored: bool) -> dict[str, str]:
-    """For mirrors, the freezer is enough (safety rule 52)."""
-    return {each: path for each, path in storages.items() if not (mirrored and each == mirrors.DIRECTORY)}
-
-
 async def examine(
     before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str], mirrored: bool = False
 ) -> Ability:
@@ -62,7 +57,9 @@ async def examine(
     unsafe = frozenset[Server]()
     tried = frozenset[Share]()
     why = "it has no shared storage"
-    for storage, path in _to_block(storages, mirrored).items():
+    # For mirrors, the freezer is enough (safety rule 52).
+    to_block = {each: path for each, path in storages.items() if not (mirrored and each == mirrors.DIRECTORY)}
+    for storage, path in to_block.items():
         try:
             share = await detached(partial(share_of, path))
             if share != before.shares.get(storage):
