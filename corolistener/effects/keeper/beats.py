@@ -68,14 +68,12 @@ def decode(message: bytes) -> Beat | None:
         nodes = [NodeId(node) for node in accumulate(differences)]
         wholes = [_whole(nodes, numbers) for _ in range(next(numbers))]
         without = [frozenset(_chosen(nodes, next(numbers))) for _ in range(next(numbers))]
-        drift = _drift(flags, numbers) if flags & HAS_DRIFT else None
+        drift = None
+        if flags & HAS_DRIFT:
+            drift = Drift(_tags(numbers), _tags(numbers), _tags(numbers), bool(flags & DRIFT_UNKNOWN))
     except StopIteration:
         return None
     return Beat(ring, sent_at, bool(flags & HOLDS), Voters(tuple(wholes), tuple(without)), drift)
-
-
-def _drift(flags: int, numbers: Iterator[int]) -> Drift:
-    return Drift(_tags(numbers), _tags(numbers), _tags(numbers), bool(flags & DRIFT_UNKNOWN))
 
 
 def _tags(numbers: Iterator[int]) -> frozenset[int]:

@@ -108,7 +108,8 @@ class Keeper:
     async def watch(self) -> None:
         """Look at the keeper until cancelled."""
         while True:
-            if self.deadline or self._misses or self._beats() or await self._needed_soon():
+            keeper_beats = self._permit is not None and self._permit.beat_ms > 0
+            if self.deadline or self._misses or keeper_beats or await self._needed_soon():
                 await tick(LOOK_S)
             if self._unwritten:
                 self.set(self.deadline)
@@ -118,9 +119,6 @@ class Keeper:
             if (report := files.read(self._run, files.REPORT)) not in (None, self._report):
                 self._report = report
                 self._observe(KeeperActed())
-
-    def _beats(self) -> bool:
-        return self._permit is not None and self._permit.beat_ms > 0
 
     async def _needed_soon(self) -> bool:
         """Wait for a deadline, at most IDLE_S. Return whether one was set."""
