@@ -195,7 +195,8 @@ class Steps:
             return
         if why := helper.present_objection():
             raise failure(why)
-        await self._require_port(row)
+        if row.slot in await detached(network.busy_slots):
+            raise failure(f"another program has the TCP port {names.port(row.slot)}; find it with `ss -tanp`")
         await self._release_requests(self._record(row))
         await self._end_fencing_without_disk(row)
         secret = resource_file.secret_of(await detached(self._site.key), row.id)
@@ -370,10 +371,6 @@ class Steps:
         for name, resource in self._watch.resources.items():
             if names.minor(row.slot) in resource.minors and name != names.resource(row.name):
                 raise failure(f"DRBD's resource {name} has {names.device(row.slot)}; give it another minor")
-
-    async def _require_port(self, row: Mirror) -> None:
-        if row.slot in await detached(network.busy_slots):
-            raise failure(f"another program has the TCP port {names.port(row.slot)}; find it with `ss -tanp`")
 
     def _paths(self, row: Mirror) -> set[str]:
         paths = {path_of(row.name)}
