@@ -44,7 +44,8 @@ def _has(connection: Connection, kind: str, name: str) -> bool:
     Also returns False if the responsible driver or daemon (virtnetworkd) is missing, because a VM could not start then either.
     """
     if kind == "machine":
-        machines = _machines(connection)
+        capabilities = ElementTree.fromstring(connection.getCapabilities())
+        machines = {each.text or "" for each in capabilities.iterfind("guest/arch//machine")}
         return not machines or name in machines
     try:
         if kind == "network":
@@ -87,8 +88,3 @@ def _compatible(connection: Connection, model: str = "", *features: str) -> bool
         return int(connection.compareCPU(xml)) != int(libvirt.VIR_CPU_COMPARE_INCOMPATIBLE)
     except libvirt.libvirtError as error:
         return code(error) != int(libvirt.VIR_ERR_INTERNAL_ERROR)  # this error means that libvirt does not know the model
-
-
-def _machines(connection: Connection) -> frozenset[str]:
-    top = ElementTree.fromstring(connection.getCapabilities())
-    return frozenset(each.text or "" for each in top.iterfind("guest/arch//machine"))

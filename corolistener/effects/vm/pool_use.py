@@ -33,7 +33,9 @@ class PoolUse:
         if not target:
             return False
         kind = "block" if target.startswith("/dev") else "file"
-        return any(storage_of(Disk("", kind, each), [target], {}) for each in places if _is_path_of(kind, each))
+        # A file must not be taken for a device: following its links could hang on a share.
+        prefix = "/dev/" if kind == "block" else "/"
+        return any(storage_of(Disk("", kind, each), [target], {}) for each in places if each.startswith(prefix))
 
     def _of_vms(self, vms: Iterable[Vm]) -> set[str]:
         places = {}
@@ -42,11 +44,6 @@ class PoolUse:
                 places[vm.definition] = self._places.get(vm.definition) or _places_in(self._text(vm.name, vm.definition))
         self._places = places
         return set[str]().union(*places.values())
-
-
-def _is_path_of(kind: str, place: str) -> bool:
-    """A file must not be taken for a device: following its links could hang on a share."""
-    return place.startswith("/dev/" if kind == "block" else "/")
 
 
 def _places_in(definition: bytes) -> set[str]:

@@ -238,7 +238,9 @@ class DeviceWatch:
         for drive in watched.attached.drives:
             if (found := findings.get(drive.disk.target)) is not None:
                 verdict, why = found
-                lies_on = "" if verdict == Verdict.DOUBTFUL else _storage(rules, drive)
+                lies_on = ""
+                if verdict != Verdict.DOUBTFUL:
+                    lies_on = storage_of(drive.disk, rules.settings.shared_storage, rules.pools) or ""
                 yield StorageFailure(
                     f"disk {drive.disk.target} of {name}", why[:WHY_MOST], verdict == Verdict.HANGS, name, lies_on
                 )
@@ -249,10 +251,6 @@ class DeviceWatch:
 
 def _now() -> float:
     return asyncio.get_running_loop().time()
-
-
-def _storage(rules: Rules, drive: Drive) -> str:
-    return storage_of(drive.disk, rules.settings.shared_storage, rules.pools) or ""
 
 
 def _places(rules: Rules, drives: tuple[Drive, ...]) -> tuple[dict[str, str], list[str], dict[str, object]]:
