@@ -83,15 +83,13 @@ class Tracker:
             self._news.append(loss := Loss(str(self._seen.epoch), now, now, leased=self._seen.leased))
         node = fact.node if isinstance(fact, NodeLost) else self._core.me
         loss.heard = min(loss.heard, heard(node))
-        loss.vms |= self._vms(node)
+        for name in self._core.vms_lost_with(node):
+            loss.vms[name] = node, self._core.boot_of(node)
         if isinstance(fact, NodeLost):
             loss.nodes.add(node)
             loss.master = node if fact.master else loss.master
         else:
             loss.leased = False
-
-    def _vms(self, node: NodeId) -> dict[str, tuple[NodeId, str]]:
-        return dict.fromkeys(self._core.vms_lost_with(node), (node, self._core.boot_of(node)))
 
     def observe(self, now: int) -> None:
         """Compare the core's situation with the previous one, and collect the changes."""

@@ -227,14 +227,11 @@ class Outbox:
         elif isinstance(notice, Claim):
             yield from self._claimed(slot, node, notice, now)
         elif isinstance(notice, Told):
-            self._informed(notice)
+            # A node that was cut off may know only the end of an earlier episode of a current problem.
+            lasting = self._due.get(PROBLEM, {}) if notice.topic == PROBLEM_OVER else {}
+            self._mark(notice.channel, notice.topic, [each for each in notice.subjects if each not in lasting])
         elif node != self._me:  # `finished` has applied this node's result
             self._ended(slot, node, notice, now)
-
-    def _informed(self, told: Told) -> None:
-        """A node that was cut off may know only the end of an earlier episode of a current problem."""
-        lasting = self._due.get(PROBLEM, {}) if told.topic == PROBLEM_OVER else {}
-        self._mark(told.channel, told.topic, [each for each in told.subjects if each not in lasting])
 
     def _claimed(self, slot: Slot, node: int, claim: Claim, now: int) -> Iterator[Notice | Job]:
         if slot.holder is not None:
