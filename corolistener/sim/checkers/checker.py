@@ -177,7 +177,9 @@ def unsettled(world: World, partly: bool = False) -> str | None:
 
     If `partly` is True, only the nodes of the quorate ring are checked.
     """
-    up = _quorate(world) if partly else list(world.machines)
+    up = list(world.machines)
+    if partly:
+        up = [node for node in up if node in world.totem.nodes and world.totem.quorate(node)]
     states = {node: world.daemons[node].pump.core.state for node in up if node in world.daemons}
     if not states or (not partly and len(states) < len(up)):
         return f"daemons on {sorted(states)} only"
@@ -188,11 +190,6 @@ def unsettled(world: World, partly: bool = False) -> str | None:
     if why is None and world.vm_world is not None:
         why = settled.unsettled(world, world.vm_world, states) or manager.misinformed(world, acting[0])
     return why
-
-
-def _quorate(world: World) -> list[NodeId]:
-    """Return the nodes whose corosync has a quorum."""
-    return [node for node in world.machines if node in world.totem.nodes and world.totem.quorate(node)]
 
 
 def _member_unsettled(states: dict[NodeId, State]) -> str | None:

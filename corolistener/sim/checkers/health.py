@@ -269,10 +269,6 @@ class Health:
         in_ring = self.ring is not None and node in self.ring.nodes
         return timing.restart_ms + timing.hello_ms + lease_ms * (1 + in_ring) + stop_ms
 
-    def _restart_ends_at(self, node: NodeId) -> int:
-        restarted_at = self.world.machines[node].restarted_at
-        return 0 if restarted_at is None else restarted_at + RESTART_MS
-
     def proven_at(self, node: NodeId) -> int | None:
         """Return the time by which the working majority can prove that this node runs nothing; None if it cannot."""
         vm_world, timing, ledger = self.world.vm_world, self.world.options.timing, self.ledger()
@@ -284,7 +280,9 @@ class Health:
         if accounts.proof(ledger, node) is not None:
             return lost
         waited, found = max(lost + self.awaited_ms(node), self.online_at(self.members)), []
-        waited = max(waited, self._restart_ends_at(node))
+        restarted_at = self.world.machines[node].restarted_at
+        if restarted_at is not None:
+            waited = max(waited, restarted_at + RESTART_MS)
         if known.watchdog_ms and _watchdog_counts(options, ledger, node) and not self.world.options.two_node:
             found.append(lost + known.watchdog_ms + timing.margin_ms)
         found += self._answered_at(ledger, node) if ProofKind.DISK in options.proofs else []

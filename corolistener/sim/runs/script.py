@@ -9,7 +9,7 @@ state.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from difflib import get_close_matches
-from inspect import Parameter, signature
+from inspect import signature
 
 from corolistener.core.configuration.transaction import Cause
 from corolistener.core.model.config import CloudAddress, DiskConfig, OnTakeover, Serving, Timing
@@ -176,9 +176,8 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         try:
             signature(do).bind(*rest)
         except TypeError:
-            usage = " ".join(
-                ["WORD ..." if each.kind is each.VAR_POSITIONAL else each.name.upper() for each in _parameters(do)]
-            )
+            parameters = signature(do).parameters.values()
+            usage = " ".join("WORD ..." if each.kind is each.VAR_POSITIONAL else each.name.upper() for each in parameters)
             raise ConfigError(self.path, number, f"the command reads: {verb} {usage}".rstrip()) from None
         try:
             vocabulary.check(rest, vocabulary.COMMANDS.get(verb, "ANY"))
@@ -467,10 +466,6 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
 def _cloud(text: str) -> CloudAddress | None:
     return None if clears(text) else CloudAddress(text, 32, "vmbr0")
-
-
-def _parameters(do: Callable[..., None]) -> list[Parameter]:
-    return list(signature(do).parameters.values())
 
 
 EDITS: dict[str, Callable[[bytes, str], bytes]] = {

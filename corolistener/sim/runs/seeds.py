@@ -215,8 +215,10 @@ def with_defaults(plan: Plan) -> Plan:
 
 def _options(dice: Random, count: int) -> Options:
     """Generate the basic options of a cluster with `count` nodes."""
+    heartbeat_ms, lease_ms = dice.choice(TIMINGS)
+    restart_ms = dice.choice((5000, 5000, 3000))
     return Options(
-        timing=_timing(dice),
+        timing=Timing(heartbeat_ms=heartbeat_ms, lease_ms=lease_ms, restart_ms=restart_ms),
         on_takeover=dice.choice((OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.SWAP, OnTakeover.KEEP)),
         database=dice.random() < 0.3,
         two_node=count == 2 and dice.random() < 0.5,
@@ -285,11 +287,6 @@ def _weights(dice: Random, faults: Mapping[str, Fault]) -> tuple[tuple[str, int]
     share = dice.choice(SHARES)
     drawn = tuple((name, each.weight * dice.choice((1, 1, 1, 3)) * (dice.random() < share)) for name, each in faults.items())
     return drawn if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
-
-
-def _timing(dice: Random) -> Timing:
-    heartbeat_ms, lease_ms = dice.choice(TIMINGS)
-    return Timing(heartbeat_ms=heartbeat_ms, lease_ms=lease_ms, restart_ms=dice.choice((5000, 5000, 3000)))
 
 
 def _entry(
