@@ -5,7 +5,7 @@ from difflib import unified_diff
 from corolistener.coroconf.accept import refusals
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.rewrite import with_node_removed
-from corolistener.coroconf.tree import Document, Section, decoded, parse
+from corolistener.coroconf.tree import Section, decoded, parse
 from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
@@ -24,7 +24,8 @@ def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str
     """
     document = parse(new, path)
     facts = read_facts(document)
-    _check_values(document)
+    for refusal in refusals(document):
+        raise document.refuse(refusal.line, refusal.why)
     if facts.node(own_nodeid) is None:
         raise ConfigError(path, 0, f"this node, {own_nodeid}, is not in the nodelist")
     if old is None:
@@ -41,11 +42,6 @@ def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str
     for problem in new_errors(parse(old, path), document):
         raise document.refuse(problem.line, problem.text)
     return facts
-
-
-def _check_values(document: Document) -> None:
-    for refusal in refusals(document):
-        raise document.refuse(refusal.line, refusal.why)
 
 
 def same_for_corosync(old: bytes, new: bytes) -> bool:

@@ -111,13 +111,9 @@ def _general(document: Document) -> Iterator[Problem]:
 
 
 def _repeated(section: Section) -> Iterator[Problem]:
-    if _may_repeat(section):
+    if section.path in ("uidgid", "totem.interface.member"):  # these may repeat a key
         return
     last = {entry.key: entry for entry in section.entries}
     for entry in section.entries:
         if entry is not last[entry.key]:
             yield warning(entry.line, "repeated-key", f"{entry.key} is given again in line {last[entry.key].line}")
-
-
-def _may_repeat(section: Section) -> bool:
-    return section.path in ("uidgid", "totem.interface.member")
