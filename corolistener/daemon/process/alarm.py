@@ -26,16 +26,14 @@ class Alarm:
         if self._timer is not None:
             self._timer.cancel()
             if loop.time() >= self._timer.when():
-                self._count(loop.time() - self._timer.when())
+                late_ms = (loop.time() - self._timer.when()) * 1000
+                self._counts[bisect_left(BOUNDS_MS, late_ms)] += 1
+                self._sum_ms += late_ms
         self._timer = None if delay_ms is None else loop.call_later(max(0, delay_ms) / 1000, self._due)
 
     def _due(self) -> None:
         self.set(None)
         self._ring()
-
-    def _count(self, late_s: float) -> None:
-        self._counts[bisect_left(BOUNDS_MS, late_s * 1000)] += 1
-        self._sum_ms += late_s * 1000
 
     def delays(self) -> LoopDelay:
         """Return how late the timers have been since this process started."""

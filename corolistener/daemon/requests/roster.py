@@ -57,7 +57,11 @@ class RosterRequests:
     async def _nodes(self, request: Request) -> Members:
         """List the nodes with their state and votes."""
         await self._read_links()
-        return _members(self._node.core.roster(), self._links)
+        roster = self._node.core.roster()
+        rows = [_row(seat, roster, self._links) for seat in roster.seats.values()]
+        if roster.device:
+            rows.insert(0, _device(roster))  # a quorum device is listed first, as node 0
+        return {"nodes": rows}
 
 
 def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info:
@@ -96,12 +100,6 @@ def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info
         "awaits": {str(node): roster.seats[node].awaits for node in disallowed},
         "voteless": [node for node, seat in roster.seats.items() if seat.member and not seat.entry.votes],
     }
-
-
-def _members(roster: Roster, links: Links) -> Members:
-    """Return the answer to the `nodes` request. A quorum device is listed first, as node 0."""
-    rows = [_row(seat, roster, links) for seat in roster.seats.values()]
-    return {"nodes": [_device(roster), *rows] if roster.device else rows}
 
 
 def _addresses(seat: Seat, links: Links) -> list[str]:
