@@ -45,6 +45,7 @@ class Node(TypedDict):
     fences: Annotated[list[int] | None, "The nodes that this node can fence. Null if unknown."]
     watchdog_ms: Annotated[int | None, "Timeout of the node's watchdog. 0: it uses no watchdog. Null if unknown."]
     held: NotRequired[Annotated[bool, "True if the node has no working daemon, and its VMs run on; else missing."]]
+    refused_protocol: NotRequired[Annotated[int, "Protocol level of a daemon that is refused as too old; else missing."]]
     farewell: NotRequired[Annotated[bool, "True if the node was seen to leave gracefully, with no VM running; else missing."]]
     disk: NotRequired[Annotated[str, "What the heartbeat disk shows. Missing without a disk.", "text.render.ON_DISK"]]
     disk_error: NotRequired[Annotated[str, "For the node that answers: why it cannot use the disk. Missing if it can."]]

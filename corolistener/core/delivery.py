@@ -9,7 +9,7 @@ from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import proofs, vm_witness
 from corolistener.core.ledger import adopted, recovered, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
-from corolistener.core.membership import view_changes
+from corolistener.core.membership import old_daemons, view_changes
 from corolistener.core.mirrors import knowledge
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
@@ -84,6 +84,8 @@ OfConfiguration = Proposed | ConfigRequest | ConfigContent | Stored | Unstored |
 
 def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     """Handle a message from a member of the group."""
+    if sender in old_daemons.ignored_nodes(s) and not isinstance(message, Hello):
+        return
     s.group.heard(sender, now)
     match message:
         case Heartbeat(ring):

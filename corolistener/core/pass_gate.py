@@ -95,7 +95,9 @@ def changes_nothing(s: State, event: Event) -> bool:
             return True
         case HoldSeen():
             return not _reads_holds(s) and event.report.drifts == s.hold.report.drifts
-        case Delivered(sender=sender, message=Heartbeat()):
+        case Delivered(sender=sender, message=Heartbeat(protocol=level)):
+            if level < s.processes.lowest_level:
+                return sender in s.processes.too_old  # the first one shows that the daemon is too old
             return not _awaits_store(s, sender)
         case Delivered(message=Definition() | Definitions()):
             return not (s.instances.waiting or s.definitions.to_multicast or s.definitions.awaited or s.definitions.requested)

@@ -12,7 +12,7 @@ from corolistener.core.drill.prospect import prospect_of
 from corolistener.core.fencing import holds
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, health
-from corolistener.core.membership import admission, connectivity
+from corolistener.core.membership import admission, connectivity, old_daemons
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import SETTINGS_SINCE
 from corolistener.core.model.lifecycle import Mode
@@ -72,6 +72,11 @@ class Questions:
     def epoch(self) -> Epoch:
         """The last primary view that this node was in."""
         return self.state.standing.epoch
+
+    @property
+    def hides_messages(self) -> bool:
+        """True while this node's messages must be useless to older daemons (safety rule 57)."""
+        return old_daemons.must_hide_messages(self.state)
 
     @property
     def leaving(self) -> bool:

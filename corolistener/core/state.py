@@ -9,6 +9,7 @@ from corolistener.core.membership.group import Group
 from corolistener.core.membership.lease import Lease
 from corolistener.core.membership.processes import Processes
 from corolistener.core.model.config import Config
+from corolistener.core.model.levels import FIRST, OLDEST_MEMBER, REFUSES_SINCE
 from corolistener.core.model.xapi import Guard
 from corolistener.core.status.scope import StatusScope
 
@@ -25,11 +26,12 @@ class State(StatusScope):
     def of(cls, config: Config) -> "State":
         """Return the state of a core that has just started."""
         me, cluster = config.me, config.cluster
+        lowest_level = OLDEST_MEMBER if config.protocol >= REFUSES_SINCE else FIRST  # the simulator also plays earlier levels
         return cls(
             config=config,
-            group=Group(me),
+            group=Group(me, lowest_level=lowest_level),
             guard=Guard(detached=config.xapi is not None and config.xapi.shares_disk),
-            processes=Processes(me, config.pid),
+            processes=Processes(me, config.pid, lowest_level),
             lease=Lease(duration_ms=config.timing.lease_ms),
             in_force=InForce(cluster.id, cluster.nodes),
             local_file=LocalFile(me, cluster.id, cluster),

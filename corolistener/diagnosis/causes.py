@@ -53,6 +53,10 @@ ONE_COPY = {"failover-blocked/mirror-behind", "reserve-too-small"}
 
 CAUSES = {
     "daemon-broken": Effects(NO_LEASE),
+    "node-too-old": Effects(
+        FEWER_NODES | NO_QUORUM | {"no-quorum", "no-master", "on-hold", "hold-unconfirmed"},
+        OF_ABSENT_NODE | NO_HEARTBEAT | {"node-held", "proof-missing", "vms-down/no-proof"},
+    ),
     "node-held": Effects(FEWER_NODES | TAKEOVER | {"on-hold", "no-lease"}, {"vms-in-doubt"}),
     "panic": Effects({"vms-down/panic"}),
     "disarmed": Effects({"vms-down/disarmed"}),

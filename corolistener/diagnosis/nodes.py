@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
+from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text
 
@@ -36,6 +37,23 @@ def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
         node = answers["node"]["id"]
         text = f"{names(node)} is isolated: its VMs are halted, and it blocks its own traffic to their storage"
         yield Fault(text, "bring the network back, and the VMs continue; do not stop the daemon", node)
+
+
+@rule("node-too-old", ERROR, local=True)
+def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
+    """Name each daemon that is refused. The package skips a release only on a host whose daemon is stopped."""
+    for node in answers["nodes"]:
+        if "refused_protocol" not in node:
+            continue
+        level = node["refused_protocol"]
+        name = names(node["id"])
+        remedy = f"on {name}, install this release"
+        if level < OLDEST_MEMBER:
+            remedy = (
+                f"on {name}, install {OLDEST_RELEASE}, and then this release; or, if no VM runs there: "
+                "`systemctl stop corolistener corosync`, install this release, `systemctl start corosync corolistener`"
+            )
+        yield Fault(f"{name} {why_text.too_old(level)}", remedy, node["id"])
 
 
 @rule("proof-missing", ERROR)
@@ -80,7 +98,7 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
     unproven = {debt["node"] for debt in _unproven(answers)}
     for node in answers["nodes"]:
         starting = node["id"] == answers["node"]["id"] and node["status"] == "joined"
-        if node["member"] or starting or node.get("held") or node["id"] in unproven:
+        if node["member"] or starting or node.get("held") or "refused_protocol" in node or node["id"] in unproven:
             continue
         details = [f"it {why_text.missing(node).replace(': ', ', so ')}"]
         if answers["quorate"] and (proof := node_text.proof(node, answers)):

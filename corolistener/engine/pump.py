@@ -242,6 +242,7 @@ class Pump:
         if len(self.speech) >= MOST_SENDING:
             self.speech.forget()
             self.post(SendingLost())
+        self.speech.hides = self.core.hides_messages
         self.speech.say(message)
         self._send(now)
 

@@ -50,12 +50,13 @@ class Piece:
 
 
 Heard = Event | Piece
+Decode = Callable[[bytes, NodeId], Message | Part]
 
 
-def heard(sender: NodeId, data: bytes, pid: int = 0) -> Delivered | BadMessage | Piece:
+def heard(sender: NodeId, data: bytes, pid: int = 0, decode: Decode = wire.decode) -> Delivered | BadMessage | Piece:
     """Decode the bytes that the ring delivered from process `pid` of node `sender`."""
     try:
-        found = wire.decode(data, sender)
+        found = decode(data, sender)
         return Piece(sender, found, pid) if isinstance(found, Part) else Delivered(sender, found, pid)
     except PeerError as error:
         return BadMessage(sender, error.why, pid)
@@ -97,7 +98,7 @@ class Speech:
     - `decode`: `wire.decode`. The simulator passes a caching version, because many of its nodes receive the same bytes.
     """
 
-    def __init__(self, me: NodeId, pid: int = 0, decode: Callable[[bytes, NodeId], Message | Part] = wire.decode) -> None:
+    def __init__(self, me: NodeId, pid: int = 0, decode: Decode = wire.decode) -> None:
         self.me, self.pid, self.decode = me, pid, decode
         self.waiting: deque[tuple[Message, bytes]] = deque()
         self.beat: Frame | None = None
@@ -113,16 +114,21 @@ class Speech:
         node can send a message between two parts from the daemon."""
         self.joined = False
         """True if this process has joined the CPG group."""
+        self.hides = False
+        """True while messages are encoded so that older daemons cannot use them (`wire.hide`)."""
 
     # Sending
 
     def say(self, message: Message) -> None:
         """Queue a message. Raises the errors of wire.encode if the message cannot be encoded."""
-        data = wire.encode(message, self._old)
+        data = self._encode(message)
         if isinstance(message, Heartbeat):
             self.beat = Frame(data, message)
         else:
             self.waiting.append((message, data))
+
+    def _encode(self, message: Message) -> bytes:
+        return wire.hide(message) if self.hides else wire.encode(message, self._old)
 
     def __len__(self) -> int:
         """The number of waiting messages."""
@@ -159,7 +165,7 @@ class Speech:
         """Return whether the first waiting message can be sent now. A long message is split into parts."""
         message, data = self.waiting[0]
         if old := self._old:  # the message may have been queued before that was known
-            data = wire.encode(message)
+            data = self._encode(message)
             self.waiting[0] = message, data
         if len(data) <= SHORT_MOST:
             return True
@@ -304,4 +310,4 @@ class Speech:
         self.partial.clear()
         if self.long is not None and (self.long.frames or self.long.back):
             message, self.long = self.long.message, None
-            self.waiting.appendleft((message, wire.encode(message, self._old)))
+            self.waiting.appendleft((message, self._encode(message)))

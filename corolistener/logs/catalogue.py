@@ -772,6 +772,12 @@ CATALOGUE: dict[str, Entry] = {
         "Stop the second program that has joined the group `corolistener` on that node.",
         fields=("node", "pid", "daemon"),
     ),
+    "node-too-old": Entry(
+        ERROR,
+        "The daemon of a node is more than one release behind. It is no member, and its messages are ignored.",
+        "Upgrade corolistener on that node. `corolistener status` shows how.",
+        fields=("node", "protocol", "oldest"),
+    ),
     "keeper-acted": Entry(
         WARNING,
         "The daemon did not renew the deadline of the service in time, so the keeper released the master's duties.",

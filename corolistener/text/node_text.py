@@ -23,6 +23,8 @@ def state(node: Node, answers: Answers, level: str = "") -> str:
 
 
 def _absence(node: Node, answers: Answers) -> str:
+    if "refused_protocol" in node:
+        return "too old"
     if node.get("held"):
         return "held"
     if node["status"] == "joined":

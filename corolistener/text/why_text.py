@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Forecast, Vm
+from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
 from corolistener.history.overview import NodeFacts
@@ -12,11 +13,20 @@ from corolistener.text import hold_text, render, vm_text
 
 def missing(node: Node) -> str:
     """Return the reason why this node is not a member; '' for a member."""
+    if "refused_protocol" in node:
+        return too_old(node["refused_protocol"])
     if node.get("held"):
         return hold_text.HELD
     if node["status"] != "joined":
         return "is not in corosync's ring: it is off, cut off, or its corosync does not run"
     return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"
+
+
+def too_old(level: int) -> str:
+    """Return why a daemon with this protocol level is no member."""
+    if level >= OLDEST_MEMBER:
+        return "has formed a group with a daemon that is too old: the members ignore both"
+    return f"runs a release before {OLDEST_RELEASE}, with protocol level {level}: the members ignore its daemon"
 
 
 def on_disk(node: Node) -> list[str]:

@@ -68,6 +68,8 @@ TYPES: dict[int, type[messages.Message]] = {
     160: mirrors.MirrorReport,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
+HIDDEN = 200
+"""The type of a message that contains another type and its body (`hide`)."""
 PART_HEAD = MAGIC + bytes((VERSION, PART))
 CHANGES: dict[int, type[edits.Change]] = {
     1: edits.PushText,
@@ -155,8 +157,36 @@ def encode(message: messages.Message, first_names: bool = True) -> bytes:
     return MAGIC + bytes((VERSION, number)) + body
 
 
+def hide(message: messages.Message) -> bytes:
+    """Encode a message so that daemons below protocol level 10 cannot use it (safety rule 57).
+
+    - A Hello stays readable, so that they keep the sender in their view.
+    - A heartbeat gets the negative number of its ring. It shows that the sender lives, but confirms no lease and no commit.
+    - Any other message gets a type that they do not know.
+    """
+    if isinstance(message, messages.Hello):
+        return encode(message)
+    if isinstance(message, messages.Heartbeat):
+        return encode(_with_negated_ring(message))
+    return MAGIC + bytes((VERSION, HIDDEN)) + encode(message)[3:]
+
+
+def _with_negated_ring(beat: messages.Heartbeat) -> messages.Heartbeat:
+    return replace(beat, ring=replace(beat.ring, seq=-beat.ring.seq))
+
+
 def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
     """Decode `data` as a message or as one part of a long message. Raises PeerError if the data is invalid."""
+    if data[3:4] == bytes((HIDDEN,)):
+        data = data[:3] + data[4:]
+    message = decode_unhidden(data, sender)
+    if isinstance(message, messages.Heartbeat) and message.ring.seq < 0:
+        return _with_negated_ring(message)
+    return message
+
+
+def decode_unhidden(data: bytes, sender: NodeId) -> messages.Message | Part:
+    """Decode `data` without undoing `hide`, as a daemon below protocol level 10 does. Raises PeerError."""
     if len(data) < 4 or data[:2] != MAGIC:
         raise PeerError(sender, f"not a message of ours ({len(data)} bytes)")
     if data[2] != VERSION:

@@ -42,11 +42,10 @@ class Cost(NamedTuple):
 COSTS = (("processor time", "s"), ("virtual time", "s"), ("ring traffic", "kB"), ("peak memory", "MB"))
 
 
-def booted(nodes: int, older: int = 0, vms: VmOptions = ROOMY) -> World:
-    """Return a running cluster without VMs. The last `older` nodes have protocol level 3."""
+def booted(nodes: int, vms: VmOptions = ROOMY) -> World:
+    """Return a running cluster without VMs."""
     made = cluster.world([None] * nodes, Options(vms=vms), seed=1)
-    for node, machine in made.machines.items():
-        machine.protocol = 3 if node > nodes - older else machine.protocol
+    for node in made.machines:
         made.power_on(node)
     made.pass_time(BOOT_MS)
     return made

@@ -46,11 +46,6 @@ def test_a_pause(typed: Type, scene: Scene) -> None:
     assert "service on n1 works" in typed("status").out
 
 
-def test_an_older_member_prevents_a_pause(typed: Type, scene: Scene) -> None:
-    scene.play("install 2 n2", "advance 5s")
-    assert "upgrade all nodes first" in typed("service", "pause").err
-
-
 def test_vms_without_an_uplink(typed: Type, scene: Scene) -> None:
     scene.play("fault uplink-lost n1 lan", "fault uplink-lost n2 unused", "advance 1s")
     assert "lan on n1 does not reach the network: no carrier; cut off: 1 VM (web)" in typed("status").out

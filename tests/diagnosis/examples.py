@@ -61,6 +61,7 @@ def mirror(first, second, **keys):
 EXAMPLES = {
     "daemon-broken": {"mode": "broken"},
     "node-held": HELD,
+    "node-too-old": {"nodes.2.member": False, "nodes.2.refused_protocol": 8},
     "on-hold": HELD | {"hold": "holds", "lease.valid": False},
     "hold-unconfirmed": {"hold": "unconfirmed"},
     "panic": {"panic": PANIC},

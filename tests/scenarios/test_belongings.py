@@ -96,16 +96,6 @@ def test_a_guest_that_writes_in_a_loop_is_tied_until_it_calms_down():
     assert "runs on n1" in told
 
 
-def test_an_earlier_release_ties_the_vm():
-    told = played("install 5 n3; advance 10s; kill n2; advance 40s")
-    assert "its TPM state (not copied: n3 runs an earlier release)" in told
-    assert "no instance" in told
-
-
-def test_no_earlier_release_gets_the_vm():
-    assert "runs on n3" in played("kill n2; install 5 n1; advance 60s")
-
-
 def test_the_ledger_names_no_copy_that_only_one_node_has(monkeypatch):
     steps = "hang n1 copies; vm suspend a on n2; advance 2s; kill n2; advance 60s"
     assert "runs on n1" in played(steps, PAIR)

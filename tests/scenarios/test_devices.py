@@ -3,14 +3,10 @@
 import re
 from dataclasses import replace
 
-import pytest
-
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.placement.storage import reaching
 from corolistener.core.protocol.events import StoragesChanged
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
-from corolistener.sim.world import options
 from corolistener.sim.world.options import STORAGE
 
 SHOWN = StorageFailure("disk vda of a", "it fails", vm=VmName("a"))
@@ -46,15 +42,6 @@ def test_a_failure_that_is_only_shown_moves_nothing() -> None:
 def test_a_failure_that_is_only_shown_does_not_keep_the_vm_from_starting_there() -> None:
     seen = played(failing(SHOWN), "vm crash a on n3", "advance 100s", "show vms")
     assert re.search(r"^a: placed on n3 .*; runs on n3", seen, re.MULTILINE)
-
-
-def test_an_earlier_release_does_not_show_that_ceph_works(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(options, "OTHER_STORAGE", "rbd")
-    teller = Teller()
-    played(teller, "nodes 3", "vms two-storages", "boot", "settle", "install 4 n2", "settle")
-    assert teller.world is not None
-    state = teller.world.daemons[NodeId(1)].pump.core.state
-    assert (sorted(reaching(state, "rbd")), sorted(reaching(state, STORAGE))) == ([1, 3], [1, 2, 3])
 
 
 def test_the_vm_stays_while_no_other_node_reaches_its_storage() -> None:

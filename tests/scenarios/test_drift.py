@@ -43,8 +43,8 @@ def assert_only_v2_waits(site):
     assert "start --force" in shown(site)["advice"]
 
 
-def restart_as_0_5_0(site, node):
-    site.world.machines[node].protocol = 7
+def restart_with_the_keeper_of_0_5_0(site, node):
+    site.world.machines[node].keeper_lacks_drift = True
     site.play(f"daemon-kill n{node}", f"daemon-start n{node}", "advance 10s")
 
 
@@ -150,7 +150,7 @@ def test_a_crashed_guest_is_not_said_to_run_on_and_fails_over():
 @pytest.mark.parametrize("held", [True, False])
 def test_an_older_keeper_ties_its_vms_only_if_it_has_held_them(held):
     site = Site(THREE, AGENTS)
-    restart_as_0_5_0(site, 2)
+    restart_with_the_keeper_of_0_5_0(site, 2)
     if held:
         site.play("daemon-kill n2", "advance 8s")
     site.play("kill n2", "advance 20s")
@@ -217,7 +217,7 @@ def test_force_during_the_hold_accepts_no_later_change():
 
 def test_force_without_a_proof_leaves_the_tie_as_it_is():
     site = Site(THREE, "proofs=operator")
-    restart_as_0_5_0(site, 2)
+    restart_with_the_keeper_of_0_5_0(site, 2)
     site.play("daemon-kill n2", "advance 8s", "kill n2", "advance 10s")
     force(site)
     assert "could not check" in shown(site)["bound"]
@@ -237,7 +237,7 @@ def test_a_stop_withdraws_a_force_that_has_found_no_node():
 def test_the_tie_of_a_stopped_vm_ends_when_its_node_has_nothing_to_report():
     site = site_with_two()
     site.play("order n1 stop v2", "advance 10s")
-    restart_as_0_5_0(site, 2)
+    restart_with_the_keeper_of_0_5_0(site, 2)
     site.play("daemon-kill n2", "advance 8s")
     assert shown(site)["bound"]
     site.play("daemon-start n2", "advance 5s")

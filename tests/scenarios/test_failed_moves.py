@@ -88,11 +88,6 @@ def test_the_log_names_the_way_out_if_the_target_keeps_an_abandoned_instance(no_
     assert "runs on n2 generation=2" in told
 
 
-def test_a_vm_that_is_tied_during_a_cold_move_stays():
-    told = played("hang n2 vm-shutdown; order n1 move a n1 cold; install 5 n3; advance 10s; works n2 vm-shutdown; advance 40s")
-    assert "runs on n2 generation=2" in told
-
-
 TARGET_IS_FENCED = """# The migration ends while n2 has no daemon, and n2 is then switched off.
 
 nodes 2 priority=50,40 replication=on,on seed=86000090 two_node repeats=200 disk

@@ -221,22 +221,6 @@ def test_without_daemon_and_keeper_the_vm_fails_over():
     assert site.failover_ms(3) < 35_000
 
 
-@pytest.mark.parametrize("options", few(["", AGENTS]))
-def test_beside_an_older_member_a_dead_daemon_fails_over_as_without_holds(options):
-    times = []
-    for hold in ("", "hold=off"):
-        site = Site(THREE, f"{options} {hold}")
-        site.play("install 6 n2", "advance 5s", "daemon-kill n3")
-        times.append(site.failover_ms(3))
-    assert times[0] == times[1]
-
-
-def test_holds_begin_when_the_last_node_is_upgraded():
-    site = Site(PAIR, README)
-    site.play("install 6 n2", "advance 10s", "install 7 n2", "advance 5s", "daemon-kill n1 n2", "advance 30s")
-    site.assert_unharmed()
-
-
 def test_only_a_keeper_that_confirms_a_held_node_must_not_be_replaced():
     site = Site("nodes 5 no-cloud")
     site.play("hang n1 hold", "daemon-kill n3", "advance 20s")
@@ -308,12 +292,6 @@ def test_a_vote_is_handed_back():
     site = Site()
     site.play("daemon-kill n1", "advance 10s", "daemon-stop n2", "advance 20s", "cut n3")
     site.failover_ms(1)
-
-
-def test_an_older_daemon_becomes_master():
-    site = Site()
-    site.play("daemon-kill n3", "advance 10s", "install 6 n1")
-    site.failover_ms(3)
 
 
 @pytest.mark.parametrize(("nodes", "options", "timeout_ms"), [(PAIR, README, 0), (PAIR, README, 300_000)])

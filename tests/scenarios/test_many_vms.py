@@ -23,8 +23,8 @@ from .runs import passes, passes_aimed
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
 
 
-def crowded(vms: int = 30, older: int = 0) -> World:
-    made = swarm.booted(3, older)
+def crowded(vms: int = 30) -> World:
+    made = swarm.booted(3)
     swarm.adopt(made, vms)
     return made
 
@@ -107,11 +107,10 @@ def test_a_restarted_daemon_gets_whole_inventories_and_changes_go_on() -> None:
     assert_all_know_all(made)
 
 
-def test_beside_an_older_member_inventories_are_whole_and_definitions_single() -> None:
-    new, mixed = crowded(60), crowded(60, older=1)
-    assert {InventoryChange, Definitions} <= new.sent.keys()
-    assert not {InventoryChange, Definitions} & mixed.sent.keys()
-    assert_all_know_all(mixed)
+def test_many_vms_are_reported_by_changes_and_defined_in_batches() -> None:
+    made = crowded(60)
+    assert {InventoryChange, Definitions} <= made.sent.keys()
+    assert_all_know_all(made)
 
 
 def test_a_second_instance_does_not_wait_for_a_batch() -> None:

@@ -161,26 +161,6 @@ def test_a_vm_that_may_run_is_not_forgotten(fault):
     assert site.order("n1 forget v2").startswith("no-proof")
 
 
-def test_beside_an_older_member_the_node_keeps_the_stop():
-    site = Site()
-    site.play("install 7 n1; advance 10s")
-    assert site.order("n2 restart v2").startswith("refused")
-    assert site.order("n2 stop v2 wait=30s") == "ok node=2"
-    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
-
-
-def test_a_stop_goes_on_when_an_older_member_joins():
-    site = Site("ends=12s")
-    site.play("order n1 stop v2; advance 1s; install 7 n1; advance 30s")
-    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
-
-
-def test_a_wish_does_not_outlast_an_older_master():
-    site = Site("deaf")
-    site.play("order n1 stop v2; advance 1s; install 7 n1 n2; advance 10s; install 8 n1 n2; advance 40s")
-    assert (site.ends(), site.runs_on("v2")) == ([], {2})
-
-
 @pytest.mark.parametrize(
     ("then", "node"),
     [
@@ -219,7 +199,7 @@ def test_a_stop_wins_over_an_earlier_start_on_a_held_node():
 def test_a_stop_never_boots_a_vm():
     site = Site()
     site.play("order n1 stop v2 force; advance 2s; hypervisor n2 stop; advance 2s; order n1 stop v2; advance 1s")
-    site.play("install 7 n1; advance 8s; hypervisor n2 start; advance 5s")
+    site.play("install 9 n1; advance 8s; hypervisor n2 start; advance 5s")
     assert not site.runs_on("v2")
 
 

@@ -3,7 +3,7 @@
 from corolistener.core.fencing import drill_results, holds, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
-from corolistener.core.membership import presence
+from corolistener.core.membership import old_daemons, presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, RestartAnnounced, ViewFormed
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
@@ -39,6 +39,9 @@ def count_absence(s: FencingScope, now: Instant) -> None:
     if s.fencing.missed or s.fencing.requested:
         for node in s.group.peers:
             s.fencing.returned(node)
+        for node in old_daemons.ignored_nodes(s):
+            if old_daemons.may_have_lease(s, node):
+                s.fencing.returned(node)
     if s.quorate and s.group.settled and s.me in s.group.peers and not s.standing.lease_expired:
         absent = (*out_of_sight(s), *s.fencing.requested, *_outside(s), *waited_for(s))
         for node in absent:
@@ -56,8 +59,9 @@ def waited_for(s: FencingScope) -> set[NodeId]:
 
 
 def _outside(s: FencingScope) -> list[NodeId]:
-    """Return the nodes outside the view that are listed or may run the service."""
-    return [node for node in (*(entry.id for entry in s.in_force.nodes), *s.holders.possible) if not s.group.includes(node)]
+    """Return the nodes outside the view that are listed or may run the service, unless they may have a lease."""
+    nodes = (*(entry.id for entry in s.in_force.nodes), *s.holders.possible)
+    return [node for node in nodes if not s.group.includes(node) and not old_daemons.may_have_lease(s, node)]
 
 
 # -- proofs

@@ -10,7 +10,7 @@ from corolistener.core.fencing import holds, proofs
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import database_hosts, service_limits
 from corolistener.core.mastership.scope import MastershipScope
-from corolistener.core.membership import presence
+from corolistener.core.membership import old_daemons, presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, PrimaryViewJoined, ServiceReleased, ViewFormed
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import KEEPER_SINCE
@@ -59,7 +59,12 @@ def _vouched_at(s: MastershipScope, node: NodeId, since: Instant) -> Instant | N
 
 
 def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
-    """Return whether two_node may give a lost node a quorum. That is not so if it is out of sync, or was removed."""
+    """Return whether a node outside the view may have a quorum too: by two_node, or because its daemon is too old.
+
+    two_node gives none to a node that is out of sync, or was removed.
+    """
+    if old_daemons.may_have_lease(s, node):
+        return True
     return not s.quorum.exclusive and s.entry(node) is not None and not sync.left_out(s, node)
 
 

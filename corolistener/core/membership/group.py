@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.levels import FIRST, QUARANTINE_SINCE
+from corolistener.core.model.levels import FIRST, OLDEST_MEMBER, QUARANTINE_SINCE, REFUSES_SINCE
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
@@ -21,6 +21,7 @@ from corolistener.ids import Instant, NodeId
 class Group:
     """The state of the ring, the CPG group, the open round of Hellos, and the view on this node.
 
+    - `lowest_level`: the lowest protocol level that this daemon accepts of a member.
     - `members`: the group as CPG reports it.
     - `down`: the nodes that CPG reported as down; cleared when the new ring is reported. CPG reports the group change before
       the ring change, and nothing is decided between the two reports.
@@ -32,6 +33,7 @@ class Group:
     """
 
     me: NodeId
+    lowest_level: int = field(default=OLDEST_MEMBER, kw_only=True)
     ring: RingId = NO_RING
     ring_nodes: tuple[NodeId, ...] = ()
     members: tuple[NodeId, ...] = ()
@@ -50,6 +52,8 @@ class Group:
     unawaited: set[NodeId] = field(default_factory=set)
     hung: set[NodeId] = field(default_factory=set)
     """Nodes that were declared absent although they have a process in the group, until they send a Hello or rejoin."""
+    refused: dict[NodeId, int] = field(default_factory=dict)
+    """The daemons in the group whose Hellos the last view has left out, each with its protocol level (safety rule 57)."""
     committed: Committed | None = None
     peers: dict[NodeId, Peer] = field(default_factory=dict)
     pending: dict[NodeId, Instant] = field(default_factory=dict)
@@ -194,6 +198,8 @@ class Group:
             if node in self.peers and node not in down:
                 self.pending[node] = now
                 del self.peers[node]
+            if self.refused.pop(node, None) is not None and node not in down:
+                self.pending[node] = now  # an upgrade restarts the daemon
         lost = self._lose(node for node in down if node in self.peers or node in self.pending)
         if event.joined or self.open:
             self.open_round(now)
@@ -322,11 +328,25 @@ class Group:
     @property
     def complete(self) -> bool:
         """True if a state exchange is in progress and all expected Hellos have arrived."""
-        return self.open and bool(self.said) and not self.awaited
+        return self.open and not self.awaited and bool(self.accepted_hellos)
+
+    @property
+    def accepted_hellos(self) -> dict[NodeId, Hello]:
+        """The Hellos of this round from which the view is formed.
+
+        A daemon that is too old is left out. So is every daemon that accepts it, because that daemon forms another view.
+        """
+        if all(hello.protocol >= self.lowest_level for hello in self.said.values()):
+            return self.said
+        return {node: hello for node, hello in self.said.items() if hello.protocol >= REFUSES_SINCE}
 
     def close_round(self, now: Instant) -> Formed:
         """Form the view from the collected Hellos, and finish the state exchange."""
-        formed = form(self.said, self.ring, self.committed)
+        accepted = self.accepted_hellos
+        self.refused = {node: hello.protocol for node, hello in self.said.items() if node not in accepted}
+        self._lose(node for node in self.refused if self.includes(node))
+        formed = form(accepted, self.ring, self.committed)
+        formed = replace(formed, pending=formed.pending.difference(self.refused))
         if self.freed:
             kept = [each - self.freed for each in (formed.holders, formed.unattended, formed.pending)]
             formed = replace(formed, holders=kept[0], unattended=kept[1], pending=kept[2])
@@ -373,6 +393,7 @@ class Group:
         """Clear the ring, the group, the round and the view, because corosync is gone."""
         self.ring, self.ring_nodes, self.members = NO_RING, (), ()
         self.hung.clear()
+        self.refused.clear()
         self.open, self.sent = False, None
         self._fresh()
         self.down.clear()

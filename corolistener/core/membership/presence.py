@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from corolistener.core.membership import old_daemons
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model import config
 from corolistener.core.protocol import commands
@@ -12,9 +13,14 @@ def here(s: MembershipScope, node: NodeId) -> bool:
     """Return True if the node is in the view, or if its daemon is restarting or about to send its Hello.
 
     A hung daemon stays in the CPG group, but its node counts as lost once the daemon is declared absent.
+    So does a node whose daemon is too old, unless that daemon may have a lease.
     """
     group = s.group
-    return node in group.peers or node in group.pending or (node in group.here and node not in group.hung)
+    if node in group.peers or node in group.pending:
+        return True
+    if node in old_daemons.ignored_nodes(s):
+        return old_daemons.may_have_lease(s, node)
+    return node in group.here and node not in group.hung
 
 
 def lacks_storage(s: MembershipScope) -> bool:

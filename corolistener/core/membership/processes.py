@@ -4,6 +4,7 @@ CPG reports processes, but the rest of the core deals with nodes. The daemon of 
 Hello. A Hello contains the daemon's process id, so a Hello that another process replays is ignored. On this node, the daemon is
 this process.
 
+- A process is *too old* if its heartbeat or Hello names too low a level. Only its Hellos are passed on (safety rule 57).
 - Only messages of daemons are accepted, with two exceptions. `DutiesReleased` (a daemon stopped permanently) is accepted from
   the process whose id it contains. While a node's daemon is unknown, invalid messages and parts of long messages from any of
   the node's processes are passed on, because they show that the node is not silent.
@@ -28,9 +29,10 @@ This state changes only through CPG's events, in delivery order. Events without 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from corolistener.core.model.levels import OLDEST_MEMBER
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Departure, Event, GroupChanged, Speaking
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.messages import Absent, Committed, DutiesReleased, Hello
+from corolistener.core.protocol.messages import Absent, Committed, DutiesReleased, Heartbeat, Hello
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import NodeId
 
@@ -42,6 +44,7 @@ class Processes:
     """Tracks the processes of each node in the group, and which process is the node's daemon.
 
     - `me`, `pid`: this node's id and this process's id. `pid` is 0 if unknown.
+    - `lowest_level`: the lowest protocol level that this daemon accepts of a member.
     - `here`: each node's processes in the group.
     - `said`: the process that sent each node's last Hello.
     - `beside`: each node's other processes at the time of that Hello.
@@ -52,6 +55,7 @@ class Processes:
 
     me: NodeId
     pid: int = 0
+    lowest_level: int = OLDEST_MEMBER
     here: dict[NodeId, frozenset[int]] = field(default_factory=dict)
     said: dict[NodeId, int] = field(default_factory=dict)
     beside: dict[NodeId, frozenset[int]] = field(default_factory=dict)
@@ -62,6 +66,8 @@ class Processes:
 
     A buffer maps None to the last `Committed` message, and a node id to the last `Absent` message about that node.
     """
+    old_levels: dict[tuple[NodeId, int], int] = field(default_factory=dict)
+    """The protocol level of each process in the group that is too old, by node id and process id."""
 
     def sift(self, event: Event, out: Out) -> tuple[Event, ...]:
         """Translate an event about processes into events about nodes. Return no events if the process is not a daemon."""
@@ -73,7 +79,7 @@ class Processes:
             case BadMessage(sender, _, pid) | Speaking(sender, pid) if pid:
                 return (event,) if self._daemon(sender) in (None, pid) else ()
             case CorosyncLost():
-                for kept in (self.here, self.said, self.beside, self.gone, self.known, self.early):
+                for kept in (self.here, self.said, self.beside, self.gone, self.known, self.early, self.old_levels):
                     kept.clear()
             case _:
                 pass
@@ -82,9 +88,14 @@ class Processes:
     def _delivered(self, event: Delivered, out: Out) -> tuple[Event, ...]:
         """Accept, buffer or drop a message, depending on whether the sending process is its node's daemon."""
         sender, pid = event.sender, event.pid
+        if isinstance(event.message, Heartbeat | Hello) and event.message.protocol < self.lowest_level:
+            self.old_levels[sender, pid] = event.message.protocol
+            self.early.pop((sender, pid), None)
         match event.message:
             case Hello() as hello if hello.pid in (0, pid):
                 return self._hello(event, sender, hello, pid, out) if sender != self.me or pid == self.pid else ()
+            case _ if (sender, pid) in self.old_levels:
+                return ()
             case Committed() if self._daemon(sender) is None:
                 self.early.setdefault((sender, pid), {})[None] = event
                 return ()
@@ -94,6 +105,11 @@ class Processes:
             case message:
                 named = isinstance(message, DutiesReleased) and message.pid in (0, pid)
                 return (event,) if named or self._daemon(sender) == pid else ()
+
+    @property
+    def too_old(self) -> dict[NodeId, int]:
+        """The nodes whose daemon is too old to be a member, each with its protocol level."""
+        return {node: level for (node, pid), level in self.old_levels.items() if self._daemon(node) in (None, pid)}
 
     @property
     def newcomers(self) -> set[NodeId]:
@@ -109,6 +125,7 @@ class Processes:
 
     def _changed(self, event: GroupChanged) -> tuple[Event, ...]:
         before, self.here = self.here, _by_node(event.processes)
+        self.old_levels = {process: level for process, level in self.old_levels.items() if process in event.processes}
         lost: dict[NodeId, Departure] = {}
         for node, why in event.left:
             there = self.here.get(node, NO_PIDS)

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from corolistener.core.membership import admission, cluster_identity, verdict, votes
+from corolistener.core.membership import admission, cluster_identity, old_daemons, verdict, votes
 from corolistener.core.membership.facts import (
     CorosyncGone,
     Facts,
@@ -46,7 +46,7 @@ def ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
 
 def group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> Facts:
     for node, why in event.left:
-        if node in s.group.peers and node != s.me and why is not Departure.NODEDOWN:
+        if (node in s.group.peers or node in s.group.refused) and node != s.me and why is not Departure.NODEDOWN:
             s.out.note(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
             if why is Departure.LEAVE:
                 yield RestartAnnounced(node)
@@ -268,7 +268,10 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     if not s.group.complete:
         return
     mine = s.group.said.get(s.me)
+    before, pending = {*s.group.peers, *s.group.pending}, dict(s.group.pending)
     formed = s.group.close_round(now)
+    yield from tell_lost(s, tuple(sorted(before.intersection(s.group.refused))), pending=pending)
+    old_daemons.forget_logged_members(s)
     expired, database = s.standing.lease_expired, s.config.database
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
         s.out.hello = _settings_changed(s, mine)
@@ -299,6 +302,7 @@ def keep_up(s: MembershipScope, now: Instant) -> Facts:
     """Update this node's membership in a quorate view. Send this node's Hello and heartbeat when they are due."""
     if s.quorate and s.group.settled and s.me in s.group.peers:
         yield from _belong(s)
+    old_daemons.log_ignored_nodes(s)
     yield from _hello(s)
     beat(s, now)
 
@@ -331,7 +335,8 @@ def _hello(s: MembershipScope) -> Facts:
     """
     group = s.group
     has_news = s.out.hello and not _awaits_epoch(s)
-    due = s.me not in group.said if group.open else s.me not in group.peers or has_news
+    needs_round = s.me not in group.peers or has_news or old_daemons.needs_new_view(s)
+    due = s.me not in group.said if group.open else needs_round
     if due and not s.standing.aside and group.sent != (group.ring, group.here):
         group.sent = (group.ring, group.here)
         yield HelloDue()
@@ -381,7 +386,8 @@ def declare_absent(s: MembershipScope, now: Instant) -> None:
     silent = group.silent(now, timing.hello_ms, lease_ms, timing.restart_ms)
     if not silent:
         return
-    spoken = [node for node in (group.said if group.open else group.present) if node not in silent]
+    ignored = old_daemons.ignored_nodes(s)
+    spoken = [node for node in (group.said if group.open else group.present) if node not in silent and node not in ignored]
     if not spoken or min(spoken) != s.me:
         return
     for node in silent:

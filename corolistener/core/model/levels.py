@@ -8,6 +8,12 @@ FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
 PROTOCOL = 10
 """The highest protocol level that this version supports."""
+OLDEST_MEMBER = 9
+"""The lowest protocol level that a member may have: that of the previous release (safety rule 57)."""
+OLDEST_RELEASE = "0.7.0"
+"""The first release with the level `OLDEST_MEMBER`."""
+REFUSES_SINCE = 10
+"""The first level that refuses a daemon below `OLDEST_MEMBER`. A lower level forms a view with such a daemon."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/transport)."""
 OWNER_SINCE = 2

@@ -52,6 +52,7 @@ class NoteCode(Enum):
     LEASE_ENDED = "lease-ended"
     PENDING = "daemon-gone"
     SECOND_PROCESS = "second-process"
+    TOO_OLD = "node-too-old"
     ABSENT = "absent"
     FAREWELL = "farewell"
     VACATED = "vacated"

@@ -16,7 +16,7 @@ from corolistener.core.fencing import (
 from corolistener.core.hold import shown
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
-from corolistener.core.membership import cluster_identity, waiver
+from corolistener.core.membership import cluster_identity, old_daemons, waiver
 from corolistener.core.membership.links import broken_pairs
 from corolistener.core.membership.verdict import Acts, Waits
 from corolistener.core.model import arming
@@ -162,6 +162,8 @@ def _node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: In
     }
     if notice := arming.notice_of(s.replica.ledger.known.get(entry.id)):
         node["disarmed"] = notice.step
+    if (level := old_daemons.ignored_nodes(s).get(entry.id)) is not None:
+        node["refused_protocol"] = level
     _describe_farewell(s, node)
     disk.describe(s, node, now)
     return node

@@ -7,6 +7,7 @@ service and the VMs run are always checked.
 from collections.abc import Iterable, Sequence
 
 from corolistener.core.model.config import ConfigId
+from corolistener.core.model.levels import REFUSES_SINCE
 from corolistener.core.model.lifecycle import Mode, Phase
 from corolistener.core.protocol.actions import StartVm, TicketedAction
 from corolistener.core.protocol.messages import Message
@@ -26,6 +27,7 @@ from corolistener.sim.checkers.lease import LeaseChecker
 from corolistener.sim.checkers.manager import ManagerChecker
 from corolistener.sim.checkers.master import MasterChecker
 from corolistener.sim.checkers.messages import MessageChecker
+from corolistener.sim.checkers.old_daemons import OldDaemonChecker
 from corolistener.sim.checkers.progress import ProgressChecker
 from corolistener.sim.checkers.recovery import RecoveryChecker
 from corolistener.sim.checkers.restart import RestartChecker
@@ -47,7 +49,7 @@ from corolistener.sim.checkers.vms.voluntary import VoluntaryChecker
 from corolistener.sim.checkers.votes import ClaimChecker
 from corolistener.sim.checkers.xapi import XapiChecker
 from corolistener.sim.machine.machines import Machine
-from corolistener.sim.world import manager
+from corolistener.sim.world import accounts, manager
 from corolistener.sim.world.world import World
 
 
@@ -62,6 +64,7 @@ RULES: tuple[type[Rule], ...] = (
     CommitChecker,
     AgreementChecker,
     ArbiterChecker,
+    OldDaemonChecker,
     LeaseChecker,
     ClaimChecker,
     RestartChecker,
@@ -153,9 +156,12 @@ class Checker:
                 self.records.away.pop(node, None)
 
     def _able(self) -> list[NodeId]:
-        """Return the nodes whose daemon has processed all events so far."""
+        """Return the nodes whose daemon has processed all events so far, and may be a member."""
         found = []
+        left_out = {node for daemon in self.world.daemons.values() for node in daemon.pump.core.state.group.refused}
         for node, daemon in self.world.daemons.items():
+            if accounts.is_refused(self.world, node) or (node in left_out and daemon.config.protocol < REFUSES_SINCE):
+                continue
             corosync = self.world.totem.nodes.get(node)
             behind = corosync is not None and (
                 corosync.news > 0 or corosync.ring.done[node] < len(corosync.ring.log) or corosync.outbox

@@ -4,7 +4,6 @@ From then on it is a working majority, and sim/checkers/progress checks its work
 history never splits.
 """
 
-from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.health import MET_MS, Health
@@ -62,8 +61,7 @@ class HalfChecker(VmRule):
 
     def _add_current(self) -> None:
         world, half, whole = self.world, self.half, self.records.health
-        new = all(machine.protocol >= ALONE_SINCE for machine in world.machines.values())
-        if new and whole.steady_ms() > MET_MS and whole.can_commit():
+        if whole.steady_ms() > MET_MS and whole.can_commit():
             half.current |= set(whole.members.values())
         if world.options.quorum.arbiter:  # the disk gives a lease only to a half that is current
             half.current |= {each for each in world.daemons.values() if each.pump.core.state.lease.ends is not None}

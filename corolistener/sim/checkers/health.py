@@ -14,7 +14,6 @@ from corolistener.core.fencing.proofs import RESTART_MS
 from corolistener.core.ledger import sync
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import DISK_SINCE
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.holds import HoldEnds
@@ -185,7 +184,7 @@ class Health:
     def _beats(self, daemon: Daemon) -> bool:
         """Return whether nothing keeps this daemon from sending or answering a poison request."""
         lane, machine = self.world.shared_disk, daemon.machine
-        if lane is None or lane.paths[machine.id] != Path() or machine.protocol < DISK_SINCE:
+        if lane is None or lane.paths[machine.id] != Path():
             return False
         return daemon.responsive and not (daemon.poisoned or daemon.asked) and self.hindered.get(daemon) != self.world.heap.now
 
@@ -221,7 +220,7 @@ class Health:
     def attends(self, node: NodeId, ring: Ring) -> bool:
         """Return whether the node's daemon takes part in the ring."""
         daemon = self.world.daemons.get(node)
-        carried = not ring.held and ring.lost is None
+        carried = not ring.held and ring.lost is None and not accounts.is_refused(self.world, node)
         return carried and daemon is not None and daemon.responsive and daemon.connected and not daemon.poisoned
 
     def _majority(self, there: dict[NodeId, Daemon]) -> bool:

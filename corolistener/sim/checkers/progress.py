@@ -3,8 +3,8 @@
 Such a majority has an intact ring, the nodes that a commit needs, and no member that is leaving or has a local fault. Each
 task must be done TASK_MS after its last obstacle has gone, and RECOVERY_MS later after a local fault. The obstacles are:
 
-- For the service: the lease and grace of each lost node; a proof instead, if the cluster promotes a database or has a node
-  without a keeper; a database of which no member has a replica.
+- For the service: the lease and grace of each lost node; a proof instead, if the cluster promotes a database; a database
+  of which no member has a replica.
 - For an adoption: a panic; too few intact ledgers.
 - For the start of a VM: the same, and a proof about its lost node, room on a member, its definition, an image lock that the
   lost node's daemon must release (ten minutes later with agents), earlier VMs of an awaited node, and a move.
@@ -16,7 +16,6 @@ frozen, paused by its user, crashing repeatedly, or left to the manager.
 from collections.abc import Iterator
 
 from corolistener.core.fencing.endurance import WITH_AGENT_MS
-from corolistener.core.model.levels import KEEPER_SINCE
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.state import State
@@ -94,7 +93,7 @@ class ProgressChecker(Rule):
         """Return the time by which the majority knows that a node does not run the service; None if it cannot know."""
         health = self.health
         silent_at = health.ready_at() + health.silent_ms(node)
-        if not self.world.options.serving.promotes and all(m.protocol >= KEEPER_SINCE for m in self.world.machines.values()):
+        if not self.world.options.serving.promotes:
             return silent_at
         return health.proven_at(node)
 

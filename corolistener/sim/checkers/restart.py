@@ -87,6 +87,8 @@ class RestartChecker(Rule):
         daemon, past = world.daemons.get(node), world.heap.now - each.since
         if not self._cluster_stable(node, each) or self._cannot_win(node, each):
             return False
+        if accounts.is_refused(world, node):
+            return False
         if each.next is None and world.machines[node].barred:
             return False  # the daemon cannot start, so cli/let_go may have stopped the service
         if world.machines[node].status_lies:

@@ -51,6 +51,11 @@ class Item:
             self.decoded = heard(self.node, self.data, self.pid)
         return self.decoded
 
+    def read_as_older_daemon(self) -> Delivered | BadMessage | Piece:
+        """Decode the message as a release does that cannot read hidden messages."""
+        assert self.data is not None
+        return heard(self.node, self.data, self.pid, wire.decode_unhidden)
+
 
 @dataclass(slots=True, eq=False)
 class Ring:

@@ -64,6 +64,8 @@ class Totem:
         self.disk_votes = DiskVotes(self.nodes, heap, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
+        self.older: set[NodeId] = set()
+        """Nodes whose daemon cannot read hidden messages (`wire.ring.hide`)."""
         self.wake_keeper: Callable[[NodeId], None] = lambda node: None
         self.crossing = False
         """If True, the nodes' announcements of expected votes race the next time that they reload differing corosync.conf
@@ -397,7 +399,7 @@ class Totem:
         corosync.ring.done[node] += 1
         events: list[Heard] = []
         if item.data is not None:
-            events = [item.read()]
+            events = [item.read_as_older_daemon() if node in self.older else item.read()]
         elif item.reason is None:
             corosync.processes.add((item.node, item.pid))
             events = [group_news(corosync.processes, (item.node,), ())]

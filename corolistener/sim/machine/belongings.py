@@ -80,7 +80,7 @@ class LocalBelongings:
             target.files[uuid] = replace(target.files[uuid], tpm=self.files[uuid].tpm)
 
     def migrated(self, uuid: str, deletes: bool) -> Outcome:
-        """Return the outcome of a completed migration. `deletes` plays release 0.4.0, or a libvirt before 8.9."""
+        """Return the outcome of a completed migration. `deletes` plays a libvirt before 8.9."""
         if deletes:
             self.files.pop(uuid, None)
         return Outcome(Result.DONE, facts=(TPM_KEPT,) if uuid in self.files else ())

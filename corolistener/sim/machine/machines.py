@@ -81,6 +81,8 @@ class Machine:
     memory: Memory = field(default_factory=Memory)
     protocol: int = PROTOCOL
     """The highest protocol level that the installed version supports."""
+    keeper_lacks_drift: bool = False
+    """True if the keeper is still that of 0.5.0. A keeper outlives upgrades."""
     boot: int = 0
     powered: bool = False
     booting: bool = False

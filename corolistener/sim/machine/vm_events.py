@@ -217,7 +217,7 @@ class EventSource:
         self.heap.after(times.LATCH_MS, lambda: answer(outcome))
 
     def set_latch(self, name: VmName, closed: bool, vouched: bool = False, optional: bool = False) -> str:
-        """Return the reason for a failure, or ''. The fault `vm-latch-absent` plays release 0.6.0.
+        """Return the reason for a failure, or ''. With the fault `vm-latch-absent`, the latch has no effect, as with Xen.
 
         With the fault `vm-fragile`, the latch could damage the images of this node's VMs.
         """

@@ -6,6 +6,7 @@ from statistics import mode
 from typing import NamedTuple
 
 from corolistener.core.ledger import sync
+from corolistener.core.model.levels import OLDEST_MEMBER, REFUSES_SINCE
 from corolistener.core.model.rows import Ledger, Proven
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.votequorum import QuorumOptions
@@ -237,3 +238,15 @@ def view_records(world: Nodes, node: NodeId) -> bool:
             return False
         master = master or s.role.acting
     return master and durable(world, members, node)
+
+
+def is_refused(world: Nodes, node: NodeId) -> bool:
+    """Return whether a node's daemon is too old to be a member, or accepts such a daemon in its ring (safety rule 57)."""
+    level = world.machines[node].protocol
+    if level >= REFUSES_SINCE:
+        return False
+    corosync = world.totem.nodes.get(node)
+    beside = corosync.ring.nodes if corosync is not None else ()
+    return level < OLDEST_MEMBER or any(
+        each in world.daemons and world.machines[each].protocol < OLDEST_MEMBER for each in beside
+    )

@@ -11,7 +11,7 @@ from functools import partial
 from corolistener.core.model.hold.drift import Drift
 from corolistener.core.model.hold.records import Beat
 from corolistener.core.model.hold.rule import Hold, Surroundings
-from corolistener.core.model.levels import DRIFT_SINCE, HOLD_SINCE
+from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.process import Corosync
 from corolistener.sim.corosync.rings import Ring
@@ -61,7 +61,7 @@ class Holds:
 
     def _as_read(self, beat: Beat, sender: NodeId, reader: NodeId) -> Beat:
         """A keeper of 0.5.0 neither sends nor reads a drift."""
-        older = any(self.world.machines[node].protocol < DRIFT_SINCE for node in (sender, reader))
+        older = any(self.world.machines[node].keeper_lacks_drift for node in (sender, reader))
         return replace(beat, drift=None) if older and sender != reader else beat
 
 

@@ -2,7 +2,6 @@
 
 from functools import partial
 
-from corolistener.core.model.levels import KEEPER_SINCE
 from corolistener.core.protocol.actions import KillService
 from corolistener.core.protocol.events import AddressGone, KeeperActed, KeeperSeen
 from corolistener.core.protocol.reasons import Reason
@@ -42,7 +41,7 @@ class Keeper:
         if when != self.wake_at:
             return
         self.wake_at, world, machine = None, self.world, self.machine
-        if not machine.deadline or machine.protocol < KEEPER_SINCE:
+        if not machine.deadline:
             return
         if machine.frozen or not machine.keeper or self.busy:
             self._look_at(when + LOOK_MS)

@@ -14,6 +14,7 @@ from typing import Protocol
 from corolistener.core.model.config import Config, ConfigId, Serving
 from corolistener.core.model.edits import Change
 from corolistener.core.model.hold.records import HoldReport, Permit
+from corolistener.core.model.levels import REFUSES_SINCE
 from corolistener.core.protocol.actions import (
     Action,
     Answer,
@@ -44,6 +45,7 @@ from corolistener.sim.machine.conffile import Disk
 from corolistener.sim.machine.conffile import read as file_read
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.options import Options
+from corolistener.wire import ring as wire
 
 CONNECT_MS = (5, 1, 100)
 RESTART_MS = 1500
@@ -122,7 +124,12 @@ class Daemon:
         self.config = world.configured(self.config)
         self.pump = Watched(self, world.ports(self))
         self.pump.journal.most = JOURNAL_MOST
-        self.pump.speech.decode = decoded
+        if machine.protocol < REFUSES_SINCE:
+            self.pump.speech.decode = wire.decode_unhidden
+            world.totem.older.add(machine.id)
+        else:
+            self.pump.speech.decode = decoded
+            world.totem.older.discard(machine.id)
         self.stepped: Callable[[], None] = lambda: None
         self.crash_after: int | None = None
         self.crashed = False

@@ -95,8 +95,3 @@ def test_each_host_that_publishes_an_image_knows_it(pair, said, image):
     said(CREATE)
     scene.play("vm create a on n1 mirrors=web", "advance 3s", "order n1 move a n2", "advance 15s")
     assert promotions == {(1, True), (2, True)}
-
-
-def test_an_older_member_knows_no_images(pair, said):
-    pair("install 8 n2", "advance 20s")
-    assert "upgrade all nodes first" in said(CREATE, 1)

@@ -79,14 +79,6 @@ def test_a_repair_names_a_link_that_still_drops_frames(pair, said):
     assert said("repair web").endswith(CURRENT)
 
 
-def test_an_older_member_knows_no_upkeep(pair, said):
-    scene = pair(*VM, "install 8 n2", "advance 20s")
-    for words in ("verify web", "offline web --on n2", "create db 1G --degraded"):
-        assert "upgrade all nodes first" in said(words, 1)
-    scene.play("fault mirror-disk-fails n2", "advance 4s", "fault-ends mirror-disk-fails n2")
-    assert said("repair web").endswith(CURRENT)
-
-
 def test_no_command_relies_on_a_disk_that_has_died_in_a_freeze(pair, said, typed):
     outage = ("fault port-down n1", "fault port-down n2", "fault mirror-cut n1", "advance 8s")
     end = ("fault-ends port-down n1", "fault-ends port-down n2", "advance 5s")

@@ -93,12 +93,6 @@ def test_without_a_disk_nothing_is_sent_or_shown():
     assert not lines(teller, 1)
 
 
-def test_an_older_member_gets_no_report():
-    teller = Teller()
-    teller.play(["nodes 3 disk", "install 3 n2", "boot", "settle"])
-    assert DiskReport not in teller.w.sent
-
-
 def test_a_node_that_notices_an_outage_first_has_not_lost_the_disk_alone():
     teller = played("fault disk-cut n3; fault disk-hangs n1; fault disk-hangs n2")
     for _ in range(100):

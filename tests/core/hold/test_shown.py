@@ -10,7 +10,6 @@ from corolistener.cli import status
 from corolistener.cli.notify import texts
 from corolistener.core.fencing import side_text
 from corolistener.core.membership.verdict import Need, NeedsOperator
-from corolistener.core.model.levels import HOLD_SINCE, PROTOCOL
 from corolistener.core.status.forecast import forecast_of
 from corolistener.core.status.vms import Selection
 from corolistener.diagnosis.problems import counts, problems
@@ -92,10 +91,9 @@ def test_the_mail_of_the_last_daemon_does_not_call_the_vms_stopped(monkeypatch):
 
 
 def test_only_a_hold_that_stays_unconfirmed_is_a_warning():
-    teller = cluster("nodes 3", f"install {HOLD_SINCE - 1} n3", "advance 90s")
-    assert (seen(teller)["hold"], "hold-unconfirmed" in codes(teller, "warning")) == ("mixed", False)
+    teller = cluster("nodes 3")
     teller.w.machines[1].hung.add(HUNG)
-    teller.play([f"install {PROTOCOL} n3", "advance 30s"])
+    teller.play(["advance 30s"])
     assert "hold-unconfirmed" not in codes(teller, "warning")
     teller.play(["advance 40s"])
     assert "hold-unconfirmed" in codes(teller, "warning")

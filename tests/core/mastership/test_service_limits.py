@@ -8,6 +8,7 @@ from corolistener.core.mastership.election import Candidate, elect, has_replica
 from corolistener.core.membership.formation import NOWHERE
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry, Timing
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.rows import Known, Rows
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.actions import KillService, Multicast, StopService
@@ -74,7 +75,7 @@ def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> N
 
 
 def hello(epoch: Epoch = NOWHERE) -> Hello:
-    return Hello(RingId(4, N1), (N1, N2), "boot", "inc", epoch, FILE, FILE, ())
+    return Hello(RingId(4, N1), (N1, N2), "boot", "inc", epoch, FILE, FILE, (), protocol=PROTOCOL)
 
 
 def group() -> Group:

@@ -12,6 +12,7 @@ from ring_messages import MESSAGES
 from corolistener.core.membership.formation import form
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import RINGS, Version
 from corolistener.core.model.view import Epoch, RingId
@@ -26,7 +27,7 @@ OLD, NEW = ConfigId(1, "a"), ConfigId(2, "b")
 VIEW = (NodeId(1), NodeId(2), NodeId(3))
 TABLE = (NodeEntry(NodeId(1), priority=5),)
 BASE = Hello(
-    RING, (NodeId(1), NodeId(2), NodeId(3)), "boot", "run", Epoch(12, 1), OLD, OLD, TABLE, master=NodeId(1), protocol=2
+    RING, (NodeId(1), NodeId(2), NodeId(3)), "boot", "run", Epoch(12, 1), OLD, OLD, TABLE, master=NodeId(1), protocol=PROTOCOL
 )
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from corolistener.core.membership.processes import Processes
 from corolistener.core.model.config import ConfigId
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Departure, Event, GroupChanged, Speaking
 from corolistener.core.protocol.log_codes import Note, NoteCode
@@ -21,7 +22,7 @@ RING = RingId(4, ME)
 
 
 def hello(pid: int) -> Hello:
-    return Hello(RING, (ME, OTHER), "boot", "run", Epoch(), ConfigId(1, ""), ConfigId(1, ""), (), pid=pid)
+    return Hello(RING, (ME, OTHER), "boot", "run", Epoch(), ConfigId(1, ""), ConfigId(1, ""), (), pid=pid, protocol=PROTOCOL)
 
 
 class Group:
@@ -47,7 +48,7 @@ class Group:
         return list(self.processes.sift(Delivered(node, message, pid), self.out))
 
     def heard(self, node: NodeId, pid: int) -> bool:
-        return bool(self.says(node, pid, Heartbeat(RING, 1)))
+        return bool(self.says(node, pid, Heartbeat(RING, 1, protocol=PROTOCOL)))
 
     def begun(self) -> "Group":
         """Join the local daemon and the other node's daemon to the group, and deliver their Hellos."""
@@ -77,7 +78,7 @@ def test_the_end_of_another_process_is_no_news(group: Group) -> None:
 def test_what_another_process_says_is_not_heard(group: Group) -> None:
     group.joins((OTHER, STRANGER), (ME, STRANGER))
     for node in (ME, OTHER):
-        for message in (Heartbeat(RING, 1), Farewell(), hello(DAEMON), hello(OWN)):
+        for message in (Heartbeat(RING, 1, protocol=PROTOCOL), Farewell(), hello(DAEMON), hello(OWN)):
             assert group.says(node, STRANGER, message) == []
     for event in (BadMessage(OTHER, "noise", STRANGER), Speaking(OTHER, STRANGER), BadMessage(ME, "noise", STRANGER)):
         assert group.processes.sift(event, group.out) == ()
@@ -152,7 +153,7 @@ def test_the_next_daemon_may_be_one_that_was_beside_the_last(group: Group) -> No
 def test_a_process_that_has_said_no_hello_is_not_heard_but_known_to_speak(group: Group) -> None:
     new = NodeId(3)
     group.joins((new, 30))
-    assert group.says(new, 30, Heartbeat(RING, 1)) == group.says(new, 30, Farewell()) == []
+    assert group.says(new, 30, Heartbeat(RING, 1, protocol=PROTOCOL)) == group.says(new, 30, Farewell()) == []
     assert group.processes.sift(Speaking(new, 30), group.out) == (Speaking(new, 30),)
     assert group.processes.sift(BadMessage(new, "another version", 30), group.out) != ()
     assert group.says(new, 30, DutiesReleased(30)) != []

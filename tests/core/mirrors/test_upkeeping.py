@@ -89,10 +89,3 @@ def test_a_copy_that_is_needed_is_not_offline_later(s):
 def test_the_upkeep_goes_with_its_mirror(s):
     s.mirrors.upkeep["gone"] = Upkeep("gone")
     assert [(each.key, each.text) for each in upkeeping.next_rows(s).extras] == [("gone", "")]
-
-
-def test_no_schedule_begins_beside_an_older_member():
-    teller = Teller()
-    teller.play([*TWO[:4], "install 8 n2", "advance 20s", "mirror n1 create web", "advance 6s"])
-    state = teller.w.daemons[1].pump.core.state
-    assert (list(state.mirrors.rows), state.mirrors.upkeep) == (["web"], {})

@@ -6,17 +6,12 @@ import msgspec
 import pytest
 
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import mastership
-from corolistener.core.membership.formation import form
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.edits import AddNode, AddNodes
 from corolistener.core.model.levels import FIRST, PROTOCOL
 from corolistener.core.model.rows import Rows
 from corolistener.core.model.view import Epoch, RingId
-from corolistener.core.protocol.actions import Answer, Multicast
-from corolistener.core.protocol.events import ChangeAsked, RequestMade
+from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.messages import Heartbeat, Hello, Term
-from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
@@ -26,11 +21,11 @@ MASTER = NodeId(1)
 RING = RingId(8, MASTER)
 HEAD = 4
 """The size of a message header in bytes: magic, version and type."""
-COLOUR_SINCE = 2
+COLOUR_SINCE = 10
 
 
 def row(s: State) -> tuple[str, ...]:
-    """Return an example row as a master would write it. Its colour field requires protocol level 2."""
+    """Return an example row as a master would write it. Its colour field requires protocol level 10."""
     return ("web", "green") if s.group.level >= COLOUR_SINCE else ("web",)
 
 
@@ -44,11 +39,10 @@ def state(levels: dict[str, int]) -> State:
 @pytest.mark.parametrize(
     ("levels", "level", "held_back_by", "written"),
     [
-        ({"n1": 2, "n2": 2, "n3": 2}, 2, (), ("web", "green")),
-        ({"n1": 2, "n2": 2, "n3": 1}, 1, (3,), ("web",)),
-        ({"n1": 1, "n2": 2, "n3": 1}, 1, (1, 3), ("web",)),
-        ({"n1": 1, "n2": 1, "n3": 1}, 1, (), ("web",)),
-        ({"n1": 3, "n2": 2, "n3": 3}, 2, (2,), ("web", "green")),
+        ({"n1": 10, "n2": 10, "n3": 10}, 10, (), ("web", "green")),
+        ({"n1": 10, "n2": 10, "n3": 9}, 9, (3,), ("web",)),
+        ({"n1": 9, "n2": 10, "n3": 9}, 9, (1, 3), ("web",)),
+        ({"n1": 9, "n2": 9, "n3": 9}, 9, (), ("web",)),
     ],
 )
 def test_the_master_writes_what_every_member_knows(
@@ -59,7 +53,7 @@ def test_the_master_writes_what_every_member_knows(
 
 
 def test_without_a_view_only_the_first_level_is_sure() -> None:
-    s = state({"n1": 2, "n2": 2})
+    s = state({"n1": 10, "n2": 10})
     s.group.disconnected()
     assert (s.group.level, s.group.held_back_by) == (FIRST, ())
 
@@ -80,32 +74,9 @@ def test_a_daemon_that_reports_no_level_has_the_first(message: Hello | Heartbeat
     assert wire.decode(data[:HEAD] + msgspec.msgpack.encode(fields), MASTER) == replace(message, protocol=FIRST)
 
 
-@pytest.mark.parametrize(("level", "behind"), [(1, {2, 3}), (2, {3})])
-def test_beside_level_1_a_view_is_formed_as_level_1_does(level, behind):
-    """Node 2 has an older epoch but never left the view. Node 3 has restarted."""
-    hello = Hello(RING, (1, 2, 3), "boot", "run", Epoch(8, 1), ConfigId(), ConfigId(), (), view=(1, 2), protocol=2)
-    hellos = {1: hello, 2: replace(hello, epoch=Epoch(8, 0)), 3: replace(hello, epoch=Epoch(), view=(), protocol=level)}
-    assert form(hellos, RING).left_behind == behind
-
-
-@pytest.mark.parametrize(("level", "unable"), [(1, False), (2, True)])
-def test_beside_level_1_the_election_ignores_what_level_1_does_not_hear(level, unable):
-    s = state({"n1": 2, "n2": 2, "n3": level})
-    s.group.peers[MASTER] = replace(s.group.peers[MASTER], unable="no device")
-    assert mastership.candidates(s)[0].unable == unable
-
-
-@pytest.mark.parametrize("event", [RequestMade(7, ForgetRequest("web")), ChangeAsked(7, AddNodes((AddNode("192.0.2.9"),)))])
-def test_a_request_that_level_1_does_not_know_is_refused_at_once(event):
-    teller = Teller()
-    teller.play(["nodes 3", "install 1 n3", "boot", "settle"])
-    (answer,) = [each for each in teller.w.daemons[MASTER].pump.core.step(event, teller.w.heap.now) if isinstance(each, Answer)]
-    assert dict(answer.fields)["why"].endswith("upgrade all nodes first")
-
-
 def without_owner(node):
     """Return the state of the first node before a term. Level 1 has written the ledger of `node`, which so has no owner."""
-    s = state({"n1": 2, "n2": 2, "n3": 2})
+    s = state({"n1": 10, "n2": 10, "n3": 10})
     s.group.ledger_opened(s.replica.version, "ours", True)
     s.group.peers[node] = replace(s.group.peers[node], owner="", owned=False)
     s.replica.ledger.cluster, s.replica.ledger.owned = s.group.peers[MASTER].owner, s.group.peers[MASTER].owned

@@ -17,7 +17,6 @@ from corolistener.text import render, tolerance, vm_text
 from corolistener.wire.control.layout import layout_frame
 
 AGENTS, DOG, NOTHING = "agents watchdog=off", "watchdog=10s", "watchdog=off"
-OLD = ("install 3 n2", "daemon-kill n2", "daemon-start n2", "settle")
 
 
 def cluster(nodes: str, fencing: str, *commands: str) -> Teller:
@@ -35,7 +34,6 @@ def core(teller: Teller, node: int):
     [
         ("2 two_node", AGENTS, (), [1], []),
         ("2 two_node", DOG, (), [1], ["no-agent"]),
-        ("2 two_node", AGENTS, OLD, [1], ["old-release"]),
         ("2", AGENTS, (), [1], ["no-quorum"]),
         ("2 device=1", DOG, (), [1], []),
         ("2 device=1", AGENTS, (), [1], []),
@@ -143,7 +141,7 @@ def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover(
     assert {(vm["node"], vm["state"]) for vm in core(teller, 2).vms(Selection())["vms"]} == {(2, "running"), (3, "running")}
 
 
-def test_the_plan_names_what_a_vm_loses_and_who_cannot_adapt_its_console() -> None:
+def test_the_plan_names_what_a_vm_loses() -> None:
     teller = cluster("2 device=1", DOG)
     later = needs.stored((), loses=Losses(media=frozenset({"/var/lib/seed.iso"}), consoles=frozenset({"192.0.2.7"})))
     teller.w.vm_world.create(replace(read_vm("b", ()), later=later), NodeId(1))
@@ -154,8 +152,6 @@ def test_the_plan_names_what_a_vm_loses_and_who_cannot_adapt_its_console() -> No
         "b: its drive would be empty, unless n2 has /var/lib/seed.iso too",
         "if n1 were lost, 2 of 2 VMs would go to other nodes",
     ]
-    teller.play(["install 4 n2", "daemon-kill n2", "daemon-start n2", "settle"])
-    assert core(teller, 1).plan(frozenset([1]), False)["gaps"] == [{"why": "old-console", "nodes": [2]}]
 
 
 def test_the_devices_vote_must_be_on_the_survivor() -> None:

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import waiver
-from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, InventoryChange
@@ -433,7 +432,7 @@ class VmChecker(VmRule):
         if message.proven and group.ring in self.orders:
             self.opening[message.opener] = base, self.orders.pop(group.ring)  # the core chooses its version
             return
-        seq = max(base.seq, message.line.seq + RINGS * base.recovery * (group.level >= ALONE_SINCE))
+        seq = max(base.seq, message.line.seq + RINGS * base.recovery)
         opened = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
         if self.lineage.parents.setdefault(opened, base) != base:
             self.found(f"term {opened} continues {self.lineage.parents[opened]} and {base}")

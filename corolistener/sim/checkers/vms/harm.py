@@ -14,7 +14,7 @@ from typing import NamedTuple
 from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.fencing.endurance import Means
 from corolistener.core.model.config import OnShutdown
-from corolistener.core.model.levels import MOVES_SINCE, PROTOCOL
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.migration import moves
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause
@@ -267,7 +267,7 @@ class HarmChecker(VmRule):
         if move is None:
             return False
         to = move.to
-        if node != to and not instance.sent and self._can_ask_hypervisors():
+        if node != to and not instance.sent and self.vm_world.options.latch:
             return False
         at = move.at - SLACK_MS
         disturbed = any(_since(each, to, at) for each in (self.failed, self.stalled, self.replaceable))
@@ -276,10 +276,6 @@ class HarmChecker(VmRule):
         if move.job:  # the latch lets no source run that has sent its last page
             return not instance.running and Allowance.TARGET_DISTURBED.covers(disturbed or _since(self.sides.lacked, to, at))
         return Allowance.TARGET_DISTURBED.covers(disturbed) or self._own_move_is_in_doubt(node, instance.vm.name, move)
-
-    def _can_ask_hypervisors(self) -> bool:
-        """Return whether a source learns that its last page was never sent, and the master reads that."""
-        return self.vm_world.options.latch and all(machine.protocol >= MOVES_SINCE for machine in self.world.machines.values())
 
     def _own_move_is_in_doubt(self, node: NodeId, name: VmName, move: Move) -> bool:
         same = move.daemon is not None and move.daemon is self.world.daemons.get(move.to) and not move.daemon.asked

@@ -1,0 +1,57 @@
+"""Keeps daemons that are too old to be members apart from the members (safety rule 57).
+
+Such a daemon has no rule against newer ones. It takes part in each round of Hellos, and takes the members for its own view.
+That is useful, because it does not fence a member of its view. But it must get no lease and no ledger from them.
+"""
+
+from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model.levels import OLDEST_MEMBER, REFUSES_SINCE
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import NodeId
+
+
+def ignored_nodes(s: MembershipScope) -> dict[NodeId, int]:
+    """Return the nodes of whose daemons only the Hellos are read, each with its protocol level.
+
+    These are the daemons that are too old, and those of the previous release that have formed a view with them.
+    """
+    if not s.processes.old_levels:
+        return {}
+    too_old = s.processes.too_old
+    return s.group.refused | too_old if too_old else {}
+
+
+def must_hide_messages(s: MembershipScope) -> bool:
+    """Return whether this node must send its messages in the form that older daemons cannot use (`wire.ring.hide`).
+
+    A member of the previous release cannot use that form either. It stays in the view while the old daemon hangs.
+    """
+    if s.group.refused:
+        return True
+    return bool(ignored_nodes(s)) and all(peer.protocol >= REFUSES_SINCE for peer in s.group.peers.values())
+
+
+def may_have_lease(s: MembershipScope, node: NodeId) -> bool:
+    """Return whether an ignored daemon may have a lease without the members. No timeout is then a proof about its node.
+
+    That is so if the ignored daemons have a quorum: as a majority, with two_node, or with the vote of corosync-qdevice.
+    """
+    ignored = ignored_nodes(s)
+    return node in ignored and s.quorum.holds(ignored)
+
+
+def needs_new_view(s: MembershipScope) -> bool:
+    """Return whether daemons of the previous release are still left out, although the old daemon that they followed is gone."""
+    return bool(s.group.refused) and min(s.group.refused.values()) >= OLDEST_MEMBER
+
+
+def log_ignored_nodes(s: MembershipScope) -> None:
+    """Log each daemon that is too old, once until its node is a member again."""
+    for node, level in sorted(s.processes.too_old.items()):
+        s.tell(f"too-old-{node}", NoteCode.TOO_OLD, node=node, protocol=level, oldest=OLDEST_MEMBER)
+
+
+def forget_logged_members(s: MembershipScope) -> None:
+    """Let the members of a new view be logged again, if their daemons are ever too old."""
+    for node in s.group.peers:
+        s.out.told.pop(f"too-old-{node}", None)
