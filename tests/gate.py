@@ -43,7 +43,7 @@ STORIES = {
         "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
     ],
     "database": ["database_hook the_primary_moves_in_order_and_loses_nothing"],
-    "upgrade": ["upgrade an_old_node_dies_in_the_middle_of_an_upgrade"],
+    "upgrade": ["upgrade an_old_node_dies_in_the_middle_of_an_upgrade a_cold_upgrade_keeps_everything"],
     "the lab's witness": ["hypervisor the_witness_catches_a_vm_that_runs_twice"],
 }
 PURE = (

@@ -10,7 +10,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
-RELEASES = sorted(each.parent.name for each in HERE.glob("*/ring.json"))
+RELEASES = sorted(each.parent.name for each in HERE.glob("*/surface.txt"))
 """The commits that count as released. Each has a directory of what it wrote."""
 
 

@@ -1,34 +1,39 @@
-"""Versions beside each other: a cluster with VMs is upgraded from each release, node by node, and loses nodes meanwhile."""
+"""A cluster with VMs is upgraded: node by node from the last release, and cold from each release."""
 
 import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from released.trees import RELEASES, last_release, numbered_releases, tree
+from released.trees import HERE, RELEASES, last_release, numbered_releases, tree
 
-from lab.machine import CHECKOUT, SHARED
+import corolistener
+from lab.machine import CHECKOUT
 from lab.node import Node
 from lab.stories import PATIENT, masters_in_log, noted, settled, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import wait_for
 
 FIRST, SECOND = "fcaa2b9", "8fce17c4"
-ROLLING = [FIRST, *numbered_releases()[-2:]]
-IN_GATE = (FIRST, last_release())
+"""They have no shared settings, and the first has no event store."""
+IN_GATE = numbered_releases()[-2]
+SHARED_KEYS = ("vms.hold_off_s", "cluster.self_check_s")
+"""Releases up to 0.7.0 store the second behind a mark."""
 
 
 def built(commit: str) -> Path:
     return tree(commit) or pytest.skip(f"this checkout has no history with {commit}")
 
 
-@pytest.fixture(params=RELEASES)
-def previous(request: pytest.FixtureRequest, machine_can: None) -> Path:
-    return built(request.param)
+@pytest.fixture
+def previous(machine_can: None) -> Path:
+    return built(last_release())
 
 
 def cluster_of(release: Path):
     """The first release does not know the setting migrate_tls."""
-    return vms(fencing=PATIENT, release=release, vms={"migrate_tls": None})
+    return vms(fencing=PATIENT, release=release, vms={"migrate_tls": None} if release.name == FIRST else {})
 
 
 def switch(made: Vms, node: Node, release: Path | None) -> None:
@@ -58,17 +63,7 @@ def listed(node: Node) -> dict[str, int]:
     return {each["name"]: each["node"] for each in json.loads(node.cli("vm", "list", "--json").stdout)["vms"]}
 
 
-@pytest.mark.parametrize(
-    ("previous", "lost"),
-    [
-        *(
-            pytest.param(each, 3, id=f"{each}-old-master", marks=() if each in IN_GATE else pytest.mark.long)
-            for each in RELEASES
-        ),
-        *(pytest.param(each, 1, id=f"{each}-new-master", marks=pytest.mark.long) for each in ROLLING),
-    ],
-    indirect=["previous"],
-)
+@pytest.mark.parametrize("lost", [pytest.param(3, id="old-master"), pytest.param(1, id="new-master", marks=pytest.mark.long)])
 def test_an_old_node_dies_in_the_middle_of_an_upgrade(previous: Path, lost: int) -> None:
     with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
@@ -86,59 +81,94 @@ def test_an_old_node_dies_in_the_middle_of_an_upgrade(previous: Path, lost: int)
 
 
 @pytest.mark.long
-def test_requests_end_under_an_old_master_and_with_an_old_daemon(machine_can: None) -> None:
-    """The lab has no certificates, and only the second release can be told to migrate without them."""
-    with vms(fencing=PATIENT, release=built(SECOND)) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
-        switch(made, n2, None)
-        image = f"{SHARED}/web.img"
-        n3.run(["mv", image, f"{image}.away"])
-        failed = n2.cli("vm", "migrate", "web", "--to", "n1", check=False, timeout=300)
-        assert (failed.returncode, "was not moved from n3: " in failed.stderr, image in failed.stderr) == (
-            1,
-            True,
-            True,
-        )
-        n3.run(["mv", f"{image}.away", image])
-        assert n2.cli("drain", "n3", timeout=300).stdout.endswith("no VM runs there\n")
-        # The lab always runs the commands of this version, and the daemon of n1 is still old.
-        assert n1.cli("vm", "stop", "web", "--force", timeout=300).stdout.endswith("web is off\n")
-        assert n1.cli("vm", "start", "web", "--on", "n1", timeout=300).stdout.endswith("web runs on n1\n")
-        assert n1.cli("vm", "migrate", "web", "--to", "n2", timeout=300).stdout.endswith("web runs on n2\n")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("previous", ROLLING, indirect=True)
 def test_a_new_node_dies_after_the_upgrade(previous: Path) -> None:
-    """The nodes get their ledgers' owner at different times. The two that are left must not be strangers to each other."""
     with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
         switch(made, n1, None)
         made.start("web", n2)
-        for node in (n2, n1, n3):
+        for node in (n2, n3):
             switch(made, node, None)
-        assert len({status(node)["ledger"]["owner"] for node in made.on}) == 1
         n2.power_off()
         made.runs_on("web", n1, n3)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("lost", [2, 3])
-def test_a_node_dies_among_three_versions(machine_can: None, lost: int) -> None:
-    """The two releases misread each other, so the master has this version."""
-    with cluster_of(built(FIRST)) as made:
-        victim = made.node(lost)
-        made.start("web", victim)
-        switch(made, made.node(1), None)
-        switch(made, made.node(2), built(SECOND))
+def type_old_command(node: Node, command: str) -> str:
+    """Run a command of the release that the node's daemon has, and return its output."""
+    python = ["env", f"PYTHONPATH={node.release}", sys.executable, "-P"]
+    return node.run([*python, "-m", "corolistener", *command.split()], timeout=180).stdout
+
+
+def stop_services(node: Node) -> None:
+    node.stop_daemon()
+    node.stop_corosync()
+
+
+def start_this_version(node: Node) -> None:
+    node.release = None
+    node.start_corosync(restart="always", pull=False)
+    node.start_daemon(supervised=True)
+
+
+@pytest.mark.parametrize("commit", [pytest.param(each, marks=() if each == IN_GATE else pytest.mark.long) for each in RELEASES])
+def test_a_cold_upgrade_keeps_everything(machine_can: None, commit: str) -> None:
+    """The steps are those that the package prints when it refuses to skip a release."""
+    has_events = commit != FIRST
+    surface = (HERE / commit / "surface.txt").read_text()
+    shared = [key for key in SHARED_KEYS if f"setting {key}\n" in surface and commit not in (FIRST, SECOND)]
+    with cluster_of(built(commit)) as made:
+        n1, n2, n3 = made.cluster.nodes
+        for name, node in (("web", n2), ("db", n1), ("spare", n1)):
+            made.start(name, node)
+        type_old_command(n1, "vm stop spare --force")
+        type_old_command(n1, "vm set web --priority 7")
+        type_old_command(n1, "maintenance 3 on")
+        for key in shared:
+            type_old_command(n1, f"settings set {key}=120")
+        wait_for(lambda: not made.witness.running_on("spare"), "spare is off")
+        one_ledger(made)
+        if has_events:
+            history = wait_for(lambda: type_old_command(n1, "events --code vm-placed --json"), "the events are stored")
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(stop_services, made.on))
+        assert not made.witness.running_on("web") + made.witness.running_on("db")
+        for node in made.on:
+            start_this_version(node)
+
+        made.runs_on("web", n1, n2)
+        made.runs_on("db", n1, n2)
+        one_ledger(made)
+        assert {status(node)["version"] for node in made.on} == {corolistener.__version__}
+        found = {each["name"]: each for each in json.loads(n3.cli("vm", "list", "--json").stdout)["vms"]}
+        assert (found["web"]["priority"], found["spare"]["on"]) == (7, False)
+        nodes = json.loads(n1.cli("node", "list", "--json").stdout)
+        assert [each["id"] for each in nodes if each["maintenance"]] == [3]
+        for key in shared:
+            assert [node.cli("settings", "get", key).stdout for node in made.on] == ["120\n"] * 3
+        if has_events:
+            assert times_of(history) <= times_of(n1.cli("events", "--code", "vm-placed", "--json").stdout)
+        # A node of the first release may leave a guest suspended, which then needs no boot.
+        assert max(made.witness.starts("web"), made.witness.starts("db")) <= 2
+
+        n1.cli("maintenance", "3", "off")
+        victim = made.runs_on("web", n1, n2)
         victim.power_off()
         made.runs_on("web", *made.on)
+        made.runs_on("db", *made.on)
+        assert made.witness.starts("spare") == 1
+        for code in ("ledger-damaged", "bad-message", "vm-frozen"):
+            assert not [line for node in made.cluster.nodes for line in noted(node, code)]
+
+
+def times_of(events: str) -> set[str]:
+    """Return the times in the output of `events --json`."""
+    return {json.loads(line)["time"] for line in events.splitlines()}
 
 
 @pytest.mark.long
-def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
-    with cluster_of(previous) as made:
+@pytest.mark.parametrize("commit", RELEASES)
+def test_upgrade_of_a_cluster_that_is_off(machine_can: None, commit: str) -> None:
+    with cluster_of(built(commit)) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n2)
         n1.cli("maintenance", "3", "on")
@@ -156,7 +186,6 @@ def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("previous", ROLLING, indirect=True)
 def test_upgrade_node_by_node_and_back(previous: Path) -> None:
     with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
@@ -181,37 +210,17 @@ def test_upgrade_node_by_node_and_back(previous: Path) -> None:
 
 @pytest.mark.long
 def test_an_upgrade_brings_back_a_definition_that_all_nodes_have_deleted(machine_can: None) -> None:
+    """0.4.0 could delete the definition of a VM that was changed ten times."""
     with cluster_of(built("badd7f4b")) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
+        made.start("web", made.node(3))
         one_ledger(made)
         for node in made.on:
             node.run(["rm", "-r", "/var/lib/corolistener/definitions/vm-web"])
-        for node in (n1, n2):
-            switch(made, node, None)
-        planned = n1.cli("plan", "--lose", "n3", check=False)
-        assert planned.returncode == 1
-        assert "its stored definition is missing" in planned.stdout
-        switch(made, n3, None)
-        wait_for(lambda: n1.cli("plan", "--lose", "n3", check=False).returncode == 0, "plan says yes")
-        n3.power_off()
-        made.runs_on("web", n1, n2)
-
-
-@pytest.mark.long
-def test_vms_are_stopped_beside_a_release_without_wishes(machine_can: None) -> None:
-    with cluster_of(built("55baad7c")) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("old", n3)
-        switch(made, n2, None)
-        made.start("new", n2)
-        for master_is_new in (False, True):
-            if master_is_new:
-                switch(made, n1, None)
-            assert "older version" in n2.cli("vm", "restart", "new", check=False).stderr
-            for name, asked in (("old", n2), ("new", n3)):
-                assert asked.cli("vm", "stop", name, timeout=120).stdout.endswith(f"{name} is off\n")
-                assert f"{name} runs on" in asked.cli("vm", "start", name, timeout=120).stdout
-        switch(made, n3, None)
-        assert n2.cli("vm", "restart", "old", timeout=120).stdout.endswith("old runs on n3\n")
-        assert not [line for node in made.cluster.nodes for line in noted(node, "bad-message")]
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(stop_services, made.on))
+        for node in made.on:
+            start_this_version(node)
+        victim = made.runs_on("web", *made.on)
+        made.cared_for("web")
+        victim.power_off()
+        made.runs_on("web", *made.on)
