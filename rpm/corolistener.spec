@@ -34,6 +34,40 @@ first.
 cp -a "%{tree}/." "%{buildroot}"
 
 %pre
+# The same function as in debian/corolistener.preinst.
+refuse_to_skip_a_release() {
+    [ -d /run/systemd/system ] || return 0
+    # A daemon that has failed has not left the cluster: the keeper may hold its VMs.
+    case $(systemctl is-active corolistener.service) in
+    inactive | unknown) return 0 ;;
+    failed) systemctl --quiet is-active corosync.service || return 0 ;;
+    esac
+    case $1 in
+    0.[0-6].*) found="this host runs $1" ;;
+    *)
+        # The level is that of the oldest member. A daemon without an answer or a lease must not block its own repair.
+        case $(timeout 20 corolistener -l --json 2>/dev/null) in
+        *'"level": '[1-8],*'"valid": true'*) found="another member runs a release before 0.7.0" ;;
+        *) return 0 ;;
+        esac
+        ;;
+    esac
+    echo "corolistener: not upgraded: $found, and this package works only beside 0.7.0 or later.
+To keep the VMs running, install 0.7.0 on all hosts, one after the other. Then install this package.
+Or make a cold upgrade, which shuts the VMs down. Finish each step on all hosts before the next:
+  1. systemctl stop corolistener corosync
+  2. install this package
+  3. systemctl start corosync corolistener
+If the other hosts have this package already, take these steps only here. Their VMs run on." >&2
+    return 1
+}
+# rpm does not pass the installed version, and a scriptlet should not ask rpm.
+if [ "$1" -gt 1 ]; then
+    for record in /usr/lib/corolistener/lib/python3*/site-packages/corolistener-*.dist-info; do
+        installed=${record##*/corolistener-}
+        refuse_to_skip_a_release "${installed%%.dist-info}" || exit 1
+    done
+fi
 # The daemon opens its client socket to this group. Only corolistener-web.service has it. systemd 219 cannot make its user.
 getent group corolistener-web >/dev/null || groupadd --system corolistener-web || :
 getent passwd corolistener-page >/dev/null || useradd --system --user-group --home-dir / --shell /sbin/nologin corolistener-page || :

@@ -1,5 +1,6 @@
 """The shell code of the packages and of libvirt-guests' drop-in, with broken programs. Its paths lead into a directory."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -7,6 +8,9 @@ from pathlib import Path
 
 import pytest
 from broken_programs import FILTERS, break_programs, in_each_way
+from released import trees
+
+from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 
 CHECKOUT = Path(__file__).parents[1]
 HOOK = CHECKOUT / "vmmgr_hooks/libvirt/qemu"
@@ -46,6 +50,98 @@ def test_no_upgrade_without_the_driver_of_the_database(tmp_path: Path, settings:
     write(tmp_path / "etc/corolistener/corolistener.toml", settings)
     done = run(tmp_path, (CHECKOUT / "debian/corolistener.preinst").read_text(), status, "upgrade")
     assert (done.returncode, "python3-psycopg2" in done.stderr) == (refused, refused)
+
+
+SYSTEMCTL = """#!/bin/sh
+case "$*" in
+"is-active corolistener.service") echo {daemon}; [ {daemon} = active ] ;;
+"--quiet is-active corosync.service") [ {corosync} = active ] ;;
+*) echo "unexpected: systemctl $*" >&2 ;;
+esac
+"""
+each_package = pytest.mark.parametrize("kind", ["deb", "rpm"])
+
+
+def start_upgrade(root, kind, version, *, daemon="active", corosync="active", level=OLDEST_MEMBER, lease=True, replaces=True):
+    """Run the first script of a package on a host with this version, and return its refusal, or "".
+
+    `level` and `lease` are the daemon's answer, and the level "" stands for none.
+    `replaces` is False if the version was removed, or never installed.
+    """
+    (root / "run/systemd/system").mkdir(parents=True, exist_ok=True)
+    write(root / "bin/systemctl", SYSTEMCTL.format(daemon=daemon, corosync=corosync))
+    answer = json.dumps({"protocol": 1, "level": level, "lease": {"valid": lease}}, indent=2)
+    write(root / "bin/corolistener", "#!/bin/sh\nexit 1" if level == "" else f"#!/bin/sh\necho '{answer}'")
+    for name in ("py3compile", "getent"):
+        write(root / "bin" / name, "#!/bin/sh\n")
+    if kind == "deb":
+        script = (CHECKOUT / "debian/corolistener.preinst").read_text()
+        done = run(root, script, 127, "upgrade" if replaces else "install", version)
+    else:
+        script = (CHECKOUT / "rpm/corolistener.spec").read_text().partition("%pre\n")[2].partition("\n%post")[0]
+        record = f"usr/lib/corolistener/lib/python3.11/site-packages/corolistener-{version.replace('~', '.')}.dist-info"
+        (root / record).mkdir(parents=True)
+        done = run(root, script.replace("%%", "%"), 127, "2" if replaces else "1")
+    assert (done.returncode, done.stdout) == (bool(done.stderr), "")
+    return done.stderr
+
+
+@each_package
+@pytest.mark.parametrize(
+    ("version", "refused"),
+    [("0.1.0", True), ("0.6.1~dev3100+g1234567", True), ("0.7.1~dev0", False), ("0.10.0", False), ("10.6.0", False)],
+)
+def test_a_running_member_skips_no_release(tmp_path, kind, version, refused):
+    assert ("not upgraded: this host runs" in start_upgrade(tmp_path, kind, version)) == refused
+
+
+@each_package
+@pytest.mark.parametrize(
+    ("host", "refused"),
+    [
+        ({"daemon": "activating"}, True),
+        ({"daemon": "failed"}, True),
+        ({"daemon": "failed", "corosync": "inactive"}, False),
+        ({"daemon": "inactive"}, False),
+        ({"replaces": False}, False),
+    ],
+    ids=["restarting", "held", "failed-and-stopped", "stopped", "removed-or-new"],
+)
+def test_only_a_member_of_a_running_cluster_is_refused(tmp_path, kind, host, refused):
+    assert bool(start_upgrade(tmp_path, kind, "0.4.1", **host)) == refused
+
+
+@each_package
+@pytest.mark.parametrize("level", [None, "", 100], ids=["no-view", "no-answer", "later"])
+def test_a_daemon_that_names_no_older_member_is_upgraded(tmp_path, kind, level):
+    assert start_upgrade(tmp_path, kind, "99.0", level=level) == ""
+
+
+@each_package
+def test_a_host_that_an_old_daemon_has_cost_its_lease_is_upgraded(tmp_path, kind):
+    """The upgraded members leave out a daemon that follows an old one, and `status` advises this upgrade."""
+    assert start_upgrade(tmp_path, kind, OLDEST_RELEASE, level=OLDEST_MEMBER - 1, lease=False) == ""
+
+
+@each_package
+def test_the_oldest_member_is_the_last_release_for_the_daemon_and_the_packages(tmp_path, kind):
+    """This fails when a release is added to tests/released, until the floor is raised (CONTRIBUTING.md#releases)."""
+    page = (CHECKOUT / "docs/reference/compatibility.md").read_text()
+    rows = re.findall(r"(?m)^\| ([\d.]+), commit `(\w+)` \| (\d+) ", page)
+    levels = {version: int(level) for version, commit, level in rows if commit in trees.RELEASES}
+    assert max(levels.values()) == OLDEST_MEMBER
+    assert next(version for version, level in levels.items() if level == OLDEST_MEMBER) == OLDEST_RELEASE
+    for version, level in levels.items():
+        of_host = start_upgrade(tmp_path / version / "host", kind, version)
+        of_member = start_upgrade(tmp_path / version / "member", kind, OLDEST_RELEASE, level=level)
+        for refusal in (of_host, of_member):
+            assert (f"install {OLDEST_RELEASE} on all hosts" in refusal) == (level < OLDEST_MEMBER), version
+
+
+def test_both_packages_refuse_alike():
+    pattern = r"(?ms)^refuse_to_skip_a_release\(\) \{$.*?^\}$"
+    (function,) = re.findall(pattern, (CHECKOUT / "debian/corolistener.preinst").read_text())
+    assert function in (CHECKOUT / "rpm/corolistener.spec").read_text()
 
 
 @in_each_way

@@ -74,19 +74,29 @@ def rack(machine_can: None) -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="session")
-def package(machine_can: None, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Path:
+def package(package_of: Callable[[str], Path]) -> Path:
     """Return the path of the package. pytest's workers share it, and so do runs that name one directory in LAB_PACKAGES."""
+    return package_of("")
+
+
+@pytest.fixture(scope="session")
+def package_of(machine_can: None, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Callable[[str], Path]:
+    """`package_of(commit)` returns the package of a release, or for "" that of the checkout. Each is built once."""
     if reason := host.cannot():
         pytest.skip(f"no hosts here: {reason}")
     own = tmp_path_factory.getbasetemp()
     shared = own if worker_id == "master" else own.parent
-    directory = Path(os.environ.get("LAB_PACKAGES", shared), "package" + os.environ.get("LAB_RELEASE", ""))
-    directory.mkdir(exist_ok=True)
-    with (directory / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not list(directory.glob("*.deb")):
-            packages.build(directory)
-    return next(directory.glob("*.deb"))
+
+    def find_or_build(commit: str) -> Path:
+        directory = Path(os.environ.get("LAB_PACKAGES", shared), "package" + os.environ.get("LAB_RELEASE", "") + commit)
+        directory.mkdir(exist_ok=True)
+        with (directory / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not list(directory.glob("*.deb")):
+                packages.build(directory, commit)
+        return next(directory.glob("*.deb"))
+
+    return find_or_build
 
 
 @pytest.fixture(scope="session")

@@ -78,7 +78,7 @@ def copy():
     """The copy has a virtual environment of its own, because the keeper and the hook ignore PYTHONPATH."""
     with tempfile.TemporaryDirectory(prefix="sabotaged-") as directory:
         top = Path(directory)
-        for name in ("corolistener", "tests", "vmmgr_hooks", "conf", "scripts"):
+        for name in ("corolistener", "tests", "vmmgr_hooks", "conf", "scripts", "debian"):
             shutil.copytree(TOP / name, top / name, ignore=shutil.ignore_patterns("*-pytest-*.pyc"))
         shutil.copy(TOP / "setup.cfg", top)
         venv.create(top / ".venv", symlinks=True)
