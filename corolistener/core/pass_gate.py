@@ -1,5 +1,7 @@
 """Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (daemon.md#passes)."""
 
+from typing import NamedTuple
+
 from corolistener.core.ledger import adopted
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange, Pause, VmState
@@ -148,16 +150,27 @@ def _awaits_start_order(s: State) -> bool:
     return bool(s.instances.waiting) and s.replica.ledger.ordered
 
 
-def looked_at(s: State) -> tuple[int, ...]:
-    """Return the inputs of a pass that can change with any event. A change of these inputs forces a full pass.
+class PassInputs(NamedTuple):
+    """The index of the last committed ledger change that affects this node, and three change counters."""
 
-    The inputs are the index of the last committed ledger change that affects this node, and the change counters of its VMs.
-    """
+    committed: int
+    instances_turn: int
+    own_rows_turn: int
+    disk_turn: int
+
+
+def looked_at(s: State) -> PassInputs:
+    """Return the inputs of a pass that can change with any event. A change of these inputs forces a full pass."""
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     awaited = s.arbiter.unerased or holders or s.requests.uncommitted or s.shared.unsure or s.arming.notice
     awaited = awaited or bool(s.belongings.departed or s.mirrors.rows)
     mattering = upto if _reads_every_change(s) or awaited or _awaits_start_order(s) else min(upto, s.instances.upto)
-    return mattering, s.instances.turn, s.replica.concerned, s.disk.turn
+    return PassInputs(
+        committed=mattering,
+        instances_turn=s.instances.turn,
+        own_rows_turn=s.replica.concerned,
+        disk_turn=s.disk.turn,
+    )
 
 
 def at_rest(s: State, now: Instant) -> bool:
@@ -195,12 +208,12 @@ def _of_adoption(s: State, event: Event) -> bool:
     return False
 
 
-def may_batch(s: State, before: tuple[int, ...], now: Instant) -> bool:
+def may_batch(s: State, before: PassInputs, now: Instant) -> bool:
     """Return whether the pass may wait until BATCH_MS after the last one. `before` is `looked_at` before the event.
 
     It may if this node has a lease in a stable view, nothing is due, and no VM, operator or xapi waits for this node.
     """
-    if now >= min(s.pace.due or s.pace.batch_at, s.pace.batch_at) or before[-1] != s.disk.turn or s.out.hello:
+    if now >= min(s.pace.due or s.pace.batch_at, s.pace.batch_at) or before.disk_turn != s.disk.turn or s.out.hello:
         return False
     stable = (
         s.lease.ends is not None and s.quorate and s.group.settled and s.mode is Mode.RUNNING and not s.instances.unadmitted

@@ -3,14 +3,12 @@
 The core relies on this: between passes only heartbeats and watchdog feeding continue (core/machine).
 """
 
-import sys
-
 import pytest
 from gate import few
 
 from corolistener.core import pass_gate
-from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.events import Finished
+from corolistener.core.vms import inventory
 from corolistener.sim.checkers.twins.passes import PassChecker
 from corolistener.sim.runs.seeds import Played, draw, play
 
@@ -41,12 +39,5 @@ def test_a_gate_that_skips_too_much_is_noticed(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_cache_whose_key_lacks_an_input_is_noticed(monkeypatch):
-    usual = Memo.changed
-
-    def changed(memo, *inputs):
-        if sys._getframe(1).f_globals["__name__"] == "corolistener.core.vms.inventory":
-            return usual(memo, "always the same")
-        return usual(memo, *inputs)
-
-    monkeypatch.setattr(Memo, "changed", changed)
+    monkeypatch.setattr(inventory, "InventoryInputs", lambda **inputs: "always the same")
     assert "a skipped pass had work to do" in repeated(1, 8).violation

@@ -7,10 +7,13 @@ A file never counts: permissions, mount options or an earlier release can deny i
 has a test of its own.
 """
 
+from typing import NamedTuple
+
 from corolistener.core.disk import beats
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.levels import DISK_SINCE
+from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import DiskReport
@@ -44,12 +47,20 @@ def proceed(s: DiskScope, now: Instant) -> None:
     _log(s, [node for node in without if lost_alone(s, node, now)], len(without) == len(s.group.peers) > 1)
 
 
+class DiskReportKey(NamedTuple):
+    """Memo key: this node reports its path again when the key changes."""
+
+    report: DiskReport
+    epoch: Epoch
+
+
 def _report(s: DiskScope) -> None:
     disk = s.disk
     known = bool(disk.why) or disk.slow or disk.read_at is not None
     heard = s.group.settled and s.me in s.group.peers and s.group.level >= DISK_SINCE and s.role.farewell_at is None
     report = DiskReport() if disk.why else DiskReport(not (disk.slow or disk.file), disk.slow, disk.file)
-    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(report, s.group.epoch):
+    key = DiskReportKey(report=report, epoch=s.group.epoch)
+    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(key):
         s.out.do(Multicast(report))
 
 

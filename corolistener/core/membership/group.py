@@ -4,6 +4,7 @@ This state changes only through CPG's events, in delivery order. Only `sent` and
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
 from corolistener.core.model.config import ConfigId
@@ -15,6 +16,21 @@ from corolistener.core.model.view import NO_RING, Epoch, RingId
 from corolistener.core.protocol.events import Departure, GroupChanged, RingChanged
 from corolistener.core.protocol.messages import Able, Committed, Hello, Stored
 from corolistener.ids import Instant, NodeId
+
+
+class PresentInputs(NamedTuple):
+    """Memo key of `Group.present`."""
+
+    ring_nodes: tuple[NodeId, ...]
+    members: tuple[NodeId, ...]
+    view_nodes: tuple[NodeId, ...]
+
+
+class FilesInputs(NamedTuple):
+    """Memo key of `Group.files`."""
+
+    present: tuple[NodeId, ...]
+    files: list[ConfigId]
 
 
 @dataclass(slots=True)
@@ -99,7 +115,12 @@ class Group:
     @property
     def present(self) -> tuple[NodeId, ...]:
         """The nodes of the view whose daemon is in the group."""
-        if self._present_memo.changed(self.ring_nodes, self.members, tuple(self.peers)):
+        inputs = PresentInputs(
+            ring_nodes=self.ring_nodes,
+            members=self.members,
+            view_nodes=tuple(self.peers),
+        )
+        if self._present_memo.changed(inputs):
             here = set(self.ring_nodes) & set(self.members)
             self._present = tuple(node for node in sorted(self.peers) if node in here)
         return self._present
@@ -127,7 +148,11 @@ class Group:
     @property
     def files(self) -> dict[NodeId, ConfigId]:
         """The corosync.conf of each node in `present`. Callers must not change this dict."""
-        if self._files_memo.changed(self.present, [peer.file for peer in self.peers.values()]):
+        inputs = FilesInputs(
+            present=self.present,
+            files=[peer.file for peer in self.peers.values()],
+        )
+        if self._files_memo.changed(inputs):
             self._files = {node: self.peers[node].file for node in self.present}
         return self._files
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
 from corolistener.core.membership import admission, cluster_identity, old_daemons, verdict, votes
 from corolistener.core.membership.facts import (
@@ -21,6 +22,7 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model.config import Cluster, NodeEntry
 from corolistener.core.model.levels import RESIGN_SINCE, STAYING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
@@ -133,13 +135,35 @@ def _follow_arbiter(s: MembershipScope) -> None:
     s.quorum.left_out, s.quorum.deciding = left_out, False
 
 
+class WholesInputs(NamedTuple):
+    """Memo key: while it is unchanged, `Quorum.wholes` and `Quorum.exclusive` are current."""
+
+    nodes_in_force: tuple[NodeEntry, ...]
+    local_cluster: Cluster
+    known_nodes: frozenset[NodeId]
+    sure_nodes: frozenset[NodeId]
+    votes: dict[NodeId, int]
+    offered_votes: int
+    two_node: bool
+
+
 def _weigh_all(s: MembershipScope) -> Facts:
     """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
-    quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
+    quorum = s.quorum
     quorum.without = _without(s)
-    if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
+    inputs = WholesInputs(
+        nodes_in_force=s.in_force.nodes,
+        local_cluster=s.local_file.cluster,
+        known_nodes=frozenset(s.replica.ledger.known),
+        sure_nodes=s.replica.sure,
+        votes=quorum.votes,
+        offered_votes=quorum.offered,
+        two_node=quorum.two_node,
+    )
+    if not quorum.weighed.changed(inputs):
         return
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)
+    known = (frozenset(s.replica.ledger.known), s.replica.sure)
     quorum.wholes = wholes(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
     quorum.exclusive = not quorum.two_node or len(frozenset[NodeId]().union(*(whole.nodes for whole in quorum.wholes))) > 2
     yield VotesChanged()

@@ -5,11 +5,14 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Memo:
-    """Stores the inputs of a computation's last run, to detect changes. The inputs must not be modified in place."""
+    """Stores the inputs of a computation's last run, to detect changes. The inputs must not be modified in place.
+
+    Several inputs form a NamedTuple (daemon.md#memos). A journal restores it as a plain tuple, so only compare `inputs`.
+    """
 
     inputs: object = None
 
-    def changed(self, *inputs: object) -> bool:
+    def changed(self, inputs: object) -> bool:
         """Return whether the inputs differ from those of the last call. The caller must then do the work."""
         if inputs == self.inputs:
             return False

@@ -1,7 +1,7 @@
 """Membership: the ring of corosync, the group of our daemons, and the view that results from both."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from corolistener.ids import NodeId
 
@@ -34,6 +34,13 @@ class Epoch:
 
     def __str__(self) -> str:
         return f"{self.seq}.{self.step}"
+
+
+class AbsenceKey(NamedTuple):
+    """Memo key: a node that stands aside declares itself absent again when the key changes."""
+
+    ring: RingId
+    epoch: Epoch
 
 
 @dataclass(frozen=True, slots=True)

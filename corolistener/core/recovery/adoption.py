@@ -7,6 +7,7 @@ and neither VM is touched. See safety rules 1, 9 and 12.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from corolistener.core.fencing import holds
 from corolistener.core.ledger import adopted, member_reports, wishes
@@ -19,7 +20,8 @@ from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
-from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
+from corolistener.core.model.view import Epoch
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
@@ -98,6 +100,14 @@ def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
     return draft.placed, draft.forgotten
 
 
+class MarksInputs(NamedTuple):
+    """Memo key: while it is unchanged, `marks` reads no report again."""
+
+    ledger_version: Version
+    epoch: Epoch
+    news: int
+
+
 def marks(s: RecoveryScope, halted: bool) -> Rows:
     """Return the change with the marks of safety rule 55 that `reconcile` misses. It must precede a thaw or a move's end.
 
@@ -105,7 +115,14 @@ def marks(s: RecoveryScope, halted: bool) -> Rows:
     """
     ledger = s.replica.ledger
     names = ledger.placements.keys() if halted else ledger.moving | ledger.frozen
-    if not names or not s.planning.marks_read.changed(s.replica.version, s.group.epoch, s.group.news):
+    if not names:
+        return EMPTY
+    key = MarksInputs(
+        ledger_version=s.replica.version,
+        epoch=s.group.epoch,
+        news=s.group.news,
+    )
+    if not s.planning.marks_read.changed(key):
         return EMPTY
     rows = (_with_reported_mark(s, ledger.placements[name]) for name in sorted(names))
     return Rows(placed=tuple(filter(None, rows)))

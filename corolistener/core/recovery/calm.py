@@ -1,19 +1,51 @@
 """The gate of all voluntary moves: whether the cluster is calm, and has been so for the hold-off (safety rule 37)."""
 
+from typing import NamedTuple
+
 from corolistener.core.hold.shown import held_nodes
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import NodesLost
+from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs
+from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.view import Epoch
 from corolistener.core.placement import storage
 from corolistener.core.recovery.agenda import agenda_of
 from corolistener.core.recovery.scope import RecoveryScope
-from corolistener.ids import Instant
+from corolistener.ids import Instant, NodeId
 
 DOUBLINGS_MOST = 6
 """Each further loss of the same node doubles the hold-off, up to this number of times."""
+
+
+class MemberHealth(NamedTuple):
+    """One member's part of `CalmKey`."""
+
+    disallowed: bool
+    inventory_complete: bool
+    failed_storages: tuple[StorageFailure, ...]
+    cut_off: dict[str, str]
+
+
+class CalmKey(NamedTuple):
+    """Memo key: a change restarts the hold-off."""
+
+    epoch: Epoch
+    present: tuple[NodeId, ...]
+    health: list[MemberHealth]
+    without_disk: tuple[NodeId, ...]
+
+
+def _member_health(peer: Peer) -> MemberHealth:
+    return MemberHealth(
+        disallowed=peer.disallowed,
+        inventory_complete=peer.inventory.complete,
+        failed_storages=peer.health.storages,
+        cut_off=peer.cut_off,
+    )
 
 
 def watch(s: RecoveryScope, halted: bool, now: Instant) -> None:
@@ -22,9 +54,13 @@ def watch(s: RecoveryScope, halted: bool, now: Instant) -> None:
     if not s.role.acting or halted:
         pacing.members.clear()
         return
-    peers = map(s.group.peers.__getitem__, s.group.present)
-    health = [(each.disallowed, each.inventory.complete, each.health.storages, each.cut_off) for each in peers]
-    if pacing.members.changed(s.group.epoch, s.group.present, health, tuple(s.disk.apart)):
+    key = CalmKey(
+        epoch=s.group.epoch,
+        present=s.group.present,
+        health=[_member_health(s.group.peers[node]) for node in s.group.present],
+        without_disk=tuple(s.disk.apart),
+    )
+    if pacing.members.changed(key):
         pacing.calm_since, pacing.waived = now, False
 
 

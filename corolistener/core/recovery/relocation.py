@@ -6,13 +6,16 @@ relocation is lost when a master dies.
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import NamedTuple
 
 from corolistener.core.fencing import drill_results, schedule
 from corolistener.core.ledger import copies, replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import arming
-from corolistener.core.model.rows import EMPTY, Maintenance, Panic, Placed, Proven, Rows
+from corolistener.core.model.rows import EMPTY, Maintenance, Panic, Placed, Proven, Rows, Version
+from corolistener.core.model.view import Epoch
+from corolistener.core.model.vm import Capacity
 from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
@@ -93,13 +96,32 @@ def _left_behind(s: RecoveryScope, listed: set[NodeId]) -> Rows:
     return EMPTY
 
 
+class PlanningInputs(NamedTuple):
+    """Memo key: while it is unchanged, the master plans no relocation and no move."""
+
+    ledger_version: Version
+    epoch: Epoch
+    news: int
+    mirrors_turn: int
+    new_proofs: tuple[Proven, ...]
+    expired_timers: list[Instant]
+    without_disk: tuple[NodeId, ...]
+
+
 def _changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
     proven = schedule.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
-    due = [at for at in (*migration.due(s), *outages.expiries(s)) if now >= at]
-    news = (s.group.news, s.mirrors.turn)
-    if s.planning.considered.changed(s.replica.version, s.group.epoch, news, proven, due, tuple(s.disk.apart)):
+    key = PlanningInputs(
+        ledger_version=s.replica.version,
+        epoch=s.group.epoch,
+        news=s.group.news,
+        mirrors_turn=s.mirrors.turn,
+        new_proofs=proven,
+        expired_timers=[at for at in (*migration.due(s), *outages.expiries(s)) if now >= at],
+        without_disk=tuple(s.disk.apart),
+    )
+    if s.planning.considered.changed(key):
         lost = _proven_lost(s, proven)
         fulfilled = fulfilment.fulfilled(s, lost)
         placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed
@@ -127,6 +149,16 @@ def _proven_lost(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:
 # -- placements
 
 
+class RelocationInputs(NamedTuple):
+    """Memo key: while it is unchanged, a plan that found no room for any lost VM is not repeated."""
+
+    ledger_version: Version
+    epoch: Epoch
+    lost: set[NodeId]
+    leaving: set[NodeId]
+    takers: list[Capacity]
+
+
 def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     """Return rows with new nodes for the VMs of lost nodes that are proven to run nothing."""
     rows = s.replica.ledger.placements
@@ -134,8 +166,14 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     owed_vms = {name: rows[name] for name in names if rows[name].relocatable}
     if not owed_vms or s.config.serving.relocates:  # see core/mastership/delegation
         return {}
-    away = {node for node in s.replica.ledger.holders() if inputs.leaves(s, node)}
-    if not s.planning.roomless.changed(s.replica.version, s.group.epoch, lost, away, inputs.takers(s, quick=True)):
+    key = RelocationInputs(
+        ledger_version=s.replica.version,
+        epoch=s.group.epoch,
+        lost=lost,
+        leaving={node for node in s.replica.ledger.holders() if inputs.leaves(s, node)},
+        takers=inputs.takers(s, quick=True),
+    )
+    if not s.planning.roomless.changed(key):
         return {}
     planned = inputs.choose(s, owed_vms.values())
     if planned.placements:

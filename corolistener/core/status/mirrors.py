@@ -1,6 +1,7 @@
 """The mirrored disks, for `status` and `vms`."""
 
 from dataclasses import replace
+from typing import NamedTuple
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorScrub, SectorRun
 from corolistener.answers.vms import Mirrored
@@ -159,10 +160,24 @@ def _problem(s: StatusScope, placed: Placed) -> str:
     return ""
 
 
-def conditions(s: StatusScope) -> list[object]:
+class CopyCondition(NamedTuple):
+    """The facts about one copy of a mirror that can concern VMs and forecasts."""
+
+    mirror: Mirror
+    counts: bool
+    frozen: bool
+    awaited: bool
+
+
+def conditions(s: StatusScope) -> list[CopyCondition]:
     """Return a value that changes when the mirrors mean something else for VMs and forecasts."""
     return [
-        (row, knowledge.counts(s, row, node), _is_frozen(s, row, node), dependence.is_awaited(s, row, node))
+        CopyCondition(
+            mirror=row,
+            counts=knowledge.counts(s, row, node),
+            frozen=_is_frozen(s, row, node),
+            awaited=dependence.is_awaited(s, row, node),
+        )
         for row in s.mirrors.rows.values()
         for node in row.hosts
     ]

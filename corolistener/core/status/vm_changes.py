@@ -5,8 +5,10 @@ from typing import NamedTuple
 
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Placed, Version
+from corolistener.core.model.vm import Capacity
 from corolistener.core.placement.breaches import ruled
 from corolistener.core.status import mirrors
+from corolistener.core.status.mirrors import CopyCondition
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
@@ -14,29 +16,55 @@ MOST = 100
 """If more VMs have changed, a client must list all."""
 
 
+class MemberCondition(NamedTuple):
+    """The facts about a member that can concern any VM."""
+
+    node: NodeId
+    capacity: Capacity | None
+    inventory_complete: bool
+    blocked: tuple[tuple[VmName, str], ...]
+
+
 class Sources(NamedTuple):
-    """The data from which `vms` describes the VMs. `common` is the part that can concern any VM."""
+    """The data from which `vms` describes the VMs. `members` and `mirrors` can concern any VM."""
 
     version: Version
     open: bool
     committed: int
     rows: Mapping[VmName, Placed]
     inventories: Mapping[NodeId, Inventory]
-    common: object
+    members: list[MemberCondition]
+    mirrors: list[CopyCondition]
 
 
 def sources_of(s: StatusScope, before: Sources | None) -> Sources:
     """Return the current sources. Comparing them with `before` is cheap."""
     replica, peers = s.replica, {node: s.group.peers[node] for node in s.group.present}
     rows = before.rows if before is not None and before.version == replica.version else dict(replica.ledger.placements)
-    common = [(node, at.capacity, at.inventory.complete, at.inventory.blocked) for node, at in peers.items()]
+    members = [
+        MemberCondition(
+            node=node,
+            capacity=peer.capacity,
+            inventory_complete=peer.inventory.complete,
+            blocked=peer.inventory.blocked,
+        )
+        for node, peer in peers.items()
+    ]
     inventories = {node: at.inventory for node, at in peers.items()}
-    return Sources(replica.version, replica.open, replica.committed, rows, inventories, (common, mirrors.conditions(s)))
+    return Sources(
+        version=replica.version,
+        open=replica.open,
+        committed=replica.committed,
+        rows=rows,
+        inventories=inventories,
+        members=members,
+        mirrors=mirrors.conditions(s),
+    )
 
 
 def changed(old: Sources, new: Sources) -> set[VmName] | None:
     """Return the VMs whose rows or reports differ. Return None if the difference may concern other VMs too."""
-    if old.common != new.common:
+    if old.members != new.members or old.mirrors != new.mirrors:
         return None
     rows = [*_only_in(old.rows, new.rows), *_only_in(new.rows, old.rows)]
     if any(ruled(row.vm) for row in rows):

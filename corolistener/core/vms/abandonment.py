@@ -5,6 +5,7 @@ that other nodes run its VMs. A timer replaces the evidence only to free an imag
 """
 
 from dataclasses import replace
+from typing import NamedTuple
 
 from corolistener.core.fencing import drill_results, endurance, kinds
 from corolistener.core.membership import admission
@@ -108,6 +109,20 @@ def _may_be_replaced(s: VmsScope, now: Instant) -> bool:
     return s.disk.written_off or not s.lease.ever_held or now >= max(since, s.disk.spared_at) + least
 
 
-def inputs(s: VmsScope, now: Instant) -> tuple[object, ...]:
+class AbandonmentInputs(NamedTuple):
+    """This module's part of the reconciler's memo keys."""
+
+    abandoned: bool
+    promised_since: Instant | None
+    unlocked_storages: frozenset[str]
+    outdated_instances: int
+
+
+def inputs(s: VmsScope, now: Instant) -> AbandonmentInputs:
     """Return everything that decides which instances are given up, except the instances and their storages' failures."""
-    return abandoned(s, now), s.disk.promise.since, s.config.vms.unlocked, len(s.instances.outdated)
+    return AbandonmentInputs(
+        abandoned=abandoned(s, now),
+        promised_since=s.disk.promise.since,
+        unlocked_storages=s.config.vms.unlocked,
+        outdated_instances=len(s.instances.outdated),
+    )

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.migration.transfer import Latch, Transfer
@@ -75,6 +75,29 @@ class Shutdown:
     goal: Goal | None = None
 
 
+class ReportedFields(NamedTuple):
+    """Memo key: a report of the hypervisor that leaves it unchanged does not increase `Instances.turn`."""
+
+    vm: Vm
+    state: VmState | None
+    generation: int
+    unmanaged: str
+    let_go: bool
+    immovable: str
+    migrating: bool
+    job: OutgoingJob | None
+    arriving: bool
+    has_run: bool
+    doubt: bool
+    unsure: bool
+    definition: str
+    ended: bool
+    stopped_at: Instant | None
+    pause_cause: Pause
+    pause_labelled: bool
+    pause_troubles: int
+
+
 @dataclass(slots=True)
 class Instance:
     """One VM's instance on this node, and everything that decides the next operation on it.
@@ -138,13 +161,28 @@ class Instance:
     foreign: bool = False
 
     @property
-    def reported(self) -> tuple[object, ...]:
+    def reported(self) -> ReportedFields:
         """Return the fields that a report of the hypervisor may change."""
-        ends = (self.ended, self.failures.stopped_at)
-        pauses = (self.pause.cause, self.pause.labelled, self.pause.troubles)
-        arrival = (self.move.arriving, self.move.arrival is ArrivalStage.HAS_RUN)
-        seen = (self.vm, self.state, self.generation, self.unmanaged, self.let_go, self.immovable, self.migrating)
-        return (*seen, self.job, arrival, self.doubt, self.unsure, self.definition, ends, pauses)
+        return ReportedFields(
+            vm=self.vm,
+            state=self.state,
+            generation=self.generation,
+            unmanaged=self.unmanaged,
+            let_go=self.let_go,
+            immovable=self.immovable,
+            migrating=self.migrating,
+            job=self.job,
+            arriving=self.move.arriving,
+            has_run=self.move.arrival is ArrivalStage.HAS_RUN,
+            doubt=self.doubt,
+            unsure=self.unsure,
+            definition=self.definition,
+            ended=self.ended,
+            stopped_at=self.failures.stopped_at,
+            pause_cause=self.pause.cause,
+            pause_labelled=self.pause.labelled,
+            pause_troubles=self.pause.troubles,
+        )
 
     @property
     def risky(self) -> bool:

@@ -113,9 +113,9 @@ class Instances:
         self.turn += 1
         self.explained += 1
 
-    def must_sweep(self, *inputs: object) -> bool:
+    def must_sweep(self, inputs: object) -> bool:
         """Return whether this pass must examine all instances, and if so, mark them. `inputs` are those that concern all."""
-        if not self.swept.changed(*inputs) and self.turn == self.explained:
+        if not self.swept.changed(inputs) and self.turn == self.explained:
             return False
         self.explained = self.turn
         self.restless = set(self.vms)

@@ -6,6 +6,7 @@ every Hello has a whole inventory (safety rule 40).
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
 from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.membership.facts import ViewFormed
@@ -41,14 +42,33 @@ STARTS_MS = 250
 """The longest delay of a long inventory while VMs start."""
 
 
+class InventoryInputs(NamedTuple):
+    """Memo key: while it is unchanged, `say` builds no new inventory."""
+
+    instances_turn: int
+    operations_begun: int
+    hypervisor_answers: bool
+    names_new_vms: bool
+    ledger_version: Version
+    refused_definitions: dict[VmName, str]
+    requested_definitions: tuple[VmName, ...]
+
+
 def say(s: VmsScope, now: Instant) -> None:
     """Send the inventory to the other members if it has changed."""
     if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers or _can_wait(s, now):
         return
     instances, at = s.instances, s.replica.version if s.replica.open else Version()
-    named = unlisted.named(s)
-    definitions = dict(s.definitions.refused), s.definitions.requested
-    if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, definitions):
+    inputs = InventoryInputs(
+        instances_turn=instances.turn,
+        operations_begun=instances.begun,
+        hypervisor_answers=instances.known,
+        names_new_vms=unlisted.named(s),
+        ledger_version=at,
+        refused_definitions=dict(s.definitions.refused),
+        requested_definitions=s.definitions.requested,
+    )
+    if not instances.compared.changed(inputs):
         return
     told = instances.told
     for name in instances.vms if s.definitions.refused else instances.unsettled():

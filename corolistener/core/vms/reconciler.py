@@ -6,15 +6,19 @@ is committed. The suspended instances are destroyed before that if other nodes m
 safety.md, "The argument", points 1 to 6."""
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from corolistener.core.fencing import start_grace
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewFormed
+from corolistener.core.model.arming import ArmingStage
+from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Report, VmState
-from corolistener.core.model.rows import NO_NODE, Placed
+from corolistener.core.model.rows import NO_NODE, Placed, Version
+from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.events import (
     AddressesSeen,
     ArrivalEnded,
@@ -48,14 +52,14 @@ from corolistener.core.vms import (
     unlisted,
     user_moves,
 )
-from corolistener.core.vms.abandonment import abandoned, abandoned_at
+from corolistener.core.vms.abandonment import AbandonmentInputs, abandoned, abandoned_at
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.parts.failures import CAUSE_MS
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.watchdog import device
-from corolistener.ids import Instant, VmName
+from corolistener.ids import Instant, NodeId, VmName
 
 
 def waiting(s: VmsScope, now: Instant) -> bool:
@@ -148,6 +152,61 @@ def _changed(s: VmsScope, event: InstanceChanged, coming: set[VmName], steady: b
     emigration.seen(s, observed, now)
 
 
+class CommonInputs(NamedTuple):
+    """The inputs of `reconcile` that concern every instance. "Own rows" belong to the VMs that run or are placed here."""
+
+    may_run: bool
+    ready: bool
+    unadmitted: bool
+    taken_in: bool
+    on_hold: bool
+    exemption_over: bool
+    epoch: Epoch
+    view_settled: bool
+    mode: Mode
+    arming_stage: ArmingStage
+    halting: bool
+    stopping: bool
+    isolated: bool
+    abandonment: AbandonmentInputs
+    own_rows_turn: int
+    own_rows_committed: int
+    own_rows_stored: bool
+    panic: bool
+    stored_definitions: int
+    sweeping_definitions: bool
+    astray: frozenset[int]
+    mirrors_turn: int
+    reports_behind: bool
+    outage_timers_expired: list[bool]
+
+
+class WaitingInputs(NamedTuple):
+    """The inputs from other nodes. They matter only while a VM waits to start or moves (`Instances.waiting`)."""
+
+    news: int
+    committed: int
+    ledger_version: Version
+    expected_nodes: frozenset[NodeId]
+
+
+class ReconcileInputs(NamedTuple):
+    """Memo key: while it is unchanged and no timer is due, `reconcile` examines no instance."""
+
+    common: CommonInputs
+    instances_turn: int
+    waiting: WaitingInputs | None
+
+
+class SweepInputs(NamedTuple):
+    """Memo key: while it is unchanged, `reconcile` may skip the instances that are at rest."""
+
+    common: CommonInputs
+    committed: int
+    ledger_version: Version
+    config: Config
+
+
 def reconcile(s: VmsScope, now: Instant) -> None:
     """Reconcile each instance with its target: send the next operation, if there is one, to the lane of the VM."""
     instances = s.instances
@@ -164,31 +223,61 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         instances.unadmitted, s.instances.taken_in = False, True
         s.standing.note_admission()
     ready = ready and not device.holds_back(s)
-    here = (
-        s.group.epoch,
-        s.group.settled,
-        (s.mode, s.arming.stage, s.departure.halting),
-        _on_hold(s, now),
-        s.hold.report.drift(s.me).astray,
-        stopping(s, now),
-        len(s.definitions.on_disk),
-        s.definitions.sweeping is None,
-        abandonment.inputs(s, now),
-        s.instances.taken_in,
-        s.isolation.active,
-        s.mirrors.turn,
-        unlisted.over(s, now),
-        arrivals.behind(s, now),
-        [now >= at for at in outages.expiries(s)],
+    common = _common_inputs(s, may_run, upto, ready, now)
+    inputs = ReconcileInputs(
+        common=common,
+        instances_turn=instances.turn,
+        waiting=_waiting_inputs(s, upto, now) if instances.waiting else None,
     )
-    stored = replication.is_stored(s, instances.upto)
-    rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
-    news = s.group.news - instances.unconcerned
-    others = (news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
-    changed = instances.looked.changed(may_run, instances.unadmitted, instances.turn, here, rows, others)
+    changed = instances.looked.changed(inputs)
     if changed or any(now >= at for at in (*_due(s), *s.volumes.moves.values(), *s.volumes.promotions.values())):
-        sweeps = instances.must_sweep(may_run, instances.unadmitted, here, rows, upto, s.replica.version, s.config)
+        sweep_inputs = SweepInputs(
+            common=common,
+            committed=upto,
+            ledger_version=s.replica.version,
+            config=s.config,
+        )
+        sweeps = instances.must_sweep(sweep_inputs)
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
+
+
+def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> CommonInputs:
+    instances = s.instances
+    return CommonInputs(
+        may_run=may_run,
+        ready=ready,
+        unadmitted=instances.unadmitted,
+        taken_in=instances.taken_in,
+        on_hold=_on_hold(s, now),
+        exemption_over=unlisted.over(s, now),
+        epoch=s.group.epoch,
+        view_settled=s.group.settled,
+        mode=s.mode,
+        arming_stage=s.arming.stage,
+        halting=s.departure.halting,
+        stopping=stopping(s, now),
+        isolated=s.isolation.active,
+        abandonment=abandonment.inputs(s, now),
+        own_rows_turn=s.replica.concerned,
+        own_rows_committed=min(upto, instances.upto),
+        own_rows_stored=replication.is_stored(s, instances.upto),
+        panic=s.replica.ledger.panic is not None,
+        stored_definitions=len(s.definitions.on_disk),
+        sweeping_definitions=s.definitions.sweeping is not None,
+        astray=s.hold.report.drift(s.me).astray,
+        mirrors_turn=s.mirrors.turn,
+        reports_behind=arrivals.behind(s, now),
+        outage_timers_expired=[now >= at for at in outages.expiries(s)],
+    )
+
+
+def _waiting_inputs(s: VmsScope, upto: int, now: Instant) -> WaitingInputs:
+    return WaitingInputs(
+        news=s.group.news - s.instances.unconcerned,
+        committed=upto,
+        ledger_version=s.replica.version,
+        expected_nodes=start_grace.expected(s, now),
+    )
 
 
 def _renew_quarantine(s: VmsScope, upto: int) -> None:

@@ -12,6 +12,7 @@ from corolistener.core.disk import arbiter
 from corolistener.core.fencing import proofs
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
+from corolistener.core.model.view import AbsenceKey
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
@@ -125,7 +126,7 @@ def _stay_aside(s: VmsScope, since: Instant, now: Instant) -> None:
         mine.aside_since = mine.fencing_since = None
         mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
         mine.declared.clear()
-    elif s.me in s.group.peers and mine.declared.changed(s.group.ring, s.group.epoch):
+    elif s.me in s.group.peers and mine.declared.changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
 
 

@@ -9,6 +9,7 @@ from corolistener.core.membership import admission
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
+from corolistener.core.model.view import AbsenceKey
 from corolistener.core.model.xapi import ENGAGED, LONGEST_MS, HostStage, Pool
 from corolistener.core.protocol.actions import Multicast, ShortenWatchdog
 from corolistener.core.protocol.events import Outcome
@@ -124,7 +125,7 @@ def _doomed(s: XapiScope) -> None:
     """Leave the view, so that the others seek their proof. The reset is certain when the next process would not feed either."""
     stack = s.xapi
     s.standing.step_aside(True)
-    if s.me in s.group.peers and stack.declared.changed(s.group.ring, s.group.epoch):
+    if s.me in s.group.peers and stack.declared.changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
     if stack.stored == stack.own and stack.shortening is None and not s.watchdog.resting:
         s.guard.reset_ms = stack.short_ms or s.watchdog.longest_ms

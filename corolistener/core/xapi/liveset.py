@@ -1,7 +1,10 @@
 """What this host tells the other members, and what it shows to xapi."""
 
+from typing import NamedTuple
+
 from corolistener.core.membership import presence
 from corolistener.core.model.levels import XAPI_SINCE
+from corolistener.core.model.view import Epoch
 from corolistener.core.model.xapi import HostEntry, HostStage, Liveset, PoolState, StateFile
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.messages import HostReport
@@ -15,6 +18,13 @@ WARNS_AT = 4
 """A delay approaches its timeout when it has reached this fraction, a quarter."""
 
 
+class HostReportKey(NamedTuple):
+    """Memo key: this host sends its report again when the key changes."""
+
+    report: HostReport
+    epoch: Epoch
+
+
 def report(s: XapiScope, now: Instant) -> None:
     """Send this host's report in each view, and after each change."""
     stack = s.xapi
@@ -22,7 +32,7 @@ def report(s: XapiScope, now: Instant) -> None:
     heard = s.group.settled and s.me in s.group.peers and s.group.level >= XAPI_SINCE and s.role.farewell_at is None
     if heard and stack.stored == stack.own and not _new(s, now, reports=False):
         told = _own_report(s, now)
-        if stack.reported.changed(told, s.group.epoch):
+        if stack.reported.changed(HostReportKey(report=told, epoch=s.group.epoch)):
             s.out.do(Multicast(told))
 
 

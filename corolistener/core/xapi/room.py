@@ -1,8 +1,10 @@
 """The step of xapi mode, and its events. The room does nothing before the former process's checkpoint is known."""
 
+from typing import NamedTuple
+
 from corolistener.answers.status import Status
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
-from corolistener.core.model.xapi import JOINED
+from corolistener.core.model.xapi import JOINED, Checkpoint, HostEntry
 from corolistener.core.protocol.actions import StoreCheckpoint
 from corolistener.core.protocol.events import Outcome, Result, XapiAsked, XapiRecalled
 from corolistener.core.protocol.log_codes import NoteCode
@@ -34,15 +36,41 @@ def proceed(s: XapiScope, now: Instant) -> list[Instant]:
     return [stack.store_at, stack.file.at, stack.health.at, Instant(now + REFRESH_MS)]
 
 
+class HostFacts(NamedTuple):
+    """The fields of a host's entry that xapi must see at once."""
+
+    access: bool
+    corrupted: bool
+    excluded: bool
+
+
+class SnapshotKey(NamedTuple):
+    """Memo key: a change is stored at once, and not only after REFRESH_MS."""
+
+    checkpoint: Checkpoint
+    hosts: list[HostFacts] | None
+
+
+def _host_facts(host: HostEntry) -> HostFacts:
+    return HostFacts(
+        access=host.access,
+        corrupted=host.corrupted,
+        excluded=host.excluded,
+    )
+
+
 def _store(s: XapiScope, now: Instant) -> None:
     """Store the checkpoint and the snapshot, if either has changed in more than its measurements, or is old."""
     stack = s.xapi
     if stack.storing is not None:
         return
     shown = liveset.snapshot(s, now)
-    facts = shown and [(each.access, each.corrupted, each.excluded) for each in shown.hosts]
+    key = SnapshotKey(
+        checkpoint=stack.own,
+        hosts=[_host_facts(host) for host in shown.hosts] if shown else None,
+    )
     due = now >= stack.store_at and (stack.own.present or stack.stored != stack.own)
-    if stack.shown.changed(stack.own, facts) or due:
+    if stack.shown.changed(key) or due:
         stack.storing, stack.store_at = (s.out.ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
         s.out.do(StoreCheckpoint(stack.storing[0], stack.own, shown))
 

@@ -1,7 +1,10 @@
 """Keeps on this node's disk every copy that the ledger names or that a member offers."""
 
+from typing import NamedTuple
+
 from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.migration.belongings import CopyOffer, copy_of
+from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import FetchCopy
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -19,12 +22,23 @@ def offers(s: VmsScope) -> list[CopyOffer]:
     return [offer for node in s.group.present if node != s.me for offer in s.group.peers[node].inventory.belongings.offers]
 
 
+class FetchInputs(NamedTuple):
+    """Memo key: while it is unchanged, this node wants the same copies."""
+
+    ledger_version: Version
+    offers: list[CopyOffer]
+
+
 def proceed(s: VmsScope, now: Instant) -> None:
     """Begin the next fetches. A copy that is on the disk already is only verified."""
     shelf = s.belongings.shelf
     if not s.replica.open:
         return
-    if shelf.listed.changed(s.replica.version, offers(s)):
+    inputs = FetchInputs(
+        ledger_version=s.replica.version,
+        offers=offers(s),
+    )
+    if shelf.listed.changed(inputs):
         shelf.wanted = _wanted(s)
         shelf.stored &= shelf.wanted.keys()
         shelf.failed = {key: at for key, at in shelf.failed.items() if key in shelf.wanted}

@@ -1,6 +1,7 @@
 """What follows from the state of a VM's belongings: whether it may start or migrate, and what this node reports."""
 
 from dataclasses import replace
+from typing import NamedTuple
 
 from corolistener.core.membership import presence
 from corolistener.core.model import needs, origin
@@ -15,7 +16,7 @@ from corolistener.core.vms.belongings import fetching
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.local_state import Custody
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import Instant
+from corolistener.ids import Instant, VmName
 
 
 def earlier_release(s: VmsScope) -> str:
@@ -133,11 +134,29 @@ def described(s: VmsScope, report: Report) -> Report:
     return report if vm is report.vm else replace(report, vm=vm)
 
 
+class CustodyVerdict(NamedTuple):
+    """One VM's part of a memo key: after a change, the reconciler examines the instances again."""
+
+    vm: VmName
+    has_files: bool
+    saved: bool
+    tie: str
+
+
 def conclude(s: VmsScope) -> None:
     """Prepare this node's report, and have the instances examined again if their belongings now allow something else."""
     mine = s.belongings
     ties = {name: _tie(s, each) for name, each in mine.custodies.items()}
-    if mine.verdicts.changed(*((name, each.files, each.saved, ties[name]) for name, each in mine.custodies.items())):
+    verdicts = tuple(
+        CustodyVerdict(
+            vm=name,
+            has_files=custody.files,
+            saved=custody.saved,
+            tie=ties[name],
+        )
+        for name, custody in mine.custodies.items()
+    )
+    if mine.verdicts.changed(verdicts):
         s.instances.turn += 1
         for name, why in ties.items():
             if why:
