@@ -161,10 +161,11 @@ def hide(message: messages.Message) -> bytes:
     """Encode a message so that daemons below protocol level 10 cannot use it (safety rule 57).
 
     - A Hello stays readable, so that they keep the sender in their view.
+    - `Absent` stays readable, so that they end a round of Hellos when the sender does.
     - A heartbeat gets the negative number of its ring. It shows that the sender lives, but confirms no lease and no commit.
     - Any other message gets a type that they do not know.
     """
-    if isinstance(message, messages.Hello):
+    if isinstance(message, messages.Hello | messages.Absent):
         return encode(message)
     if isinstance(message, messages.Heartbeat):
         return encode(_with_negated_ring(message))

@@ -17,6 +17,9 @@ from corolistener.core.protocol.events import Departure, GroupChanged, RingChang
 from corolistener.core.protocol.messages import Able, Committed, Hello, Stored
 from corolistener.ids import Instant, NodeId
 
+MOST_OLD_ROUNDS = 10
+"""After this number of consecutive rounds that refused daemons have begun, their rounds count as out of step with ours."""
+
 
 class PresentInputs(NamedTuple):
     """Memo key of `Group.present`."""
@@ -70,6 +73,8 @@ class Group:
     """Nodes that were declared absent although they have a process in the group, until they send a Hello or rejoin."""
     refused: dict[NodeId, int] = field(default_factory=dict)
     """The daemons in the group whose Hellos the last view has left out, each with its protocol level (safety rule 57)."""
+    old_rounds: int = 0
+    """The number of consecutive rounds in this ring and group whose first Hello was refused."""
     committed: Committed | None = None
     peers: dict[NodeId, Peer] = field(default_factory=dict)
     pending: dict[NodeId, Instant] = field(default_factory=dict)
@@ -194,6 +199,7 @@ class Group:
         self.joined = self.ring.seq != NO_RING.seq and self.me in self.members
         self.unawaited.clear()
         self.freed.clear()
+        self.old_rounds = 0
         self.committed = None
 
     def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
@@ -289,6 +295,22 @@ class Group:
             self.own_hello_at = now
         self.said[sender] = hello
         self.unawaited.discard(sender)
+        if self.old_rounds >= MOST_OLD_ROUNDS and self.complete and self._first_hello_is_refused:
+            self._restart_round_with(sender, hello, now)
+
+    @property
+    def _first_hello_is_refused(self) -> bool:
+        return next(iter(self.said)) not in self.accepted_hellos
+
+    def _restart_round_with(self, sender: NodeId, hello: Hello, now: Instant) -> None:
+        """Make the last Hello of this round the first of a new one, as the refused daemons have done (safety rule 57).
+
+        If they have ended a round earlier than the members, they count the remaining Hellos for the next one. Their answers
+        then begin a round here, and so on without end. Each restart takes one Hello off their lead.
+        """
+        self.old_rounds = 0
+        self.open_round(now)
+        self.said[sender] = hello
 
     def stored(self, sender: NodeId, message: Stored) -> None:
         """Record which corosync.conf a node has stored, and which version its corosync has loaded."""
@@ -368,6 +390,7 @@ class Group:
     def close_round(self, now: Instant) -> Formed:
         """Form the view from the collected Hellos, and finish the state exchange."""
         accepted = self.accepted_hellos
+        self.old_rounds = self.old_rounds + 1 if self._first_hello_is_refused else 0
         self.refused = {node: hello.protocol for node, hello in self.said.items() if node not in accepted}
         self._lose(node for node in self.refused if self.includes(node))
         formed = form(accepted, self.ring, self.committed)

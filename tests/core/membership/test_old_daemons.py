@@ -84,10 +84,11 @@ def test_a_member_reads_a_hidden_message(message):
     assert wire.decode(wire.hide(message), OTHER) == message
 
 
-def test_an_older_daemon_can_use_only_a_hidden_hello():
+def test_an_older_daemon_can_use_only_hellos_and_absences():
+    assert wire.decode_unhidden(wire.hide(OTHERS[0]), OTHER) == Absent(RING, ME)
     assert wire.decode_unhidden(wire.hide(HELLO), OTHER) == HELLO
     assert wire.decode_unhidden(wire.hide(BEAT), OTHER).ring != RING
-    for message in OTHERS:
+    for message in OTHERS[1:]:
         with pytest.raises(PeerError):
             wire.decode_unhidden(wire.hide(message), OTHER)
 
