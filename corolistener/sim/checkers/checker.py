@@ -57,6 +57,9 @@ class CoreFailed(Violated):
     """A core has raised an exception, or has found that one of its own invariants is violated."""
 
 
+READMISSION_MS = 10_000
+"""The time for corosync to report that an old daemon is gone, and for the round that readmits the previous release."""
+
 RULES: tuple[type[Rule], ...] = (
     MasterChecker,
     ServiceChecker,
@@ -106,6 +109,8 @@ class Checker:
         self.world, self.records = world, Records(world)
         self.rules = [rule(self.records) for rule in RULES if world.vm_world is not None or not issubclass(rule, VmRule)]
         self.wrong: str | None = None
+        self.refused_until: dict[NodeId, int] = {}
+        """For each node that was too old or beside such a daemon: when it must be a member again."""
 
     def look(self) -> None:
         """Run all checks. Raises Violated for the first violation."""
@@ -158,9 +163,11 @@ class Checker:
     def _able(self) -> list[NodeId]:
         """Return the nodes whose daemon has processed all events so far, and may be a member."""
         found = []
-        left_out = {node for daemon in self.world.daemons.values() for node in daemon.pump.core.state.group.refused}
+        now = self.world.heap.now
         for node, daemon in self.world.daemons.items():
-            if accounts.is_refused(self.world, node) or (node in left_out and daemon.config.protocol < REFUSES_SINCE):
+            if accounts.is_refused(self.world, node):
+                self.refused_until[node] = now + READMISSION_MS
+            if daemon.config.protocol < REFUSES_SINCE and now < self.refused_until.get(node, now):
                 continue
             corosync = self.world.totem.nodes.get(node)
             behind = corosync is not None and (
