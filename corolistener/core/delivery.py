@@ -112,6 +112,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
         case HostReport() | PoolInvalid():
             xapi.delivered(s, sender, message, now)
         case Hello():
+            old_daemons.repeat_hidden_heartbeat(s, message, now)
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
             _of_presence(s, sender, message, now)

@@ -79,6 +79,11 @@ class Questions:
         return old_daemons.must_hide_messages(self.state)
 
     @property
+    def hides_heartbeats(self) -> bool:
+        """True while this node's heartbeats must be hidden, because a daemon's level is unknown (safety rule 57)."""
+        return old_daemons.must_hide_heartbeats(self.state)
+
+    @property
     def leaving(self) -> bool:
         """Whether this node was asked to leave."""
         return leaving(self.state)

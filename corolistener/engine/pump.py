@@ -243,6 +243,7 @@ class Pump:
             self.speech.forget()
             self.post(SendingLost())
         self.speech.hides = self.core.hides_messages
+        self.speech.hides_heartbeats = self.core.hides_heartbeats
         self.speech.say(message)
         self._send(now)
 

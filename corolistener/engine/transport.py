@@ -116,6 +116,8 @@ class Speech:
         """True if this process has joined the CPG group."""
         self.hides = False
         """True while messages are encoded so that older daemons cannot use them (`wire.hide`)."""
+        self.hides_heartbeats = False
+        """True while heartbeats are encoded so, even without `hides`."""
 
     # Sending
 
@@ -128,7 +130,8 @@ class Speech:
             self.waiting.append((message, data))
 
     def _encode(self, message: Message) -> bytes:
-        return wire.hide(message) if self.hides else wire.encode(message, self._old)
+        hidden = self.hides or (self.hides_heartbeats and isinstance(message, Heartbeat))
+        return wire.hide(message) if hidden else wire.encode(message, self._old)
 
     def __len__(self) -> int:
         """The number of waiting messages."""

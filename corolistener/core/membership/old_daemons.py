@@ -7,7 +7,8 @@ That is useful, because it does not fence a member of its view. But it must get 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.levels import OLDEST_MEMBER, REFUSES_SINCE
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.ids import NodeId
+from corolistener.core.protocol.messages import Hello
+from corolistener.ids import Instant, NodeId
 
 
 def ignored_nodes(s: MembershipScope) -> dict[NodeId, int]:
@@ -29,6 +30,31 @@ def must_hide_messages(s: MembershipScope) -> bool:
     if s.group.refused:
         return True
     return bool(ignored_nodes(s)) and all(peer.protocol >= REFUSES_SINCE for peer in s.group.peers.values())
+
+
+def must_hide_heartbeats(s: MembershipScope) -> bool:
+    """Return whether a daemon in the group may be too old, because this process has had no Hello from it.
+
+    One readable heartbeat would give it a lease. But a daemon of the previous release needs readable heartbeats.
+    """
+    if s.config.protocol < REFUSES_SINCE:  # the simulator also plays earlier levels
+        return False
+    unknown = any(node != s.me and node not in s.processes.said for node in s.group.here)
+    return unknown and not _knows_previous_release(s)
+
+
+def _knows_previous_release(s: MembershipScope) -> bool:
+    levels = [peer.protocol for peer in s.group.peers.values()]
+    levels += [hello.protocol for hello in s.group.said.values()]
+    return any(OLDEST_MEMBER <= level < REFUSES_SINCE for level in levels)
+
+
+def repeat_hidden_heartbeat(s: MembershipScope, hello: Hello, now: Instant) -> None:
+    """Send a heartbeat at once if this Hello is the first of the previous release, which could not use the earlier ones."""
+    if s.group.formed_once or not OLDEST_MEMBER <= hello.protocol < REFUSES_SINCE <= s.config.protocol:
+        return
+    if not _knows_previous_release(s):
+        s.lease.beat_now(now)
 
 
 def may_have_lease(s: MembershipScope, node: NodeId) -> bool:
