@@ -36,7 +36,7 @@ from corolistener.core.mirrors import knowledge
 from corolistener.core.operators import vm_requests
 from corolistener.core.recovery import adoption, calm, relocation
 from corolistener.core.state import State
-from corolistener.core.vms import abandonment, activation, inventory, orders, reconciler
+from corolistener.core.vms import abandonment, activation, inventory, reconciler
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
@@ -73,7 +73,6 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         adoption.view_formed,
         proofs.view_formed,
         reconciler.view_formed,
-        orders.view_formed,
         abandonment.view_formed,
         inventory.view_formed,
         activation.view_formed,

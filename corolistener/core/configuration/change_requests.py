@@ -20,7 +20,6 @@ from corolistener.core.model.edits import (
     RevertTo,
     SetPriorities,
 )
-from corolistener.core.model.levels import ADD_NODES_SINCE
 from corolistener.core.model.quorum import Whole, wholes
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import ChangeAsked, Outcome, Result
@@ -55,8 +54,8 @@ def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
-    if isinstance(event.change, AddNodes) and s.group.level < ADD_NODES_SINCE:
-        s.out.do(unknown_to_some(event.request, "add several nodes at once"))
+    if s.group.has_older(event.change.level):
+        s.out.do(unknown_to_some(event.request))
         return
     if isinstance(event.change, PushText) and len(event.change.text) > TEXT_MOST:
         why = f"{len(event.change.text)} bytes are too many for a corosync.conf: {TEXT_MOST} at most"

@@ -23,7 +23,7 @@ from corolistener.core.protocol.actions import InstallSettings, Multicast, Stage
 from corolistener.core.protocol.events import Outcome, Result, SettingsAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import SettingsOffer, SettingsReport, SettingsVote
-from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
+from corolistener.core.protocol.open_requests import unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -209,10 +209,7 @@ def _follow(s: ConfigurationScope, number: int, proposal: Proposal, term: Versio
         return
     elif shared.agreed != proposal.base:
         _conflict(s, number)
-    elif s.group.level < SETTINGS_SINCE:
-        refusal = unknown_to_some(number, "share settings")
-        shared.requests.answer(number, refusal.code, refusal.fields, s.out)
-    else:
+    elif s.group.has_view:
         proposal.term = term
         s.out.do(Multicast(SettingsOffer(proposal.config, proposal.base, term)))
 

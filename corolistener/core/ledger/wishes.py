@@ -1,7 +1,7 @@
 """Keeps an operator's wish in the VM's row (safety rule 50).
 
-A wish counts only in the term that it names, and only a term without older members inherits it. An older master copies the
-wish with the row, even when it accepts a newer command. So the wish must not outlast a view in which one may have been master.
+A wish counts only in the term that it names, and each term renews the wishes of the term before it. A stored ledger can have a
+wish of an earlier term: a master up to 0.5.0 copied it with the row, even when it accepted a newer command.
 """
 
 from dataclasses import replace
@@ -9,14 +9,8 @@ from dataclasses import replace
 from corolistener.core.ledger import member_reports
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.later import changed
-from corolistener.core.model.levels import WISHES_SINCE
-from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
+from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.wish import Goal, TermWish, Wish
-
-
-def are_kept(s: LedgerScope) -> bool:
-    """Return whether all members know wishes."""
-    return s.group.level >= WISHES_SINCE
 
 
 def of(s: LedgerScope, row: Placed) -> Wish | None:
@@ -48,8 +42,6 @@ def cleared(row: Placed) -> Placed:
 
 def inherited(s: LedgerScope, base: Version) -> Rows:
     """Return the change with which a new term renews the wishes of the term of `base`, and deletes all others."""
-    if not are_kept(s):
-        return EMPTY
     ledger = s.replica.ledger
     rows = []
     for name in sorted(ledger.wished):

@@ -131,6 +131,11 @@ class Group:
         return self._present
 
     @property
+    def has_view(self) -> bool:
+        """False before the first view, without corosync, and after the last member has left the view."""
+        return bool(self.peers)
+
+    @property
     def level(self) -> int:
         """The protocol level of the view: the lowest level of its members, or `FIRST` if there is no view.
 

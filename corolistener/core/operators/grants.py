@@ -36,7 +36,7 @@ def expect(s: OperatorsScope, event: RequestMade) -> None:
 def received(s: OperatorsScope, grant: Granted) -> None:
     each = s.requests.unconfirmed.get(grant.request)
     row = None if each is None else s.replica.ledger.placements.get(each.request.name)
-    if each is None or row is None or not wishes.are_kept(s) or not _awaits_commit(s, each.request, row):
+    if each is None or row is None or not _awaits_commit(s, each.request, row):
         _pass_on(s, grant)
         return
     each.grant = grant

@@ -13,7 +13,6 @@ from corolistener.core.hold.shown import held_nodes
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
-from corolistener.core.model.levels import DISARM_SINCE
 from corolistener.core.operators import lost_majority
 from corolistener.core.operators.pending import LedgerRequest, Uncommitted
 from corolistener.core.operators.scope import OperatorsScope
@@ -68,7 +67,6 @@ def _against_panic(s: OperatorsScope, alarm: Alarm) -> str:
 
 def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
     """Return why `disarm` or `arm` is refused. Both may be repeated, to wait for the members again."""
-    older = ", ".join(presence.called(s, node) for node, peer in s.group.peers.items() if peer.protocol < DISARM_SINCE)
     if s.config.xapi is not None and not alarm.calm:
         return "in xapi mode, xapi restarts the VMs and decides on fencing: use `xe pool-ha-disable`"
     if why := side_text.obstacle(s, now):
@@ -77,10 +75,6 @@ def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
         return "this node has no quorum: ask on another node, or see `corolistener status`"
     if alarm.calm and arming.is_panic(s.replica.ledger.panic):
         return "the cluster is not disarmed, but in panic mode: `corolistener recover` ends that"
-    if older and not alarm.calm:
-        return f"the daemon on {older} is too old to stand down: upgrade it first"
-    if older and s.elected.master in s.group.held_back_by:
-        return "the master runs an earlier release, which cannot arm: upgrade it, or stop its daemon"
     return ""
 
 

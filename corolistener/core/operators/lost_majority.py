@@ -9,7 +9,6 @@ from corolistener.core.hold.shown import held_nodes
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.membership import cluster_identity, presence
 from corolistener.core.mirrors import knowledge
-from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage
 from corolistener.core.model.rows import RECOVERY_MOST, Version
 from corolistener.core.operators.scope import OperatorsScope
@@ -176,8 +175,6 @@ def _unnamed(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
 
 
 def _unable(s: OperatorsScope, newest: Version) -> str:
-    if older := [node for node, peer in s.group.peers.items() if peer.protocol < ALONE_SINCE]:
-        return f"the daemon on {presence.listed(s, older)} is too old for a recovery: upgrade it first"
     if ByOperator.kind not in s.config.vms.proofs:
         return "an operator's word is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if newest == Version():

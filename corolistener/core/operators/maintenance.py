@@ -6,7 +6,6 @@ from corolistener.core.hold.shown import endangered
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
 from corolistener.core.model.later import Later
-from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import EMPTY, Maintenance, Rows
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
@@ -50,7 +49,7 @@ def _marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
     marks = []
     if s.drill.node == request.node and request.node not in s.replica.ledger.maintenance:
         marks.append(MARK)
-    if request.stay and s.group.level >= VOLUNTARY_SINCE:
+    if request.stay:
         marks.append(homes.STAY)
     return tuple(marks)
 

@@ -19,10 +19,9 @@ from corolistener.ids import NodeId
 
 def refusal(s: OperatorsScope, request: MirrorRequest) -> str:
     """Return why the request would be refused now, or ''. Any member can tell, and nothing is logged."""
-    level, what = open_requests.level_needed(request)
     answer = open_requests.unreachable(0, s.quorate, s.elected.master)
-    if answer is None and s.group.level < level:
-        answer = open_requests.unknown_to_some(0, what)
+    if answer is None and s.group.has_older(request.level):
+        answer = open_requests.unknown_to_some(0)
     if answer is not None:
         return dict(answer.fields)["why"]
     if s.replica.ledger.panic is not None:

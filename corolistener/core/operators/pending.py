@@ -50,7 +50,6 @@ class Followed:
 
     - `granted_at`: the version of the ledger when the request was granted; None before that.
     - `accepted`: True once the operator knows of the grant.
-    - `wished`: True if the ledger kept wishes at the time of the grant.
     - `where`, `before`: the node that the grant named, and the VM's row at that time.
     - `was_on`, `ran`: True if the VM may have been running at that time, and if it certainly was.
     - `forced`: True if its node has cut its power since.
@@ -67,7 +66,6 @@ class Followed:
     until: Instant
     granted_at: Version | None = None
     accepted: bool = False
-    wished: bool = False
     where: NodeId = NodeId(0)
     before: Placed | None = None
     was_on: bool = False

@@ -1,8 +1,8 @@
 """Follows an accepted request about a VM or a drain to its end, and answers "done" or "failed, because".
 
 The node where the request was made decides the result. It reads only the ledger and the members' reports, which every member
-has. So the result needs no message of its own, survives a change of master, and is also known under a master of an older
-release. Following a request changes nothing in the cluster.
+has. So the result needs no message of its own, and survives a change of master.
+Following a request changes nothing in the cluster.
 """
 
 from collections.abc import Iterable
@@ -50,7 +50,6 @@ def granted(s: OperatorsScope, grant: Granted) -> None:
         return
     each.where = grant.where
     each.granted_at = s.replica.version
-    each.wished = wishes.are_kept(s)
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
         each.was_on = each.before is not None and may_be_on(s, each.before)
@@ -121,7 +120,7 @@ def _vm(
     if row is None or each.before is None:
         return f"{request.name} is not managed any more"
     if isinstance(request, StopRequest):
-        return _stopped(s, row, each.before, each.wished)
+        return _stopped(s, row, each.before)
     if isinstance(request, StartRequest) and _runs_on(s, row):
         return Done(row.node)
     if not stored(s, each):
@@ -153,7 +152,7 @@ def _runs_on(s: OperatorsScope, row: Placed) -> bool:
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None or not _runs(s, row) or report.ending or wishes.of(s, row) is not None:
         return False
-    return report.pause != Pause.ASLEEP.value or not wishes.are_kept(s)
+    return report.pause != Pause.ASLEEP.value
 
 
 def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
@@ -171,29 +170,27 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     return forces or (name, each.before.generation) in peer.inventory.forced
 
 
-def _stopped(s: OperatorsScope, row: Placed, before: Placed, wished: bool) -> Result:
+def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
     name = row.vm.name
     if not row.on:
         gone = all(member_reports.report_of(s, name, node) is None for node in s.group.present)
-        return Done(row.node) if gone and _is_known_off(s, row, before) else None
+        return Done(row.node) if gone and _is_known_off(s, row) else None
     if (row.node, row.generation) != (before.node, before.generation):
         return f"{name} was not stopped: it was placed on {presence.called(s, row.node)} meanwhile"
-    if wished and wishes.are_kept(s) and wishes.goal_of(s, row) is not Goal.STOP:
+    if wishes.goal_of(s, row) is not Goal.STOP:
         return f"{name} was not stopped: {REPLACED}"
     return None
 
 
-def _is_known_off(s: OperatorsScope, row: Placed, before: Placed) -> bool:
-    """Return whether a row that says "off" can be trusted. An older master writes it for a held node's running VM."""
+def _is_known_off(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether a row that says "off" can be trusted."""
     state = state_of(s, row.node)
     match state:
         case NodeState.MEMBER:
             return member_reports.complete(s, row.node)
         case NodeState.RESTARTING:
             return False
-        case NodeState.HELD | NodeState.PERHAPS_HELD:
-            return wishes.are_kept(s) or not before.on
-        case NodeState.LOST | NodeState.OFF:
+        case NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST | NodeState.OFF:
             return True
         case _:
             assert_never(state)
@@ -204,8 +201,7 @@ def _restarted(s: OperatorsScope, row: Placed, before: Placed) -> Result:
         return Done(row.node) if _runs_on(s, row) else _hopeless(s, row)
     if wishes.goal_of(s, row) is Goal.RESTART or row.to or not presence.here(s, row.node):
         return _hopeless(s, row)
-    why = REPLACED if wishes.are_kept(s) else "a member with an older version has joined"
-    return f"{row.vm.name} was not restarted: {why}"
+    return f"{row.vm.name} was not restarted: {REPLACED}"
 
 
 def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Result:

@@ -51,7 +51,7 @@ def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admissio
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM's node may have to undo something: a stop, a pause, a sleep, or an unrecorded shutdown."""
-    if not wishes.are_kept(s) or state_of(s, row.node) is NodeState.OFF:
+    if state_of(s, row.node) is NodeState.OFF:
         return False
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:

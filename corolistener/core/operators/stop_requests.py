@@ -19,8 +19,8 @@ from corolistener.core.protocol.requests import RestartRequest, StartRequest, St
 
 
 def stopped(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
-    """Return the row that stops the VM. Beside an older member, only the VM of a lost node gets here."""
-    if _may_run(s, row) and wishes.are_kept(s):
+    """Return the row that stops the VM."""
+    if _may_run(s, row):
         return wishes.made(s, row, Goal.STOP, request.force)
     return replace(wishes.cleared(row), on=False)
 
@@ -55,8 +55,6 @@ def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission
     """Return the row that restarts the VM. Raises Refusal if it is known that the VM would stay down."""
     name = row.vm.name
     node = presence.called(s, row.node)
-    if not wishes.are_kept(s):
-        raise Refusal("refused", "a member with an older version has joined, which cannot restart a VM: upgrade it first")
     if not _may_run(s, row):
         return start_requests.decided(s, row, StartRequest(name), admission)
     if disks := needs.own(row.vm, needs.LAST_DISKS):

@@ -74,9 +74,8 @@ def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> b
 
 
 def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
-    """An older master leaves a stop to the VM's node, so a refusal needs a cluster without older members."""
     others = (node for node in s.group.present if node != row.node)
-    return wishes.are_kept(s) and any(member_reports.report_of(s, row.vm.name, node) is not None for node in others)
+    return any(member_reports.report_of(s, row.vm.name, node) is not None for node in others)
 
 
 def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
@@ -110,8 +109,6 @@ def _on_held(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> 
     why = f"{where}, whose VMs may run on without a daemon: repair that daemon, or give the node up with `{fence}`"
     if may_be_on(s, row) and isinstance(request, ForgetRequest):
         return Refusal("no-proof", why)
-    if may_be_on(s, row) and isinstance(request, StopRequest) and not wishes.are_kept(s):
-        return Refusal("node-lost", why)
     return _on_absent(s, request, row, why)
 
 

@@ -3,13 +3,10 @@
 from typing import assert_never
 
 from corolistener.core.fencing import drill_results
-from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
 from corolistener.core.model import arming
-from corolistener.core.model.levels import REPORTS_SINCE
-from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators import (
     fence_requests,
@@ -17,7 +14,6 @@ from corolistener.core.operators import (
     maintenance,
     mirror_requests,
     move_requests,
-    policies,
     results,
     vm_decisions,
     vm_guards,
@@ -25,28 +21,23 @@ from corolistener.core.operators import (
 from corolistener.core.operators.overcommit import Admission, Judge
 from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.protocol.actions import Answer, EditVm, Multicast
+from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.mirrors import MirrorRequest
-from corolistener.core.protocol.open_requests import level_needed, unknown_to_some, unreachable
+from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
     BalanceRequest,
-    CancelRequest,
     DrillRequest,
     FenceRequest,
     FollowedRequest,
-    ForgetRequest,
     MaintenanceRequest,
-    MoveRequest,
     OperatorRequest,
     PolicyRequest,
-    RestartRequest,
     ServiceRequest,
     StartRequest,
-    StopRequest,
     VmRequest,
 )
 from corolistener.core.recovery import voluntary
@@ -61,19 +52,8 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
-    level, what = level_needed(event.body)
-    if s.group.level < level:
-        s.out.do(unknown_to_some(event.request, what))
-        return
-    if isinstance(event.body, PolicyRequest) and (why := policies.would_erase(s, event.body.name)):
-        s.out.do(Answer(event.request, True, "refused", (("why", why),)))
-        return
-    if isinstance(event.body, AcceptLossRequest) and s.group.level < REPORTS_SINCE:
-        # Older members cannot read the request. It must still work, or the service could stay down in the middle of an upgrade.
-        accepted = s.role.acting and database.overrulable(s)
-        database.overrule(s, event.by, now)
-        why = "some members run an earlier release, so ask on the master"
-        s.out.do(Answer(event.request, True, "ok", ()) if accepted else Answer(event.request, True, "refused", (("why", why),)))
+    if s.group.has_older(event.body.level):
+        s.out.do(unknown_to_some(event.request))
         return
     grants.expect(s, event)
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
@@ -106,11 +86,12 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
     """Handle a delivered request. The master queues it, unless it is left to the VM's node."""
     request = message.body
     _noticed(s, message, now)
-    if row := _left_to_its_node(s, request):
-        if isinstance(request, PolicyRequest):
-            voluntary.policy_changes(s, request, now)
+    if isinstance(request, PolicyRequest) and (row := _left_to_its_node(s, request)):
+        voluntary.policy_changes(s, request, now)
         if row.node == s.me:
-            _here(s, sender, message, row)
+            ticket = s.out.ticket(Owner.REQUESTS)
+            s.requests.edits[ticket] = sender, message.request
+            s.out.do(EditVm(ticket, request.name, request.policy, row.vm.uuid))
         return
     if s.elected.master != s.me:
         return
@@ -133,64 +114,14 @@ def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None
         database.overrule(s, message.by, now)
 
 
-def _left_to_its_node(s: OperatorsScope, request: OperatorRequest) -> Placed | None:
-    """Return the VM's row if the VM's node must carry out the request, and None if the master must answer it.
-
-    Beside an older member, the node also stops and resumes the VM. All members must decide that like the older one.
-    """
-    if not isinstance(request, VmRequest) or s.replica.ledger.panic is not None:
+def _left_to_its_node(s: OperatorsScope, request: PolicyRequest) -> Placed | None:
+    """Return the VM's row if the VM's node must change the policy, and None if the master must answer the request."""
+    if s.replica.ledger.panic is not None:
         return None
     row = s.replica.ledger.placements.get(request.name)
     if row is None or row.node not in s.group.present or vm_guards.refusal(s, request, row) is not None:
         return None
-    if isinstance(request, PolicyRequest):
-        return row
-    local = isinstance(request, StopRequest) or (isinstance(request, StartRequest) and _sleeps(s, request))
-    return row if local and not wishes.are_kept(s) else None
-
-
-def _sleeps(s: OperatorsScope, request: StartRequest) -> bool:
-    """Return whether the start request is for a VM that its user has suspended.
-
-    The VM's node handles such a request by resuming the VM. All members get the same result, because they all use the report of
-    the VM's node.
-    """
-    row = s.replica.ledger.placements.get(request.name)
-    if row is None or not row.on or row.frozen or request.node not in (NodeId(0), row.node):
-        return False
-    instance = member_reports.report_of(s, request.name, row.node)
-    return instance is not None and instance.pause == Pause.USER.value
-
-
-def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Placed) -> None:
-    """Carry out a request about a VM that is placed on this node."""
-    match message.body:
-        case StopRequest(force=force):
-            s.instances.stop(row, force)
-            s.out.do(Multicast(Granted(sender, message.request, s.me)))
-        case StartRequest():
-            s.instances.wake(row)
-            s.out.do(Multicast(Granted(sender, message.request, s.me)))
-        case PolicyRequest(name, policy):
-            ticket = s.out.ticket(Owner.REQUESTS)
-            s.requests.edits[ticket] = sender, message.request
-            s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
-        case (
-            MoveRequest()
-            | RestartRequest()
-            | CancelRequest()
-            | ForgetRequest()
-            | MaintenanceRequest()
-            | FenceRequest()
-            | DrillRequest()
-            | MirrorRequest()
-            | ServiceRequest()
-            | AcceptLossRequest()
-            | BalanceRequest()
-        ):
-            raise AssertionError(f"only the master handles {message.body}")
-        case _:
-            assert_never(message.body)
+    return row
 
 
 def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -294,7 +225,7 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
         return fence_requests.decided(s, request.node), request.node
     if isinstance(request, BalanceRequest):
         return move_requests.balanced(s, request, message.by), s.me
-    if _left_to_its_node(s, request):
+    if isinstance(request, PolicyRequest) and _left_to_its_node(s, request):
         raise Refusal("busy", f"the state of {request.name} has changed while the request waited; ask again")
     return vm_decisions.decided(s, request, message.by, admission)
 

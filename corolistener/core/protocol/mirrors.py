@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass
 from enum import Enum
+from typing import ClassVar
 
+from corolistener.core.model.levels import OLDEST_MEMBER
 from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost, Sectors
 from corolistener.ids import NodeId, Ticket
 
@@ -186,6 +188,7 @@ class MirrorRequest:
     - `snapshots`: for CREATE, how much of `size` is room for snapshots. The command then writes a qcow2 image.
     """
 
+    level: ClassVar[int] = OLDEST_MEMBER
     verb: MirrorVerb
     name: str
     id: str
@@ -195,9 +198,3 @@ class MirrorRequest:
     source: str = ""
     degraded: bool = False
     snapshots: int = 0
-
-    @property
-    def is_upkeep(self) -> bool:
-        """True if it needs the protocol level UPKEEP_SINCE."""
-        is_new_verb = self.verb in (MirrorVerb.OFFLINE, MirrorVerb.VERIFY, MirrorVerb.CANCEL_VERIFY)
-        return is_new_verb or self.degraded or bool(self.snapshots)

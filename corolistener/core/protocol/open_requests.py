@@ -3,33 +3,9 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from corolistener.core.model.levels import (
-    CANCEL_SINCE,
-    DRILL_SINCE,
-    FORGET_SINCE,
-    MIRRORS_SINCE,
-    MOVES_SINCE,
-    UPKEEP_SINCE,
-    USER_MOVES_SINCE,
-    VOLUNTARY_SINCE,
-    WATCHING_SINCE,
-    WISHES_SINCE,
-)
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.messages import Proposed, RequestForwarded
-from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.outbox import Out
-from corolistener.core.protocol.requests import (
-    BalanceRequest,
-    CancelRequest,
-    DrillRequest,
-    ForgetRequest,
-    MoveRequest,
-    OperatorRequest,
-    PolicyRequest,
-    RestartRequest,
-    ServiceRequest,
-)
 from corolistener.ids import Instant, NodeId
 
 
@@ -41,38 +17,9 @@ def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | N
     return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed"),))
 
 
-def level_needed(request: OperatorRequest) -> tuple[int, str]:
-    """Return the protocol level that a request needs, and what older members cannot do."""
-    match request:
-        case ForgetRequest():
-            return FORGET_SINCE, "forget a VM"
-        case ServiceRequest():
-            return WATCHING_SINCE, "watch the service"
-        case CancelRequest(stop=True):
-            return MOVES_SINCE, "cancel a stop"
-        case CancelRequest():
-            return CANCEL_SINCE, "cancel a migration"
-        case RestartRequest():
-            return WISHES_SINCE, "restart a VM"
-        case MoveRequest(job=job) if job:
-            return USER_MOVES_SINCE, "follow a migration"
-        case DrillRequest():
-            return DRILL_SINCE, "store a drill"
-        case MirrorRequest(is_upkeep=True):
-            return UPKEEP_SINCE, "scrub a mirror, give it snapshots, or leave a copy out"
-        case MirrorRequest():
-            return MIRRORS_SINCE, "mirror disks"
-        case BalanceRequest():
-            return VOLUNTARY_SINCE, "balance VMs"
-        case PolicyRequest(policy=policy) if policy.prefer is not None or policy.failback is not None:
-            return VOLUNTARY_SINCE, "keep preferred nodes"
-        case _:
-            return 0, ""
-
-
-def unknown_to_some(number: int, what: str) -> Answer:
+def unknown_to_some(number: int) -> Answer:
     """Return an answer that rejects a request because a member has too low a protocol level."""
-    why = f"a member runs an older version of corolistener, which cannot {what}: upgrade all nodes first"
+    why = "a member runs an older version of corolistener, which does not know this request: upgrade all nodes first"
     return Answer(number, True, "refused", (("why", why),))
 
 

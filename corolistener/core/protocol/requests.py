@@ -1,7 +1,13 @@
-"""Operator requests about VMs and nodes. Every type must be listed in wire/ring.py."""
+"""Operator requests about VMs and nodes. Every type must be listed in wire/ring.py.
+
+Every request states its `level`: the protocol level that all members must have, or else the request is refused. It has no
+default, because an older master ignores what it does not know. If only a new field needs a new level, make `level` a property.
+"""
 
 from dataclasses import dataclass
+from typing import ClassVar
 
+from corolistener.core.model.levels import OLDEST_MEMBER
 from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.ids import NodeId, VmName
 
@@ -31,6 +37,7 @@ class StartRequest:
     If `overcommit` is True, `[vms] tolerate` does not refuse this request. Moves and maintenance have the same field.
     """
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     node: NodeId = NodeId(0)
     force: bool = False
@@ -43,6 +50,7 @@ class StartRequest:
 class StopRequest:
     """Shut the VM down and do not start it again. If `force` is True, destroy the instance without a guest shutdown."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     force: bool = False
 
@@ -51,6 +59,7 @@ class StopRequest:
 class RestartRequest:
     """Stop the VM like `StopRequest`, and start it again on its node. A VM that is off is only started."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     force: bool = False
     overcommit: bool = False
@@ -63,6 +72,7 @@ class MoveRequest:
     `job` names a migration that a user has begun. Only libvirt's hook on the target asks for that.
     """
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     to: NodeId = NodeId(0)
     live: bool = True
@@ -74,6 +84,7 @@ class MoveRequest:
 class CancelRequest:
     """Abort the VM's live migration, so that the VM stays on its node. If `stop` is True, withdraw its stop instead."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     stop: bool = False
 
@@ -82,6 +93,7 @@ class CancelRequest:
 class PolicyRequest:
     """Change the policy of a VM. The VM's node executes this request."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     policy: Policy
 
@@ -90,6 +102,7 @@ class PolicyRequest:
 class ForgetRequest:
     """Remove the VM from the ledger. The cluster no longer starts the VM, and its name can be reused."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
 
 
@@ -103,6 +116,7 @@ class MaintenanceRequest:
     - `stay`: True if the VMs that this maintenance moves away, or has moved away, must not return.
     """
 
+    level: ClassVar[int] = OLDEST_MEMBER
     node: NodeId
     on: bool = True
     drain: bool = False
@@ -115,6 +129,7 @@ class MaintenanceRequest:
 class BalanceRequest:
     """Make at most `most` live migrations that mend rules and even out memory. 0 cancels those that have not begun."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     most: int
     overcommit: bool = False
 
@@ -123,6 +138,7 @@ class BalanceRequest:
 class FenceRequest:
     """Fence a lost node immediately, using its fence agents."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     node: NodeId
 
 
@@ -130,6 +146,7 @@ class FenceRequest:
 class ServiceRequest:
     """Pause or resume the watching of service and database. If `paused` is None, all members forget their duties' failures."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     paused: bool | None = None
 
 
@@ -137,11 +154,14 @@ class ServiceRequest:
 class AcceptLossRequest:
     """Promote the best database server that answers, although a better one may exist."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
+
 
 @dataclass(frozen=True, slots=True)
 class DrillRequest:
     """Store the result of a drill. Without a `means`, clear the node's failures."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     node: NodeId
     means: str = ""
     passed: bool = False

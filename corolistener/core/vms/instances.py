@@ -10,7 +10,6 @@ from corolistener.core.model.migration.transfer import Latch
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Key, Vm
-from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.vms import pauses
 from corolistener.core.vms.instance import Instance, Shutdown
@@ -64,8 +63,6 @@ class Instances:
     """The unlabelled instances whose revert is older than this process. Only their VM's origin shows if they are current."""
     stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)
     """The UUID and generation of the VMs that are off here since their user stopped them (failures._follow_stop)."""
-    stops: dict[VmName, tuple[int, Wish]] = field(default_factory=dict)
-    """The stops that the ledger cannot keep because a member is older, each with the generation that it is about."""
     forced: dict[VmName, int] = field(default_factory=dict)
     """The VMs whose last shutdown has ended with a cut of their power, each with the generation of its row at that time."""
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
@@ -149,11 +146,6 @@ class Instances:
         self.told = told
         self.compared.clear()
 
-    def stop(self, row: Placed, force: bool) -> None:
-        """Keep an operator's stop in memory. If `force` is True, the VM is destroyed without a guest shutdown."""
-        self._requested(row)
-        self.stops[row.vm.name] = row.generation, Wish(Goal.STOP, force, labelled=False)
-
     def forget_others(self, managed: Container[VmName]) -> None:
         """Forget the failures and the undefinition of VMs that are not managed. A successor may have the same UUID."""
         self.undefined = {name for name in self.undefined if name in managed}
@@ -164,11 +156,9 @@ class Instances:
 
     def wake(self, row: Placed) -> None:
         """Resume a VM that its user suspended, or wake its guest, at an operator's request."""
-        self._requested(row).pause.wake()
-
-    def _requested(self, row: Placed) -> Instance:
         self.turn += 1
-        return self.vms.setdefault(row.vm.name, Instance(row.vm, definition=row.vm.definition))
+        instance = self.vms.setdefault(row.vm.name, Instance(row.vm, definition=row.vm.definition))
+        instance.pause.wake()
 
     def listed(
         self,

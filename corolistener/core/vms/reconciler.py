@@ -348,7 +348,6 @@ def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: 
     """Examine the instances that are not at rest, or that may start now. If `sweeps` is True, examine all."""
     instances, ledger = s.instances, s.replica.ledger
     rogues.judge(s, may_run and s.replica.open, instances.restless)
-    orders.settle_stops(s)
     shutdowns.forget_old(s)
     emigration.forget_old(s)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
