@@ -14,7 +14,6 @@ from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, health
 from corolistener.core.membership import admission, connectivity, old_daemons
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.levels import SETTINGS_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
@@ -205,8 +204,7 @@ class Questions:
     def shared_settings(self) -> tuple[ConfigId, dict[NodeId, SettingsReport]]:
         """Return the version of the shared settings in force, and the reports of this node and of the other members."""
         s = self.state
-        reporting = {node for node in s.group.present if s.group.peers[node].protocol >= SETTINGS_SINCE}
-        reports = {node: each for node, each in s.shared.reports.items() if node in reporting}
+        reports = {node: each for node, each in s.shared.reports.items() if node in s.group.present}
         return shared_settings.current(s), reports | {s.me: SettingsReport(s.config.shared, s.shared.why)}
 
     def awaited(self) -> tuple[NodeId, ...]:

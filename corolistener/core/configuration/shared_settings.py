@@ -17,7 +17,6 @@ from corolistener.core.ledger import replication, settings_row
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import MessagesLost, QuorumLost
 from corolistener.core.model.config import NO_SETTINGS, ConfigId
-from corolistener.core.model.levels import SETTINGS_SINCE
 from corolistener.core.model.rows import EMPTY, Rows, Version
 from corolistener.core.protocol.actions import InstallSettings, Multicast, StageSettings
 from corolistener.core.protocol.events import Outcome, Result, SettingsAsked
@@ -113,7 +112,7 @@ def finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Insta
     shared = s.shared
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
     if (config := shared.staging.pop(ticket, None)) is not None:
-        if config in shared.polls and s.group.level >= SETTINGS_SINCE:
+        if config in shared.polls and s.group.has_view:
             s.out.do(Multicast(SettingsVote(config, why)))
         return True
     shared.installing, shared.why = None, why
@@ -189,7 +188,7 @@ def _install(s: ConfigurationScope, now: Instant) -> None:
         shared.failures, shared.why = 0, ""
         s.out.told.pop("shared", None)
     elif shared.installing is None and now >= shared.retry_at and shared.agreed == settings_row.recorded(s):
-        others = [node for node in s.group.present if node != s.me and s.group.peers[node].protocol >= SETTINGS_SINCE]
+        others = [node for node in s.group.present if node != s.me]
         users = [node for node in others if node in shared.reports and shared.reports[node].uses.id == shared.agreed]
         shared.installing = s.out.ticket(Owner.SETTINGS)
         sources = others if shared.failures or not users else users[:SOURCES_MOST]
@@ -215,10 +214,9 @@ def _follow(s: ConfigurationScope, number: int, proposal: Proposal, term: Versio
 
 
 def _installed_everywhere(s: ConfigurationScope) -> bool:
-    """Return whether every member has reported the version in force, or a failure. With an older member, no node reports."""
+    """Return whether every member has reported the version in force, or a failure."""
     reports = (s.shared.reports.get(node) for node in s.group.present)
-    everywhere = all(each is not None and (each.why or each.uses.id == s.shared.agreed) for each in reports)
-    return everywhere or s.group.level < SETTINGS_SINCE
+    return all(each is not None and (each.why or each.uses.id == s.shared.agreed) for each in reports)
 
 
 def _done(s: ConfigurationScope, number: int) -> None:
@@ -232,7 +230,7 @@ def _conflict(s: ConfigurationScope, number: int) -> None:
 
 def _seed(s: ConfigurationScope, term: Version | None) -> None:
     """Offer this node's file once in each term while the ledger has no row: after `init`, or after the loss of the ledger."""
-    own, due = s.config.shared.id, term != s.shared.seeded and s.group.level >= SETTINGS_SINCE
+    own, due = s.config.shared.id, term != s.shared.seeded and s.group.has_view
     if term is not None and due and s.shared.agreed == NO_SETTINGS != own:
         s.shared.seeded = term
         s.out.do(Multicast(SettingsOffer(own, NO_SETTINGS, term)))
@@ -242,6 +240,6 @@ def _report(s: ConfigurationScope) -> None:
     """Tell the members which version this node uses: once in each term, and after each change."""
     term, report = _term(s), SettingsReport(s.config.shared, s.shared.why)
     used = s.shared.agreed != NO_SETTINGS
-    if used and term is not None and s.group.level >= SETTINGS_SINCE and s.shared.told != (term, report):
+    if used and term is not None and s.group.has_view and s.shared.told != (term, report):
         s.shared.told = term, report
         s.out.do(Multicast(report))

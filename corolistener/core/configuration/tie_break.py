@@ -7,7 +7,6 @@ from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.disk import arbiter, beats
 from corolistener.core.ledger import sync
 from corolistener.core.membership import presence
-from corolistener.core.model.levels import DISK_SINCE
 from corolistener.ids import Instant
 
 
@@ -25,7 +24,7 @@ def obstacle(s: ConfigurationScope, now: Instant) -> str:
     for node in sorted(arbiter.every(s)):
         if node not in s.group.present or node in behind or s.replica.committed < 0:
             return f"{presence.called(s, node)} is not a member in sync"
-        if wanted(s) and (s.group.peers[node].protocol < DISK_SINCE or not beats.moves(s, node, now)):
+        if wanted(s) and not beats.moves(s, node, now):
             return f"the heartbeat of {presence.called(s, node)} does not move on the disk"
     return ""
 

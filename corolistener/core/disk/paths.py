@@ -3,7 +3,7 @@
 A node that cannot read the disk does not see whether the other cells move. So each member reports its own path on the ring.
 
 A member has lost the disk alone only beside a path that works promptly. An overdue beat may be the same outage, noticed later.
-A file never counts: permissions, mount options or an earlier release can deny it to a node whose storage works, and the share
+A file never counts: permissions or mount options can deny it to a node whose storage works, and the share
 has a test of its own.
 """
 
@@ -12,7 +12,6 @@ from typing import NamedTuple
 from corolistener.core.disk import beats
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import ViewFormed
-from corolistener.core.model.levels import DISK_SINCE
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
@@ -57,7 +56,7 @@ class DiskReportKey(NamedTuple):
 def _report(s: DiskScope) -> None:
     disk = s.disk
     known = bool(disk.why) or disk.slow or disk.read_at is not None
-    heard = s.group.settled and s.me in s.group.peers and s.group.level >= DISK_SINCE and s.role.farewell_at is None
+    heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
     report = DiskReport() if disk.why else DiskReport(not (disk.slow or disk.file), disk.slow, disk.file)
     key = DiskReportKey(report=report, epoch=s.group.epoch)
     if known and heard and len(s.group.peers) > 1 and disk.reported.changed(key):

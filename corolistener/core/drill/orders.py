@@ -4,7 +4,6 @@ from corolistener.core.drill import prospect
 from corolistener.core.fencing import drill_results
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
-from corolistener.core.model.levels import DRILL_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.core.protocol.actions import Multicast
@@ -34,7 +33,7 @@ def asked(s: StatusScope, event: DrillAsked) -> None:
 
 
 def _can_speak(s: StatusScope) -> bool:
-    return s.group.joined and s.group.settled and s.group.level >= DRILL_SINCE
+    return s.group.joined and s.group.settled and s.group.has_view
 
 
 def delivered(s: StatusScope, sender: NodeId, message: DrillOrder | DrillEcho, now: Instant) -> None:

@@ -7,7 +7,6 @@ from corolistener.core.fencing.drill_results import AGENT, WATCHDOG
 from corolistener.core.mastership import database_hosts
 from corolistener.core.membership import presence, waiver
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import DRILL_SINCE
 from corolistener.core.status import failover, outages
 from corolistener.core.status.failover import Lack
 from corolistener.core.status.scope import StatusScope
@@ -21,8 +20,6 @@ def refusal(s: StatusScope, node: NodeId) -> str:
         return "in xapi mode, corolistener does not know the VMs of a host"
     if not s.quorate or not s.replica.open:
         return "there is no quorum, or the ledger is not open"
-    if s.group.level < DRILL_SINCE:
-        return "a member runs an earlier release: upgrade all nodes first"
     if node not in s.group.present:
         return f"{name} is no member"
     peer = s.group.peers[node]

@@ -9,7 +9,6 @@ from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence, verdict
 from corolistener.core.membership.verdict import Need, NeedsOperator
-from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
 from corolistener.core.protocol.log_codes import NoteCode
@@ -80,7 +79,7 @@ def _open_term(s: FencingScope, proven: tuple[Proven, ...], held: tuple[NodeId, 
 def _is_outvoted(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether a held node may go out of sync without a proof. It keeps its VMs, but can no longer be current."""
     held = holds.may_go_on(s, node) and holds.is_held(s, node, now)
-    return held and s.group.level >= HOLD_SINCE and now >= schedule.given_up_at(s, node, now)
+    return held and now >= schedule.given_up_at(s, node, now)
 
 
 def proof_about(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:

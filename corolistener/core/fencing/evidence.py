@@ -52,7 +52,7 @@ class ForeignHold:
 
     - `lease_ms`: how long a renewal lasts there.
     - `since`: the last moment at which it may have been renewed. That moves on while the hold is `renewable`.
-    - `in_ring`: the node is in this ring, and no older daemon keeps it from renewing.
+    - `in_ring`: the node is in this ring.
     - `judge_at`: when to ask whether the hold must end for a move that waits (core/fencing/hold_ending).
     - `evict_at`: when the node may be evicted.
     """

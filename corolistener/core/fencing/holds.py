@@ -14,7 +14,6 @@ from corolistener.core.model.config import ProofKind
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
 from corolistener.core.model.hold.own import may_hold
 from corolistener.core.model.hold.records import NEVER, Sighting
-from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
@@ -39,14 +38,13 @@ def _may_hold(s: FencingScope, node: NodeId) -> bool:
     known = s.replica.ledger.known.get(node)
     if known is None or s.fencing.about(node, known.boot, (ProofKind.FAREWELL,)):
         return False
-    return may_hold(known) and s.quorum.exclusive and s.config.protocol >= HOLD_SINCE
+    return may_hold(known) and s.quorum.exclusive
 
 
 def _follow(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
     """A hold that was not renewed for a lease never resumes. So a node that boots without a daemon delays no proof."""
     report = s.hold.report
-    mixed = s.group.has_older(HOLD_SINCE)
-    in_ring = node in s.group.reached and not mixed
+    in_ring = node in s.group.reached
     checked_upto = NEVER
     if hold.in_ring and not in_ring:
         hold.since = now

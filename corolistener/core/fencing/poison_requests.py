@@ -11,7 +11,6 @@ from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.disk import Mail
-from corolistener.core.model.levels import DISK_SINCE
 from corolistener.core.model.rows import Proven, Version
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
@@ -22,7 +21,7 @@ def proceed(s: FencingScope, now: Instant) -> None:
     if not s.has_disk:
         return
     decides = (s.role.acting and s.replica.open) or alone.leads(s, now)  # otherwise the answer would be of no use
-    if not (decides and s.quorate and s.group.settled and s.group.level >= DISK_SINCE):
+    if not (decides and s.quorate and s.group.settled):
         s.disk.ask(None)
         return
     fencing, at = s.fencing, s.replica.version

@@ -9,7 +9,6 @@ from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.membership import presence, uplink, verdict, votes
 from corolistener.core.membership.verdict import Absence, Members, Verdict, Votes, Wait, Waits
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.ids import Instant, NodeId
 
 
@@ -71,7 +70,7 @@ def members_of(s: FencingScope) -> Members:
         stores=not (leading and state_disk.failing(s)),
         commits=False,
         joined=not newcomers(s),
-        complete=s.group.level >= ALONE_SINCE and replication.told(s, intact),
+        complete=replication.told(s, intact),
         current=not leading or sync.current(s),
     )
 

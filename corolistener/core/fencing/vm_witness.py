@@ -10,7 +10,6 @@ from corolistener.core.fencing.scope import FencingScope, Hearing
 from corolistener.core.membership import presence
 from corolistener.core.model.addresses import ALIVE, UNKNOWN
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.levels import VM_WITNESS_SINCE
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Multicast, PingVms
 from corolistener.core.protocol.events import Outcome, Result
@@ -60,16 +59,8 @@ def _judge(s: FencingScope, node: NodeId, hearing: Hearing, now: Instant) -> Non
 
 def _ask(s: FencingScope, node: NodeId, hearing: Hearing, now: Instant) -> None:
     hearing.asked_at = now
-    hearing.awaited = set(s.group.present) if s.group.level >= VM_WITNESS_SINCE else {s.me}
-    _send(s, PingRequest(node, hearing.until - now), now)
-
-
-def _send(s: FencingScope, message: PingRequest | PingResult, now: Instant) -> None:
-    """Send a message to all members. While a member has an older release, the master is the only witness."""
-    if s.group.level >= VM_WITNESS_SINCE:
-        s.out.do(Multicast(message))
-    else:
-        delivered(s, s.me, message, now)
+    hearing.awaited = set(s.group.present)
+    s.out.do(Multicast(PingRequest(node, hearing.until - now)))
 
 
 def delivered(s: FencingScope, sender: NodeId, message: PingRequest | PingResult, now: Instant) -> None:
@@ -93,7 +84,8 @@ def finished(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     found = dict(outcome.facts) if outcome.result is Result.DONE else {}
     names = [vm.name for vm in _vms(s, node)]
     alive, unknown = (tuple(name for name in names if found.get(name, UNKNOWN) == sign) for sign in (ALIVE, UNKNOWN))
-    _send(s, PingResult(node, alive, unknown, outcome.why[:WHY_MOST]), now)
+    if s.group.has_view:
+        s.out.do(Multicast(PingResult(node, alive, unknown, outcome.why[:WHY_MOST])))
     return True
 
 

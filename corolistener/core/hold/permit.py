@@ -7,7 +7,6 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import admission, cluster_identity, votes
 from corolistener.core.model.hold.own import may_hold
 from corolistener.core.model.hold.records import NEVER, Permit, Voters, shortened
-from corolistener.core.model.levels import DISARM_SINCE, HOLD_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import SetPermit
 from corolistener.core.protocol.events import HoldSeen
@@ -25,9 +24,8 @@ def seen(s: MastershipScope, event: HoldSeen) -> None:
 def announce(s: MastershipScope) -> None:
     """Announce whether this node may hold. The hold begins only when the ledger has committed that."""
     wanted = s.config.vms.hold_ms != 0 and s.config.vms.hypervisor and s.config.xapi is None
-    dropped = s.group.has_older(DISARM_SINCE)  # from the row, so that this node would never be admitted
     fences_itself = s.storages.fencing_since is not None  # the other nodes need not wait for the end of a hold then
-    announced = wanted and s.config.protocol >= HOLD_SINCE and not dropped and not fences_itself
+    announced = wanted and not fences_itself
     if announced != s.hold.announced:
         s.hold.announced = announced
         s.out.hello = True
@@ -42,7 +40,7 @@ def follow_lease(s: MastershipScope, now: Instant) -> None:
 def proceed(s: MastershipScope, now: Instant) -> None:
     """Bring `OwnHold.until` and the permit up to date."""
     hold = s.hold
-    if not hold.recalled or s.config.protocol < HOLD_SINCE:
+    if not hold.recalled:
         return
     voters = _voters(s)
     until = shortened(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
@@ -94,8 +92,6 @@ def _allowed(s: MastershipScope, voters: Voters) -> bool:
     leaves = s.mode not in (Mode.ADOPTING, Mode.RUNNING) and not s.departure.keeps_hold
     if not s.hold.announced or leaves:
         return False
-    if s.group.has_older(HOLD_SINCE):
-        return False  # an older master would not wait
     if s.replica.overruled:
         return False  # the named nodes may be a quorum, and only a daemon tells them of the recovery
     if s.drill.node == s.me or s.isolation.active:

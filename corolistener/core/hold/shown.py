@@ -8,7 +8,6 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.hold.drift import tag_of
 from corolistener.core.model.hold.records import Voters
-from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.ids import Instant, NodeId
 
@@ -79,7 +78,7 @@ def _own(s: MastershipScope, now: Instant) -> str:
     if hold.covers(now):
         return "ready" if s.lease.valid(now) else "holds"
     absent = any(entry.id not in s.group.peers for entry in s.in_force.nodes)
-    if s.group.has_older(HOLD_SINCE) or (hold.report.barred and absent):
+    if hold.report.barred and absent:
         return "mixed"
     if hold.permit is None or not hold.permit.granted:
         return "none"

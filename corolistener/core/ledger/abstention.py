@@ -17,7 +17,6 @@ from corolistener.core.disk import arbiter
 from corolistener.core.ledger import adopted, state_disk, sync
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.ledger.witnesses import Enough
-from corolistener.core.model.levels import ABSTAINING_SINCE
 from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import NoteAbstention
 from corolistener.core.protocol.events import Outcome, Result
@@ -88,7 +87,7 @@ def _storing(s: LedgerScope) -> set[NodeId]:
 
 def _suffice(s: LedgerScope, nodes: Collection[NodeId], enough: Enough, told: Enough) -> bool:
     """Return whether these members are a half that is in sync, and that could commit only if the other members abstained."""
-    if s.group.level < ABSTAINING_SINCE or not sync.halves(s) or sync.missing(s):
+    if not sync.halves(s) or sync.missing(s):
         return False
     rest = set(nodes) - sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING)
     return told(s, rest) and not enough(s, rest)

@@ -7,7 +7,6 @@ from dataclasses import replace
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.later import changed
-from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.migration.belongings import CopyOffer, are_elsewhere, copy_of, with_copy
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.ids import NodeId
@@ -22,7 +21,7 @@ def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 def arriving(s: LedgerScope, row: Placed) -> bool:
     """Return whether the VM's node, which must be a member, is still putting its belongings in place."""
     failed = dict(s.group.peers[row.node].inventory.belongings.failed)
-    return are_elsewhere(row.vm, row.node) and s.group.level >= COPIES_SINCE and row.vm.name not in failed
+    return are_elsewhere(row.vm, row.node) and row.vm.name not in failed
 
 
 def next_rows(s: LedgerScope) -> Rows:

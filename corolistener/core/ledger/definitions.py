@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import accumulate
 
-from corolistener.core.model.levels import CHANGES_SINCE, FIRST
 from corolistener.core.model.vm import Key
 from corolistener.core.protocol.actions import KeepDefinitions, Multicast, ReadDefinition, SweepDefinitions
 from corolistener.core.protocol.events import Defined, DefinitionsListed, Outcome, Result
@@ -217,16 +216,16 @@ class DefinitionStore:
         self.refused[texts[0].name] = outcome.why or outcome.result.value
         out.note(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
 
-    def tell(self, now: Instant, out: Out, level: int = FIRST, burst: bool = False) -> None:
+    def tell(self, now: Instant, out: Out, burst: bool = False) -> None:
         """Send definitions, or read them for that, and retry failed writes when they are due.
 
-        Local definitions are sent together in a burst, or if they are many, provided that the view's `level` allows it.
+        Local definitions are sent together in a burst, or if they are many.
         """
         if not self.to_multicast and not self.failed:
             return
         ready = sorted((self.to_multicast & self.on_disk) - self.on_its_way - set(self.reading.values()))
         own = [key for key in ready if key in self.own]
-        if level >= CHANGES_SINCE and len(own) > (0 if burst else WORK_MOST):
+        if len(own) > (0 if burst else WORK_MOST):
             self._send_together(own, out)
             ready = [key for key in ready if key not in self.own]
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:

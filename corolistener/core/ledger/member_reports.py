@@ -3,7 +3,6 @@
 from collections.abc import Container
 
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.levels import DIVERGED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Report, Trouble
 from corolistener.core.model.rows import Placed, same_term
@@ -39,11 +38,7 @@ def fails_anywhere(s: LedgerScope, row: Placed, source: Report | None) -> bool:
     """Return whether the VM's move fails for a reason that another target would not change."""
     if moves.cancelled(row):
         return True
-    if source is None:
-        return False
-    if s.group.level < DIVERGED_SINCE:  # an earlier release sends only the sentence
-        return source.stuck.startswith(moves.DIVERGES)
-    return source.diverged
+    return source is not None and source.diverged
 
 
 def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:

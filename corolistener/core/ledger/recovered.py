@@ -12,7 +12,6 @@ from corolistener.core.ledger import adopted, sync, witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.rows import EMPTY, RINGS, Ledger, Proven, Rows, Version
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Recover, Term
@@ -48,9 +47,9 @@ def carried_out(s: LedgerScope, message: Term) -> Recover | None:
 
 def seq(s: LedgerScope, base: Version, order: Recover | None) -> int:
     """Return `Version.seq` of the next term. A recovery is numbered by its time: if two nodes were each recovered without the
-    other, the operator's later word counts. An older daemon knows no recoveries, and must compute the same version."""
+    other, the operator's later word counts."""
     recovery = base.recovery if order is None else max(base.recovery + 1, order.wall_s)
-    return max(base.seq, s.group.ring.seq + (recovery * RINGS if s.group.level >= ALONE_SINCE else 0))
+    return max(base.seq, s.group.ring.seq + recovery * RINGS)
 
 
 def sync_rows(s: LedgerScope, message: Term, order: Recover | None) -> tuple[Extra, ...]:

@@ -14,7 +14,6 @@ from corolistener.core.ledger import abstention, recovered, sync, wishes, witnes
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import OWNER_SINCE
 from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version, same_term
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import LedgerRecalled
@@ -207,7 +206,7 @@ def _voided(s: LedgerScope) -> tuple[NodeId, ...]:
 def _owned(s: LedgerScope, rows: Rows, opener: str) -> Rows:
     """Return the rows with the ledger's owner. A new ledger is named after the daemon that opens its first term.
 
-    A ledger that protocol level 1 has written or sent has no owner. It gets the owner that the other members know. Otherwise
+    A ledger that protocol level 1 has stored has no owner. It gets the owner that the other members know. Otherwise
     members of one cluster would become strangers to each other (core/ledger/witnesses).
     """
     ledger = s.replica.ledger
@@ -299,7 +298,7 @@ def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
     definitions, rows = s.definitions, s.replica.ledger.placements
     if not s.group.settled:
         return
-    definitions.tell(now, s.out, s.group.level, now < s.pace.burst_until)
+    definitions.tell(now, s.out, now < s.pace.burst_until)
     if s.replica.unshelved:
         named = [rows[name].vm for name in s.replica.unshelved if name in rows]
         definitions.named((vm.name, vm.definition) for vm in named if vm.definition)
@@ -353,7 +352,7 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeI
 def _differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:
     """Return True if the members' ledgers differ. If level 1 has written one, it lacks the owner and fields of rows."""
     peers = s.group.peers
-    owners = {peers[node].owner for node in versions if versions[node] != NOTHING and peers[node].protocol >= OWNER_SINCE}
+    owners = {peers[node].owner for node in versions if versions[node] != NOTHING}
     return len(set(versions.values())) > 1 or len(owners) > 1
 
 

@@ -8,7 +8,6 @@ such a node confirms no lease without the members that stay. So the second chang
 
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.levels import RESIGN_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.core.protocol.log_codes import NoteCode
@@ -36,7 +35,7 @@ def _matters(s: LedgerScope) -> bool:
         return False
     if not s.quorum.exclusive and sync.current(s):
         return True
-    return s.group.level >= RESIGN_SINCE and s.quorate and (sync.halves(s) or bool(s.replica.ledger.placements))
+    return s.quorate and (sync.halves(s) or bool(s.replica.ledger.placements))
 
 
 def _released(s: LedgerScope) -> bool:
@@ -63,7 +62,7 @@ def _strands(s: LedgerScope) -> bool:
     The other nodes then cannot go on without them. So less than half of the votes goes on alone only for the sake of a VM.
     """
     peers = s.group.peers
-    if s.group.level < RESIGN_SINCE or not any(peer.leaving for peer in peers.values()):
+    if not any(peer.leaving for peer in peers.values()):
         return False
     staying = _staying(s)
     half = sync.halves(s) and all(whole.met(staying) for whole in s.quorum.wholes)
@@ -93,7 +92,7 @@ def _votes_returned(s: LedgerScope) -> Rows:
     """
     ledger = s.replica.ledger
     absent = sync.marked(ledger, sync.OUT) - sync.named(ledger) - set(s.group.peers)
-    if not absent or sync.halves(s) or not _all_committed(s) or s.group.level < RESIGN_SINCE:
+    if not absent or sync.halves(s) or not _all_committed(s):
         return EMPTY
     if not all(whole.kept(_staying(s)) for whole in s.quorum.wholes):
         return EMPTY

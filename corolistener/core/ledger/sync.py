@@ -28,7 +28,6 @@ from corolistener.core.disk import beats
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import admission
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import ALONE_SINCE, RESIGN_SINCE
 from corolistener.core.model.rows import Ledger, Rows, Version, same_term
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
@@ -39,7 +38,9 @@ OUT, RETURNING = '"out"', '"returning"'
 NAMED = "recovered"
 """The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/recovered)."""
 DEFERS = "defers"
-"""The kind of a third row: the node's release takes nothing while it is not `current`, even with the quorum device's vote."""
+"""The kind of a third row: the node takes nothing while it is not `current`, even with the quorum device's vote.
+
+A node lacks this row until its row of KIND is committed, or if it was last a member with a release before 0.3.0."""
 
 
 def row(node: NodeId, text: str = "") -> Extra:
@@ -69,7 +70,8 @@ def named(ledger: Ledger) -> frozenset[NodeId]:
 def track(s: LedgerScope) -> None:
     """Keep `Replica.without` and `Replica.overruled`. Call this whenever the ledger's extra rows have changed.
 
-    An earlier release takes the service with the quorum device's vote. So the others still need that vote while it is out.
+    A node without a row DEFERS may take the service with the quorum device's vote. So the others still need that vote while
+    it is out.
     """
     ledger = s.replica.ledger
     behind, out = marked(ledger, OUT, RETURNING), marked(ledger, OUT)
@@ -153,7 +155,7 @@ def resigned(s: LedgerScope, node: NodeId) -> bool:
 
 def farewell_counts(s: LedgerScope, node: NodeId) -> bool:
     """Return whether the others may go on alone because of this member's farewell."""
-    return s.quorum.exclusive or s.group.level < ALONE_SINCE or resigned(s, node)
+    return s.quorum.exclusive or resigned(s, node)
 
 
 # -- changes of the rows
@@ -161,13 +163,11 @@ def farewell_counts(s: LedgerScope, node: NodeId) -> bool:
 
 def at_term(s: LedgerScope, without: Iterable[NodeId]) -> tuple[Extra, ...]:
     """Return the changes with which a term begins. `without`: the nodes that the term takes out of sync."""
-    if s.group.level < ALONE_SINCE:
-        return ()
     changes = dict.fromkeys(without, OUT)
     for node in s.group.present:
         text = _text(s.replica.ledger, node)
         peer = s.group.peers[node]
-        if text == OUT and (peer.leaving or peer.abstains) and s.group.level >= RESIGN_SINCE:
+        if text == OUT and (peer.leaving or peer.abstains):
             continue
         if text == OUT and node not in named(s.replica.ledger):
             changes[node] = RETURNING
@@ -182,7 +182,7 @@ def next_rows(s: LedgerScope) -> Rows:
     The change that has made a node returning must be committed first. So a node that has its row knows of that commit.
     """
     returning = marked(s.replica.ledger, RETURNING)
-    if s.group.level < ALONE_SINCE or (returning and s.replica.committed < s.replica.version.index):
+    if returning and s.replica.committed < s.replica.version.index:
         return Rows()
     return brought_in(s, returning)
 
@@ -207,9 +207,8 @@ def _deferring(s: LedgerScope) -> list[Extra]:
     if not _device_decides(s) or s.replica.committed < s.replica.version.index:
         return []
     for node in s.group.present:
-        defers = s.group.peers[node].protocol >= RESIGN_SINCE
-        if _text(ledger, node) and defers != ((DEFERS, str(node)) in ledger.extras):
-            found.append(Extra(DEFERS, str(node), "true" if defers else ""))
+        if _text(ledger, node) and (DEFERS, str(node)) not in ledger.extras:
+            found.append(Extra(DEFERS, str(node), "true"))
     return found
 
 

@@ -14,7 +14,6 @@ from corolistener.core.mastership.role import Problem
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.health import SLOW_DISK, WHY_MOST, Condition, Health
-from corolistener.core.model.levels import UNABLE_SINCE
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Probed, SelfChecked, UplinksChanged
 from corolistener.core.protocol.log_codes import NoteCode
@@ -152,12 +151,11 @@ def health(s: MastershipScope) -> Health:
 
 
 def say(s: MastershipScope) -> None:
-    """Send `Able` if the members' record of this node is outdated. Level 1 logs that message as an error, so a change of
-    health alone is not sent there."""
+    """Send `Able` if the members' record of this node is outdated."""
     ability, peer = s.ability, s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
-    report = health(s) if s.group.level >= UNABLE_SINCE else peer.health
+    report = health(s)
     if peer.capacity != s.config.vms.capacity:  # the result of the examination is in a Hello that the members still await
         report = replace(report, examined=peer.health.examined, tried=peer.health.tried)
     able = Able(ability.unable, agents.unfenced(s), report)

@@ -9,7 +9,6 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model import databases, promotion
 from corolistener.core.model.databases import Lineage, Server, Succession
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import OWNER_SINCE, REPORTS_SINCE
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import DatabaseSeen, DataReplaced
@@ -180,7 +179,7 @@ def _floor(s: MastershipScope, me: Server, report: Server, now: Instant) -> int:
 
 
 def next_rows(s: MastershipScope) -> Rows:
-    """Return the change of the record that is due. Level 1 would drop the row."""
+    """Return the change of the record that is due."""
     state, old = s.databases, replicas.lineage(s)
     if state.unrecorded == old:
         state.unrecorded = None
@@ -192,7 +191,7 @@ def next_rows(s: MastershipScope) -> Rows:
         new = new._replace(out=tuple(each.node for each in replicas.servers(s) if each.node in new.out and _idle(s, each, me)))
         new = new._replace(out=tuple(sorted(new.out)))
         state.unrecorded = new if state.unrecorded else None
-    if new == old or s.group.level < OWNER_SINCE:
+    if new == old:
         return EMPTY
     return Rows(extras=(Extra(*replicas.RECORD, databases.dumps(new)),))
 
@@ -265,7 +264,7 @@ def _adopt(s: MastershipScope, now: Instant) -> None:
 
 def _say(s: MastershipScope) -> None:
     state = s.databases
-    if s.me in state.reports and s.group.settled and s.me in s.group.peers and s.group.level >= REPORTS_SINCE:
+    if s.me in state.reports and s.group.settled and s.me in s.group.peers:
         me = state.reports[s.me]
         text = databases.dumps(me._replace(position=0, replayed=0) if me.state == databases.STREAMING else me)
         if state.told != (s.group.epoch, text):

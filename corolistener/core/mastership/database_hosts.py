@@ -12,7 +12,6 @@ import json
 from corolistener.core.mastership import replicas
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import OWNER_SINCE, REPLICAS_SINCE
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.ids import NodeId
 
@@ -37,20 +36,19 @@ def _reported(s: MastershipScope) -> bool:
 
 def decide_election(s: MastershipScope) -> bool:
     """Return whether only members with a server can be master, while there is one. All members give the same answer."""
-    return _reported(s) and s.group.level >= REPLICAS_SINCE
+    return _reported(s)
 
 
 def has_server(s: MastershipScope, member: NodeId) -> bool:
-    """Return whether a member's settings name a server. An earlier release tells that only among its other settings."""
-    peer = s.group.peers[member]
-    return peer.health.server or (peer.protocol < REPLICAS_SINCE and "database.directory" in dict(peer.relied_on))
+    """Return whether a member's settings name a server."""
+    return s.group.peers[member].health.server
 
 
 def next_rows(s: MastershipScope) -> Rows:
     """Return the master's change of the list. An earlier release has only recorded the last primary."""
     before = recorded(s)
     last = [] if ROW in s.replica.ledger.extras else [replicas.lineage(s).node]
-    if s.group.level < OWNER_SINCE or not (before or any(last) or replicas.primary(s) is not None):
+    if not (before or any(last) or replicas.primary(s) is not None):
         return EMPTY
     hosts = [
         node

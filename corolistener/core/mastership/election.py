@@ -32,7 +32,6 @@ class Candidate:
 
     `gave_up`: True if the member is unable only because a duty kept failing. `incumbent`: True for the current master.
     `serverless`: True if the cluster has a database, and the member's settings name no server for it.
-    `uncounted`: True if the member's replica keeps no other node from being master (`mastership.uncounted`).
     """
 
     id: NodeId
@@ -43,7 +42,6 @@ class Candidate:
     gave_up: bool = False
     incumbent: bool = False
     serverless: bool = False
-    uncounted: bool = False
 
     @property
     def replica(self) -> bool:
@@ -77,7 +75,7 @@ def has_replica(
     A node with a replica counts even if it currently cannot take the master's duties, or if its daemon is restarting
     (`returning`). Otherwise a node without the data would become master.
     """
-    replicas = [each for each in candidates if database and each.replica and not each.uncounted]
+    replicas = [each for each in candidates if database and each.replica]
     awaited = database and any(entry is not None and entry.replicated for entry in returning)
     return awaited or any(set(obstacles(each, agreed, False)) <= {Ineligible.UNABLE} for each in replicas)
 

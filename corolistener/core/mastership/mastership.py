@@ -24,7 +24,6 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership.facts import CorosyncGone, Facts, MasterChanged, MessagesLost, ViewFormed
 from corolistener.core.model import arming
 from corolistener.core.model.config import CloudAddress, NodeEntry
-from corolistener.core.model.levels import DISARM_SINCE, REPLICAS_SINCE, UNABLE_SINCE, WATCHING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import KillService, Leave, Multicast, Until
 from corolistener.core.protocol.events import Outcome, Result
@@ -45,22 +44,24 @@ def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
 
     The master stays eligible if its corosync.conf was edited without a version change, because it will raise the version.
     """
-    found, level = [], s.group.level
+    found = []
     needs_server = database_hosts.decide_election(s)
     for node in s.group.present:
         peer = s.group.peers[node]
         edited = node == s.elected.master and peer.file.version == s.in_force.file.version
         file = s.in_force.file if edited else peer.file
-        fallback = (peer.health.gave_up, node == s.elected.master) if level >= WATCHING_SINCE else (False, False)
-        entry, serverless = s.entry(node), needs_server and not peer.health.server
-        unable = level >= UNABLE_SINCE and bool(peer.unable)
-        found.append(Candidate(node, entry, file, peer.disallowed, unable, *fallback, serverless, uncounted(entry, level)))
+        candidate = Candidate(
+            node,
+            s.entry(node),
+            file,
+            disallowed=peer.disallowed,
+            unable=bool(peer.unable),
+            gave_up=peer.health.gave_up,
+            incumbent=node == s.elected.master,
+            serverless=needs_server and not peer.health.server,
+        )
+        found.append(candidate)
     return tuple(found)
-
-
-def uncounted(entry: NodeEntry | None, level: int) -> bool:
-    """Return whether the election overlooks this node's replica, as an earlier release does without `replication: on`."""
-    return entry is not None and entry.replication is None and level < REPLICAS_SINCE
 
 
 def with_database(s: MastershipScope) -> bool:
@@ -117,8 +118,7 @@ def choose(s: MastershipScope) -> Facts:
 
 def returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     """Return the nodelist entries of the nodes whose daemon is restarting."""
-    entries = (s.entry(node) for node in s.group.pending)
-    return tuple(entry for entry in entries if not uncounted(entry, s.group.level)) if s.group.level >= UNABLE_SINCE else ()
+    return tuple(s.entry(node) for node in s.group.pending)
 
 
 def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
@@ -329,17 +329,17 @@ def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
     if mirrored.delays_farewell(s, now):
         return False
     if s.arming.spares:
-        return s.group.level >= DISARM_SINCE
+        return s.group.has_view
     still = (dangers.suspended(s) or dangers.all_exempt(s, now)) and not image_locks.leaves_locks(s)
     return still and (departure.told_at_rest(s) or not unlisted.named(s)) and not departure.awaits_adoption(s, now)
 
 
 def _blind(s: MastershipScope) -> bool:
     """Return whether this node has released all duties, but cannot vouch for its VMs: it has no hypervisor, xapi runs them, or
-    it has stood down beside an older member, which would take its farewell for a proof. VMs that stay held run on too."""
+    it has stood down, and has no view in which to say farewell. VMs that stay held run on too."""
     if s.departure.keeps_hold:
         return s.duties.nothing_held
-    if s.arming.spares and s.group.level < DISARM_SINCE:
+    if s.arming.spares and not s.group.has_view:
         return s.duties.nothing_held and s.watchdog.switching is None
     if s.guard.engaged:
         return s.duties.nothing_held and (s.guard.armed or not s.watchdog.timeout_ms or _rests(s))

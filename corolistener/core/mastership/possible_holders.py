@@ -3,7 +3,7 @@
 A member reports whether it holds the service. Every listed node outside the view must have said farewell, be fenced, or have
 been out for `lease + grace` while this node had a lease, because its keeper has then ended the service. That needs no memory of
 who was master. The members remember the possible holders only for the cases in which a timeout is not enough: a database, two
-nodes, and a release without a keeper.
+nodes, and a node for which another member needs a proof.
 """
 
 from corolistener.core.fencing import holds, proofs
@@ -13,7 +13,6 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import old_daemons, presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, PrimaryViewJoined, ServiceReleased, ViewFormed
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import KEEPER_SINCE
 from corolistener.ids import Instant, NodeId
 
 FINAL = (ProofKind.AGENT, ProofKind.FAREWELL)
@@ -46,7 +45,7 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     since = max(since, s.holders.leased_since)
     if needs_proof and proof is None:
         return _vouched_at(s, node, since)
-    if node in s.holders.keeperless:  # only a restarted daemon stops the service there
+    if node in s.holders.named_unattended:  # its daemon may be restarting, and would stop the service
         since = max(since, s.fencing.grace_until.get(node, since))
     reset_ms = known.watchdog_ms + s.config.timing.margin_ms if needs_proof and proof is ProofKind.WATCHDOG else 0
     return Instant(since + wait_ms(s, node) + reset_ms)
@@ -84,8 +83,8 @@ def _proof(s: MastershipScope, node: NodeId) -> ProofKind | None:
 def track(s: MastershipScope, now: Instant) -> None:
     """Record the start of the lease, and for which possible holders the master needs a proof.
 
-    With a database, these are all that are outside the view, because clients may still be writing to the old primary. Without
-    a keeper, nothing stops the service on a node that is in the ring without a daemon.
+    With a database, these are all that are outside the view, because clients may still be writing to the old primary. A
+    member that knows of no database still follows the Hellos of the others (`Holders.named_unattended`).
     """
     holders, group = s.holders, s.group
     if holders.leased_since is None and s.lease.valid(now):
@@ -94,10 +93,10 @@ def track(s: MastershipScope, now: Instant) -> None:
     if s.config.serving.promotes or (outside and database_hosts.known(s)):
         holders.unattended = outside
         return
-    older = outside & holders.keeperless
-    new = {node for node in older - holders.unattended - group.down if node in group.ring_nodes and not presence.here(s, node)}
-    holders.unattended = (holders.unattended & older) | new
-    s.out.hello = s.out.hello or bool(new)  # a member that has restarted does not know which release that node runs
+    named = outside & holders.named_unattended
+    new = {node for node in named - holders.unattended - group.down if node in group.ring_nodes and not presence.here(s, node)}
+    holders.unattended = (holders.unattended & named) | new
+    s.out.hello = s.out.hello or bool(new)  # a member that has restarted does not know that this node needs a proof
 
 
 def forget(s: MastershipScope, now: Instant) -> None:
@@ -139,16 +138,14 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Take the possible holders from the Hellos of the members."""
     formed, holders = fact.formed, s.holders
     holders.possible, holders.remembering = set(formed.holders), formed.remembering
-    if (holders.unattended & holders.keeperless & formed.holders) - formed.unattended - formed.peers.keys():
+    if (holders.unattended & holders.named_unattended & formed.holders) - formed.unattended - formed.peers.keys():
         s.out.hello = True  # see `track`: this node's Hello was sent too early
     holders.unattended |= formed.unattended
     holders.left -= formed.holders | formed.peers.keys()
     if s.me in formed.left_behind:
         holders.left.clear()
         holders.sole = False
-    older = {node for node, peer in formed.peers.items() if peer.protocol < KEEPER_SINCE}
-    unknown = formed.holders if older else formed.unattended
-    holders.keeperless = ((holders.keeperless | unknown) - formed.peers.keys()) | older
+    holders.named_unattended = (holders.named_unattended | formed.unattended) - formed.peers.keys()
 
 
 def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:

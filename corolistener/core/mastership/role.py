@@ -35,8 +35,8 @@ class Holders:
     """The members that hold duties or are elected, and the nodes outside the view that may have held duties."""
     unattended: set[NodeId] = field(default_factory=set)
     """The possible holders outside the view for which the master needs a proof, because a timeout is not enough."""
-    keeperless: set[NodeId] = field(default_factory=set)
-    """The nodes that may run a release without a keeper."""
+    named_unattended: set[NodeId] = field(default_factory=set)
+    """The nodes that a member's Hello has named as unattended, until they are in the view again."""
     left: set[NodeId] = field(default_factory=set)
     """The nodes outside the view that have reported, during this node's lease, that they hold nothing."""
     leased_since: Instant | None = None

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.health import Health
-from corolistener.core.model.levels import ALONE_SINCE, FIRST, QUARANTINE_SINCE, STAYING_SINCE
+from corolistener.core.model.levels import FIRST
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
@@ -166,8 +166,6 @@ def _last_recovery(hellos: dict[NodeId, Hello], doubtful: dict[NodeId, str]) -> 
 
 def _overruled(hellos: dict[NodeId, Hello], last: int) -> frozenset[NodeId]:
     """Return the nodes whose ledger is from before the last `recover --without` that a member knows (safety rule 30)."""
-    if any(hello.protocol < ALONE_SINCE for hello in hellos.values()):
-        return frozenset()  # all members must compute the same view
     return frozenset(node for node, hello in hellos.items() if hello.ledger != Version() and hello.ledger.recovery < last)
 
 
@@ -192,8 +190,7 @@ def _quarantined(
         if hello.disallowed or node in overruled or (node in behind and (hello.held_resources or hello.holding))
     }
     restarting = any(other not in hellos for node in current for other in hellos[node].pending)
-    awaits_master = restarting and all(hello.protocol >= QUARANTINE_SINCE for hello in hellos.values())
-    if shut_out >= set(hellos) and not awaits_master:
+    if shut_out >= set(hellos) and not restarting:
         shut_out -= set(current)
     return shut_out
 
@@ -222,8 +219,6 @@ def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[No
     two harmless causes. First, a restarted daemon has no epoch until it has received the vote counts. Second, the epoch can
     advance while a Hello is in flight.
     """
-    if any(hello.protocol < STAYING_SINCE for hello in hellos.values()):
-        return frozenset()  # all members must compute the same view
     views = [hellos[node].view for node in current]
     return frozenset(
         n for n, hello in hellos.items() if not hello.lease_expired and all(n in view for view in (hello.view, *views))

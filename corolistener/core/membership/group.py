@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.levels import FIRST, OLDEST_MEMBER, QUARANTINE_SINCE, REFUSES_SINCE
+from corolistener.core.model.levels import FIRST, OLDEST_MEMBER, REFUSES_SINCE
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
@@ -252,7 +252,7 @@ class Group:
 
     def _end_hopeless_quarantine(self) -> None:
         """End the quarantine if it includes all members, and no daemon is restarting that could readmit them."""
-        if self.pending and self.level >= QUARANTINE_SINCE:
+        if self.pending:
             return
         if self.peers and all(peer.disallowed for peer in self.peers.values()):
             self.peers = {node: replace(peer, disallowed=False) for node, peer in self.peers.items()}

@@ -23,7 +23,6 @@ from corolistener.core.membership.facts import (
 )
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.config import Cluster, NodeEntry
-from corolistener.core.model.levels import RESIGN_SINCE, STAYING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
 from corolistener.core.model.rows import Version
@@ -173,7 +172,7 @@ def _without(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
     """Return the nodes that are not in sync, by the newest trusted ledger in the view. An abstaining node may be one."""
     version, without = (Version(), ()) if s.replica.doubt else (s.replica.version, s.replica.without)
     for peer in s.group.peers.values():
-        if peer.protocol >= RESIGN_SINCE and not peer.doubt and peer.ledger > version:
+        if not peer.doubt and peer.ledger > version:
             version, without = peer.ledger, tuple(map(frozenset, peer.without))
     return without or ((frozenset({s.me}),) if s.replica.abstains else ())
 
@@ -358,21 +357,11 @@ def _hello(s: MembershipScope) -> Facts:
     members must receive a change at the same time (`out.hello`).
     """
     group = s.group
-    has_news = s.out.hello and not _awaits_epoch(s)
-    needs_round = s.me not in group.peers or has_news or old_daemons.needs_new_view(s)
+    needs_round = s.me not in group.peers or s.out.hello or old_daemons.needs_new_view(s)
     due = s.me not in group.said if group.open else needs_round
     if due and not s.standing.aside and group.sent != (group.ring, group.here):
         group.sent = (group.ring, group.here)
         yield HelloDue()
-
-
-def _awaits_epoch(s: MembershipScope) -> bool:
-    """Return True if this process gets its first epoch with the vote counts, and an old member would quarantine it before."""
-    if s.quorum.needed or not s.quorate:
-        return False
-    if s.standing.epoch != Epoch() or s.standing.lease_expired:
-        return False
-    return any(peer.protocol < STAYING_SINCE for peer in s.group.peers.values())
 
 
 def beat(s: MembershipScope, now: Instant) -> None:

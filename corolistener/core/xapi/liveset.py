@@ -3,7 +3,6 @@
 from typing import NamedTuple
 
 from corolistener.core.membership import presence
-from corolistener.core.model.levels import XAPI_SINCE
 from corolistener.core.model.view import Epoch
 from corolistener.core.model.xapi import HostEntry, HostStage, Liveset, PoolState, StateFile
 from corolistener.core.protocol.actions import Multicast
@@ -29,7 +28,7 @@ def report(s: XapiScope, now: Instant) -> None:
     """Send this host's report in each view, and after each change."""
     stack = s.xapi
     stack.reports = {node: each for node, each in stack.reports.items() if presence.here(s, node)}
-    heard = s.group.settled and s.me in s.group.peers and s.group.level >= XAPI_SINCE and s.role.farewell_at is None
+    heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
     if heard and stack.stored == stack.own and not _new(s, now, reports=False):
         told = _own_report(s, now)
         if stack.reported.changed(HostReportKey(report=told, epoch=s.group.epoch)):
