@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
-from corolistener.core.model.levels import MIRRORS_SINCE
 from corolistener.core.model.mirrors import WHOLE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import hold_text, mirror_text, render, vm_text
@@ -17,6 +16,7 @@ WITH_DATA = ("filling", "ready", "closing")
 """The stages in which both copies should be current."""
 MEETING = ("current", "behind", "unconfirmed")
 """The states in which the daemons connect two copies."""
+FIRST_LEVEL_WITH_MIRRORS = 8
 
 
 class Seen(NamedTuple):
@@ -390,7 +390,8 @@ def _step_failed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("mirror-old-member", WARNING)
 def _old_member(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers.get("mirrors") and answers["level"] is not None and answers["level"] < MIRRORS_SINCE:
+    """Report a member that knows no mirrors. Only a daemon up to 0.7.0 can have such a member."""
+    if answers.get("mirrors") and answers["level"] is not None and answers["level"] < FIRST_LEVEL_WITH_MIRRORS:
         old = names.listed(answers["held_back_by"])
         text = f"the release on {old} knows no mirrors: under such a master, the loss of a copy freezes the writes to the other"
         yield Fault(text, f"upgrade corolistener on {old}")

@@ -83,8 +83,6 @@ class Arrival:
             yield Wait(REPORT_MS, lambda: not incoming.awaited() or incoming.source_has_no_instance())
             if incoming.is_users():
                 yield Wait(READY_MS, incoming.source_is_ready)
-            if incoming.is_users() and not incoming.source_checks_job():
-                yield Wait(FRESH_MS)
             if not incoming.is_users():
                 return (yield from self._admit())
             job = incoming.job

@@ -238,16 +238,16 @@ class Tracker:
         if (outage := memory.outage) is not None:
             for name in sorted(name for name in outage.vms if name not in vms):
                 self.back(name, None, "forgotten")
-            if seen.serves is not False and not outage.vms:
-                self._over(outage, seen.serves is True)
+            if seen.serves and not outage.vms:
+                self._over(outage)
                 memory.outage = None
         if memory.network is not None and seen.complete and not self._harmful():
-            self._over(memory.network, True)
+            self._over(memory.network)
             memory.network = None
 
-    def _over(self, incident: Open, certain: bool) -> None:
+    def _over(self, incident: Open) -> None:
         facts = {"epoch": self._seen.epoch, "master": self._seen.master or 0, "ms": self._now() - incident.began}
-        self._say("incident-over", incident=incident.last, certain=certain, **facts)
+        self._say("incident-over", incident=incident.last, certain=True, **facts)
         self._ended(incident)
 
     def _say(self, code: str, **fields: object) -> None:

@@ -29,8 +29,6 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
     before = follower.find()
     wanted = _wanted(args)
     follower.ask("create", own_id, dry_run=True, **wanted)
-    if args.snapshots and follower.has_older_member:  # an older daemon ignores the argument
-        raise RequestRefused("refused", "--snapshots needs this release on all nodes: upgrade them, and restart their daemons")
     finished = before is not None and before["stage"] == "ready"
     if args.source and not finished:
         _examine(args)
@@ -114,9 +112,6 @@ def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, 
         follower.ask("filled", mirror["id"])
         follower.stored(lambda found: found["stage"] != "filling")
         _await_device(follower, mirror["id"])
-    elif begun_here and args.snapshots and follower.has_older_member:
-        remedy = f"run `corolistener mirror remove {follower.name}`, and upgrade all nodes"
-        raise RequestRefused("failed", f"an older master has finished {follower.name} without its image; {remedy}")
     ready = f"{mirror['path']} is ready on {follower.called(follower.me)}"
     if untouched:
         line = f"{ready}: it existed already, and nothing was written"

@@ -7,7 +7,6 @@ from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.cli.common import waiting
 from corolistener.cli.common.parser import nearest
 from corolistener.client import Client
-from corolistener.core.model.levels import UPKEEP_SINCE
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
 from corolistener.text import mirror_text, vm_text
@@ -48,11 +47,6 @@ class Follower:
     @property
     def has_waited(self) -> bool:
         return self._ends is not None
-
-    @property
-    def has_older_member(self) -> bool:
-        """Return whether the master may know no upkeep."""
-        return (self.status["level"] or UPKEEP_SINCE) < UPKEEP_SINCE
 
     def called(self, node: int) -> str:
         return vm_text.called(self.names, node)

@@ -29,7 +29,7 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
     if failed or held_up:
         follower.ask("repair", before["id"])
         follower.stored(lambda found: _are_renewed(found, failed))
-    if held_up and not follower.has_older_member:
+    if held_up:
         follower.stored(lambda found: not _is_held_up_as(found, before))
     return _await_current(args, follower, before)
 

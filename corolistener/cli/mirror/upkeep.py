@@ -54,8 +54,6 @@ def _await_scrub(follower: Follower, before: MirroredDisk) -> MirroredDisk:
         scrub = mirror["scrub"]
         if scrub["state"] == "idle":
             break
-        if follower.lasts("older", follower.has_older_member):
-            raise RequestRefused("failed", f"the scrub of {follower.name} waits until all nodes are upgraded")
         if scrub["state"] == "wanted":
             follower.show(f"{follower.name} waits for the scrub of another mirror")
         else:

@@ -6,7 +6,6 @@ from dataclasses import replace
 from corolistener.core.mirrors import knowledge
 from corolistener.core.mirrors.rules import Facts
 from corolistener.core.mirrors.scope import MirrorsScope, Scrubbing, Tending
-from corolistener.core.model.levels import UPKEEP_SINCE
 from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorStage
 from corolistener.core.model.upkeep import SLICE, ScrubStage
 from corolistener.core.protocol.log_codes import NoteCode
@@ -46,7 +45,7 @@ def verifier(row: Mirror) -> NodeId:
 
 def steps(s: MirrorsScope, f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     """Yield the checks that are due."""
-    if s.group.level < UPKEEP_SINCE or not f.made:
+    if not s.group.has_view or not f.made:
         return
     if _will_feed_blank_copy(s, f) and (tending.source is None or not tending.source.done):
         yield MirrorStep.READ

@@ -9,7 +9,6 @@ from corolistener.core.mirrors import knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import MIRRORS_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
@@ -137,7 +136,7 @@ def _granted(s: MirrorsScope, row: Mirror) -> Mirror | None:
 def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a member is primary with a good copy, or is about to say whether it is."""
     if node in s.group.peers and node not in s.mirrors.reports:
-        return s.group.peers[node].protocol >= MIRRORS_SINCE
+        return True
     report = knowledge.report_of(s, row, node)
     if report is None:
         return _may_receive_guest(s, row, node)

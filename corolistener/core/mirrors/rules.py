@@ -32,7 +32,6 @@ class Facts:
     - `other_here`: that host is a member, or its daemon restarts.
     - `other_owns`: the ledger lets that host be primary.
     - `other_apart`: an operator has taken the other copy offline, or its resyncs pause.
-    - `sources_read`: the members read the source of a rebuild first.
     """
 
     me: NodeId
@@ -44,7 +43,6 @@ class Facts:
     other_here: bool
     other_owns: bool
     other_apart: bool = False
-    sources_read: bool = False
 
     @property
     def made(self) -> bool:
@@ -217,7 +215,7 @@ def has_lost_source(f: Facts) -> bool:
 
 def has_readable_source(f: Facts) -> bool:
     """Return whether a blank copy can be rebuilt. A read error in the resync would take the source away from its guest."""
-    if f.row.stage is MirrorStage.CREATING or not f.sources_read:
+    if f.row.stage is MirrorStage.CREATING:
         return True
     check = None if f.other is None else f.other.source
     return check is not None and check.serial == f.row.side(f.me).serial and check.done and not check.unreadable

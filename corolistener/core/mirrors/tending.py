@@ -9,7 +9,6 @@ from corolistener.core.mirrors import checking, knowledge, pausing, rules
 from corolistener.core.mirrors.rules import Facts, MirrorClaim
 from corolistener.core.mirrors.scope import MirrorsScope, StepAttempt, Tending
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.levels import MIRRORS_SINCE, UPKEEP_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.mirrors import ATTACHED, CopyState, Disk, Link, Mirror, MirrorStage
 from corolistener.core.model.rows import NO_NODE
@@ -74,7 +73,6 @@ def facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
         other_here=presence.here(s, other),
         other_owns=other in knowledge.owners(s, row),
         other_apart=knowledge.upkeep_of(s, row).offline == other or tending.breaks.until is not None,
-        sources_read=s.group.level >= UPKEEP_SINCE,
     )
 
 
@@ -331,8 +329,7 @@ def deadline(s: MirrorsScope) -> list[Instant | None]:
 def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
     """A new device is diskless until its attach has ended. That is no failure of the disk."""
     attaching = tending.is_doing(MirrorStep.ATTACH) and f.copy.disk is Disk.DISKLESS and not f.copy.primary
-    unknown = () if s.group.level >= UPKEEP_SINCE else checking.STEPS  # an older member could not decode the report
-    failed = next((step for step, each in tending.attempts.items() if each.why and step not in unknown), None)
+    failed = next((step for step, each in tending.attempts.items() if each.why), None)
     return CopyReport(
         state=replace(f.copy, disk=Disk.UNKNOWN) if attaching else f.copy,
         stand=rules.stand(f) if knowledge.is_sure(s, f.row) else Stand.NONE,
@@ -349,8 +346,8 @@ def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyRepo
 
 
 def _say(s: MirrorsScope, report: MirrorReport) -> None:
-    """Send the report if it has changed. Beside an older member, only hosts of mirrors do."""
-    awaited = bool(mine(s)) or (report.host is not None and s.group.level >= MIRRORS_SINCE)
+    """Send the report if it has changed."""
+    awaited = bool(mine(s)) or report.host is not None
     if awaited and s.group.settled and s.me in s.group.peers and report != s.mirrors.told:
         s.mirrors.told = report
         s.out.do(Multicast(report))

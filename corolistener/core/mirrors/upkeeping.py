@@ -7,7 +7,6 @@ from corolistener.core.mirrors import checking, knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import upkeep
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import UPKEEP_SINCE
 from corolistener.core.model.mirrors import Mirror, MirrorStage
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.model.upkeep import ScrubStage, Upkeep
@@ -67,8 +66,6 @@ def _ended(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
 
 def _obstacle(s: MirrorsScope, row: Mirror) -> str:
     """Return why a scrub cannot go on, or ''. It must not wait, because the other mirrors wait for it."""
-    if s.group.level < UPKEEP_SINCE:
-        return "a member had an older release"
     if row.sole or not all(presence.here(s, node) for node in row.hosts):
         return "one copy was not current"
     return "the mirror was growing" if knowledge.grows(s, row) else ""
@@ -76,8 +73,6 @@ def _obstacle(s: MirrorsScope, row: Mirror) -> str:
 
 def _scheduled(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
     """The first scrub comes a whole period later. A day in the future is that of a wrong clock."""
-    if s.group.level < UPKEEP_SINCE:
-        return None
     day = today(s, row)
     if s.config.vms.verify_days and day and row.stage is MirrorStage.READY and not 0 < found.day <= day:
         return replace(found, day=day)
@@ -86,7 +81,7 @@ def _scheduled(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
 
 def _begun(s: MirrorsScope) -> Upkeep | None:
     """An operator's order comes first, and then the mirror that has waited longest."""
-    if s.group.level < UPKEEP_SINCE or any(each.scrub is ScrubStage.RUNNING for each in s.mirrors.upkeep.values()):
+    if any(each.scrub is ScrubStage.RUNNING for each in s.mirrors.upkeep.values()):
         return None
     due = [knowledge.upkeep_of(s, row) for row in s.mirrors.rows.values() if _is_due(s, row)]
     first = min(due, key=lambda each: (each.scrub is not ScrubStage.WANTED, each.day), default=None)

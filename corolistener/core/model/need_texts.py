@@ -14,7 +14,7 @@ from corolistener.core.model.vm_later import Losses, Need, Needs
 from corolistener.ids import VmName
 
 COPIES = "corolistener 0.4.0 or later"
-"""Stands for `Needs.copied`. A member that cannot put a copy in place lacks it."""
+"""Stands for `Needs.copied`. Every member meets this need."""
 _TIE = "its"
 _VOLUME = "volume "
 _MIRROR = "mirror "

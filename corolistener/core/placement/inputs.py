@@ -11,7 +11,6 @@ from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import need_texts, needs
-from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
@@ -36,7 +35,7 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
         able = able and not paths.lost_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
             taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
-            taken |= _too_old(peer.protocol) | knowledge.lacks(s, node)
+            taken |= knowledge.lacks(s, node)
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
                 capacity = replace(
@@ -44,11 +43,6 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
                 )
             found.append(capacity)
     return found
-
-
-def _too_old(protocol: int) -> frozenset[str]:
-    """Return the needs that a member of this level does not meet, and does not know."""
-    return frozenset({need_texts.COPIES}) if protocol < COPIES_SINCE else NONE
 
 
 def _unwritable(s: MirrorsScope) -> Collection[NodeId]:
@@ -163,7 +157,7 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
         return ""
     if report.unmanaged:
         return f"it is not managed any more: {report.unmanaged}"
-    if report.pause == Pause.USER.value and (why := paused.obstacle(row.vm, s.group.level, s.config.vms.migration.latched)):
+    if report.pause == Pause.USER.value and (why := paused.obstacle(row.vm, s.config.vms.migration.latched)):
         return f"its user has suspended it, and {why}; `{commands.about_vm('start', row.vm.name)}` resumes it"
     if others := knowledge.sharers(s, row.vm):
         return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"

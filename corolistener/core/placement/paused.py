@@ -1,15 +1,12 @@
 """Which paused VMs can migrate live. Such a VM arrives paused, and stays so."""
 
 from corolistener.core.model import needs
-from corolistener.core.model.levels import MOVES_SINCE
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
 
-def obstacle(vm: Vm, level: int, latched: bool) -> str:
+def obstacle(vm: Vm, latched: bool) -> str:
     """Return why a VM that its user has paused cannot migrate, or ''. `latched`: the hypervisor has the latch."""
-    if level < MOVES_SINCE:
-        return "a member runs an older version"
     if not latched:
         return "this hypervisor migrates only running VMs"
     if needs.VARIABLES in needs.state_of(vm):

@@ -2,7 +2,6 @@
 
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.model.levels import CEPH_SINCE, STORAGE_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId
@@ -26,14 +25,12 @@ def stranded(s: LedgerScope, node: NodeId) -> list[Placed]:
 
 
 def reaching(s: LedgerScope, storage: str) -> list[NodeId]:
-    """Return the members that report that they reach a storage. An earlier release would report that during a hang too."""
-    since = CEPH_SINCE if storage.startswith("rbd") else STORAGE_SINCE
+    """Return the members that report that they reach a storage."""
     peers = ((node, s.group.peers[node]) for node in s.group.present)
     return [
         node
         for node, peer in peers
-        if peer.protocol >= since
-        and peer.capacity is not None
+        if peer.capacity is not None
         and storage in peer.capacity.storages
         and all(each.storage != storage for each in peer.health.storages)
     ]

@@ -14,9 +14,8 @@ from corolistener.core.ledger import adopted, member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
-from corolistener.core.model import needs, origin, preferences
+from corolistener.core.model import needs, origin
 from corolistener.core.model.config import NodeEntry, called
-from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -160,17 +159,7 @@ def _member(draft: Draft, node: NodeId, peer: Peer) -> None:
         _stored(draft, node)
 
 
-def _completed(draft: Draft, node: NodeId, report: Report) -> Report:
-    """Return the report, with the row's preferences if the node is too old to read them from the definition."""
-    row = draft.row_of(report.vm) if draft.s.group.peers[node].protocol < VOLUNTARY_SINCE else None
-    if row is None or not report.vm.later:  # without extension fields, a report changes none (`needs.updated`)
-        return report
-    scores, failback = preferences.of(row.vm)
-    return replace(report, vm=replace(report.vm, later=preferences.stamped(report.vm.later, scores.items(), failback)))
-
-
 def _read(draft: Draft, node: NodeId, report: Report) -> None:
-    report = _completed(draft, node, report)
     row, name = draft.row_of(report.vm), report.vm.name
     if name in draft.forgotten:
         return
@@ -208,7 +197,6 @@ def _on_brought(draft: Draft, row: Placed, node: NodeId, report: Report) -> None
 
 def _edited(draft: Draft, node: NodeId, report: Report) -> None:
     """Record the definition of a VM that has no instance. A user may have changed, renamed or released the VM."""
-    report = _completed(draft, node, report)
     row = draft.row_of(report.vm)
     if row is None or (vm := _as_edited(row, node, report)) is None:
         return

@@ -9,7 +9,6 @@ from corolistener.core.membership.facts import NodesLost
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.view import Epoch
 from corolistener.core.placement import storage
@@ -83,9 +82,8 @@ def opens_at(s: RecoveryScope) -> Instant:
 def obstacle(s: RecoveryScope) -> str:
     """Return why no voluntary move may begin now, or ''. The hold-off and a panic are not part of the answer."""
     ledger, group = s.replica.ledger, s.group
-    if group.level < VOLUNTARY_SINCE:
-        return "some members run an earlier release"
-    if not group.settled or group.pending or any(group.peers[node].disallowed for node in group.present):
+    quarantined = any(group.peers[node].disallowed for node in group.present)
+    if not group.has_view or not group.settled or group.pending or quarantined:
         return "the members are changing"
     for node in group.present:
         if node in ledger.maintenance and ledger.maintenance[node].incarnation:

@@ -11,8 +11,7 @@ from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model import needs, origin
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
-from corolistener.core.model.levels import DRIFT_SINCE
-from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.model.ties import Tie
 from corolistener.core.recovery import adoption
 from corolistener.core.recovery.scope import RecoveryScope
@@ -21,8 +20,6 @@ from corolistener.ids import Instant, NodeId
 
 def next_rows(s: RecoveryScope, now: Instant) -> Rows:
     """Return the change that ties or frees VMs. It must precede every decision that starts a VM."""
-    if s.config.protocol < DRIFT_SINCE:
-        return EMPTY
     ledger = s.replica.ledger
     drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.here(s, node)}
     heard = {node for node in drifts if holds.is_held(s, node, now)}

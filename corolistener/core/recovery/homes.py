@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from corolistener.core.model import preferences
 from corolistener.core.model.later import changed
-from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.preferences import Marks
 from corolistener.core.model.rows import Placed
 from corolistener.core.recovery.scope import RecoveryScope
@@ -29,7 +28,7 @@ def displaced(s: RecoveryScope, row: Placed) -> Placed:
     closed = s.replica.ledger.maintenance.get(row.node)
     planned = closed is not None and (closed.drained or bool(closed.incarnation)) and STAY not in closed.later
     home = marks.home if marks.home != row.node else NodeId(0)
-    if not home and planned and s.config.vms.voluntary.returns and s.group.level >= VOLUNTARY_SINCE:
+    if not home and planned and s.config.vms.voluntary.returns:
         home = row.node
     return marked(row, Marks(home, marks.held and bool(home)))
 
@@ -39,7 +38,7 @@ def ordered(s: RecoveryScope, row: Placed) -> Placed:
     scores, failback = preferences.of(row.vm)
     second_best = failback and scores.get(row.to or row.node, 0) < max(scores.values(), default=0)
     held = second_best or s.config.vms.voluntary.balance == "memory"
-    return marked(row, Marks(held=held and s.group.level >= VOLUNTARY_SINCE))
+    return marked(row, Marks(held=held))
 
 
 def away_from(s: RecoveryScope, node: NodeId) -> list[Placed]:

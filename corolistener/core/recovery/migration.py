@@ -14,7 +14,6 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
-from corolistener.core.model.levels import MOVES_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
@@ -160,7 +159,7 @@ def _unresumed(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -
 
 def _is_users_again(s: RecoveryScope, row: Placed, there: Report) -> bool:
     """Return whether a job keeps the instance paused after a user's migration has succeeded, such as a snapshot."""
-    if not moves.job_of(row) or there.pause not in PASSING or s.group.level < MOVES_SINCE:
+    if not moves.job_of(row) or there.pause not in PASSING:
         return False
     return member_reports.has_handed_over(s, row)
 

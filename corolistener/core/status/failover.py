@@ -21,7 +21,6 @@ from corolistener.core.membership.verdict import Absence, Members, Need, NeedsOp
 from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
-from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
 from corolistener.core.model.vm import Vm
 from corolistener.core.status import findings
 from corolistener.core.status.database import database_of
@@ -46,7 +45,6 @@ class Lack(Enum):
     ARBITER = "no-arbiter"
     LEDGER = "no-ledger"
     STATE_DISK = "state-disk"
-    LEVEL = "old-release"
     SYNC = "not-in-sync"
     LINK = "link-dead"
     AGENT = "no-agent"
@@ -57,7 +55,6 @@ class Lack(Enum):
     MASTER = "no-master"
     STREAM = "not-streaming"
     LOCKS = "image-locks"
-    CONSOLE = "old-console"
     DEFINITION = "no-definition"
     FINDING = "finding"
     HOLD = "hold-ends"
@@ -125,7 +122,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
         peer = s.group.peers[node]
-        alone = peer.protocol >= ALONE_SINCE, sync.listed(s, node, peer.boot)
+        alone = sync.listed(s, node, peer.boot)
         counted = *(node in each for each in sets), *(each.get(node) for each in votes)
         kinds[sure[node], _needs_proof(s, node, any_time=True), alone, counted].append(node)
     return list(kinds.values())
@@ -261,8 +258,6 @@ def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Ga
             return _gap(Lack.STATE_DISK, rest.intersection(state_disk.unwritable(s)))
         case Need.INCOMPLETE:
             return _gap(Lack.LEDGER)
-        case Need.OUTDATED if old := [node for node in s.group.present if s.group.peers[node].protocol < ALONE_SINCE]:
-            return _gap(Lack.LEVEL, old)
         case Need.OUTDATED:
             return _gap(Lack.SYNC, _behind(s, rest))
         case Need.LINK_DEAD:
@@ -274,23 +269,20 @@ def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Ga
 
 
 def unanswered(s: StatusScope) -> frozenset[NodeId]:
-    """Return the members that have not yet examined what the VMs need. At level 1, their reports are not kept up to date."""
+    """Return the members that have not yet examined what the VMs need."""
     vms = [row.vm for row in s.replica.ledger.placements.values()]
     examined = ("", needs.id_of(needs.of_all(vms)))
     tried = ("", needs.id_of_definitions(vms))
-    members = s.group.present if s.group.level >= UNABLE_SINCE else ()
-    reports = {node: s.group.peers[node].health for node in members}
+    reports = {node: s.group.peers[node].health for node in s.group.present}
     return frozenset(node for node, report in reports.items() if report.examined not in examined or report.tried not in tried)
 
 
 def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent: Set[NodeId]) -> list[Gap]:
     """Return why these VMs might not start although the planner gives them to these members. `silent`: `unanswered`."""
-    found, config, peers = [], s.config.vms, s.group.peers
+    found = []
+    config = s.config.vms
     if not config.releases and any(config.locked_ms(vm.storages) == UNTIL_BOOT for vm in vms):
         found.append(_gap(Lack.LOCKS))
-    old = [node for node in targets if peers[node].protocol < CONSOLES_SINCE]
-    if old and any(needs.loses(vm).consoles for vm in vms):
-        found.append(_gap(Lack.CONSOLE, old))
     if lacking := _without_definition(s, vms):
         found.append(_gap(Lack.DEFINITION, lacking))
     if targets & silent and any(map(needs.needs_of, vms)):
@@ -301,7 +293,7 @@ def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent
 def _without_definition(s: StatusScope, vms: Collection[Vm]) -> list[NodeId]:
     """Return the members that lack a definition of these VMs.
 
-    Any member counts: it asks in vain only if the targets lack the file too, which an earlier release does not report.
+    Any member counts: it asks in vain only if the targets lack the file too.
     """
     names = {vm.name for vm in vms}
     return [node for node in s.group.present if not names.isdisjoint(s.group.peers[node].inventory.requested)]
@@ -338,7 +330,7 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
 def _behind(s: StatusScope, rest: frozenset[NodeId]) -> list[NodeId]:
     """Return the members that could not know whether the lost nodes have gone on alone (core/ledger/sync)."""
     peers = s.group.peers
-    return [node for node in rest if peers[node].protocol < ALONE_SINCE or not sync.listed(s, node, peers[node].boot)]
+    return [node for node in rest if not sync.listed(s, node, peers[node].boot)]
 
 
 def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
@@ -352,7 +344,7 @@ def _elected(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
     """Return the result of an election. A member whose state disk has failed reports itself as unable only some time later."""
     fit = _fit(s)
     standing = (each for each in mastership.candidates(s) if each.id in rest)
-    standing = (each if each.id in fit else replace(each, unable=s.group.level >= UNABLE_SINCE) for each in standing)
+    standing = (each if each.id in fit else replace(each, unable=True) for each in standing)
     return election.elect(standing, s.in_force.file, mastership.with_database(s))
 
 

@@ -7,7 +7,6 @@ from corolistener.core.hold.shown import held_nodes
 from corolistener.core.mastership import database_hosts, health
 from corolistener.core.mastership.duties import DutyName
 from corolistener.core.model.health import Condition, DutyHealth
-from corolistener.core.model.levels import WATCHING_SINCE
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.view import Epoch
@@ -48,7 +47,7 @@ class Situation:
     - `unattended`: the nodes of the ring that are no members. `held`: those whose keepers hold.
     - `complete`: True if the view is formed, and no member's daemon is restarting.
     - `duties`: the duties that a master must fulfil for the manager to serve.
-    - `serves`: True if the master fulfils them; None if the master's release does not report that.
+    - `serves`: True if the master fulfils them.
     - `unchecked_since`: when this master took its last duty, if a hook cannot confirm that the duty works.
     - `failures`: what the members report. All members learn of a change at the same position in the message order.
     - `unable`: the members that cannot be master, each with the reason.
@@ -64,7 +63,7 @@ class Situation:
     complete: bool = False
     master: NodeId | None = None
     duties: tuple[str, ...] = ()
-    serves: bool | None = False
+    serves: bool = False
     unchecked_since: Instant | None = None
     failures: tuple[Failure, ...] = ()
     unable: tuple[tuple[NodeId, str], ...] = ()
@@ -99,13 +98,11 @@ def _duties(s: StatusScope) -> tuple[str, ...]:
     return (*own, DATABASE) if database_hosts.known(s) and DATABASE not in own else own
 
 
-def _serves(s: StatusScope, has_duties: bool) -> bool | None:
+def _serves(s: StatusScope, has_duties: bool) -> bool:
     master = s.elected.master
     if master is None or master not in s.group.peers or (master == s.me and not s.role.acting):
         return False
     sender, report = (s.me, s.duties.report) if master == s.me else s.duties.heard
-    if master != s.me and s.group.peers[master].protocol < WATCHING_SINCE:
-        return None
     if master != s.me and has_duties and (sender != master or not report or s.group.peers[master].health.failed):
         return False
     return _all_work(s, report)

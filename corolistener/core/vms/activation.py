@@ -16,7 +16,6 @@ from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.levels import VOLUMES_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.needs import volumes_of
 from corolistener.core.model.rows import Placed
@@ -66,8 +65,8 @@ def blockers(s: VmsScope, row: Placed) -> Iterator[Blocker]:
 
 
 def _shared(s: VmsScope) -> bool:
-    """Return whether the members exchange reports. Beside an older release, each node only minds its own volumes."""
-    return s.config.vms.activation and s.group.level >= VOLUMES_SINCE
+    """Return whether the members exchange reports. Without a view, this node only minds its own volumes."""
+    return s.config.vms.activation and s.group.has_view
 
 
 def stalled(s: VmsScope, row: Placed) -> bool:

@@ -6,7 +6,7 @@ The hypervisors transfer a VM without the daemons. It can arrive late, on a node
 from collections.abc import Set
 
 from corolistener.core.ledger import member_reports
-from corolistener.core.model.levels import PAUSED_SINCE, UNLATCHED_SINCE
+from corolistener.core.model.levels import UNLATCHED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
@@ -17,12 +17,6 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
 CAUGHT_UP_MS = 50
-
-
-def paused(s: VmsScope, row: Placed) -> bool:
-    """Return whether to migrate the VM paused. A target with an older version would never resume it."""
-    peer = s.group.peers.get(row.to)
-    return peer is None or peer.protocol >= PAUSED_SINCE
 
 
 def target_can_wait(s: VmsScope, row: Placed) -> bool:

@@ -24,7 +24,7 @@ from corolistener.core.model.reports import UNKNOWN_JOB, Inventory, Pause, Repor
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import MIGRATED_BEFORE, MigratedAway, ObservedInstance, Outcome
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import arrivals, latches, written
+from corolistener.core.vms import latches, written
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.parts.failures import Stop
 from corolistener.core.vms.scope import VmsScope
@@ -131,7 +131,7 @@ def _is_beside_move(s: VmsScope, instance: Instance, row: Placed) -> bool:
         return False
     if moves.job_of(row):
         return job.id != moves.job_of(row)
-    return not job.paused and arrivals.paused(s, row)
+    return not job.paused
 
 
 def _is_sending(s: VmsScope, name: VmName) -> bool:

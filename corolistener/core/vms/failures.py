@@ -148,7 +148,7 @@ def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
     if user_moves.is_over(instance, row) or user_moves.has_lost_target(s, row):
         return _dropped(instance, row) or "it was interrupted"
-    able = instance.rests and not paused.obstacle(row.vm, s.group.level, s.config.vms.migration.latched)
+    able = instance.rests and s.group.has_view and not paused.obstacle(row.vm, s.config.vms.migration.latched)
     if instance.state is VmState.SUSPENDED and not able:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}
         why = reasons.get(instance.pause.cause, "")

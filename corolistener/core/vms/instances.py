@@ -59,8 +59,6 @@ class Instances:
     """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
     emigrations: dict[VmName, Emigration] = field(default_factory=dict)
     """The last migration of each VM that the cluster has not followed (core/vms/emigration)."""
-    reverted_before: set[VmName] = field(default_factory=set)
-    """The unlabelled instances whose revert is older than this process. Only their VM's origin shows if they are current."""
     stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)
     """The UUID and generation of the VMs that are off here since their user stopped them (failures._follow_stop)."""
     forced: dict[VmName, int] = field(default_factory=dict)

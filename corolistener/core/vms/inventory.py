@@ -11,7 +11,6 @@ from typing import NamedTuple
 from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import addresses
-from corolistener.core.model.levels import CHANGES_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import (
     MISSED,
@@ -121,7 +120,7 @@ def deadline(s: VmsScope) -> list[Instant]:
 def send(s: VmsScope, said: Inventory) -> None:
     """Send this node's new inventory, as a change if possible."""
     instances, told = s.instances, s.instances.told
-    if len(said.instances) > WHOLE_MOST and s.group.level >= CHANGES_SINCE:
+    if len(said.instances) > WHOLE_MOST:
         instances.numbered += 1
         said = replace(said, number=instances.numbered)
     instances.told = said

@@ -8,7 +8,6 @@ from enum import Enum
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, SourceMemory, VmState
 from corolistener.core.model.rows import Placed
@@ -21,7 +20,7 @@ class Source(Enum):
     KEPT = "kept"
     """The migration has failed. The guest runs, or QEMU has not completed the migration."""
     SENT = "sent"
-    """The migration has failed, and the suspended instance may have sent all. An older member reports no more than that."""
+    """The migration has failed, and the suspended instance may have sent all."""
     GONE = "gone"
     """The node has no instance, or is proven off."""
 
@@ -87,8 +86,8 @@ def destination_of(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) ->
 
 
 def has_never_run(s: LedgerScope, row: Placed) -> bool:
-    """Return whether the target vouches for that. Below PAUSED_SINCE, the guest may have run there by itself."""
-    if not row.live or row.to not in s.group.present or s.group.level < PAUSED_SINCE:
+    """Return whether the target vouches for that."""
+    if not row.live or row.to not in s.group.present:
         return False
     return row.vm.name in s.group.peers[row.to].inventory.unresumed
 

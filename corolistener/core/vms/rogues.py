@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
 from corolistener.core.model import origin
-from corolistener.core.model.levels import REVERTS_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
@@ -140,8 +139,6 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
     """
     if unheard(s, instance, row):
         return row.generation if row is not None else 1
-    if instance.vm.name in s.instances.reverted_before and s.group.has_older(REVERTS_SINCE):
-        return 0
     if row is None or row.frozen or row.generation != instance.fresh:
         return 0
     here = row.node == s.me or (row.to == s.me and bool(moves.job_of(row)))
@@ -154,12 +151,9 @@ def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
     Later reports must not renew that, because another node may have run the VM meanwhile.
     """
     if not observed.reverted or (row := s.replica.ledger.row_of(observed.vm)) is None:
-        s.instances.reverted_before.discard(observed.vm.name)
         return
-    if not s.instances.met:
-        s.instances.reverted_before.add(observed.vm.name)
-        if origin.is_elsewhere(row.vm, s.me):
-            return  # the revert may be older than the VM's run on that node
+    if not s.instances.met and origin.is_elsewhere(row.vm, s.me):
+        return  # the revert may be older than the VM's run on that node
     instance = s.instances.vms.setdefault(observed.vm.name, Instance(observed.vm))
     if instance.generation or instance.state is not VmState.SUSPENDED:
         instance.fresh = row.generation

@@ -2,7 +2,6 @@
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
-from corolistener.core.model.levels import MOVES_SINCE, USER_MOVES_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import OutgoingJob, Pause, Report, SourceMemory, VmState
 from corolistener.core.model.rows import Placed
@@ -128,8 +127,8 @@ class Incoming:
         row = self.row
         if not s.config.vms.migration.watched:
             return "the cluster follows only the migrations of QEMU"
-        if s.group.level < USER_MOVES_SINCE:
-            return "a member runs an older version of corolistener, which cannot follow a migration"
+        if not s.group.has_view:
+            return "this node is not a member of the cluster now"
         if row is not None and row.vm.name != self.name:
             return "the cluster cannot follow a migration with --dname"
         if row is not None and row.generation != self._generation:
@@ -169,10 +168,6 @@ class Incoming:
         """Return False while the source reports the failure of its last move. It would take that for the next one's."""
         source = self._source
         return source is None or not source.stuck or self._delays_resume()
-
-    def source_checks_job(self) -> bool:
-        """Return whether the source asks libvirt before its consent. An older one may consent to a job that has just ended."""
-        return self._s.group.level >= MOVES_SINCE
 
     def has_failed(self, job: str) -> bool:
         """Return whether it is useless to wait for the move with this job."""

@@ -160,7 +160,7 @@ def _is_starting(row: Placed, instance: Instance) -> bool:
 
 
 def _is_copy_due(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> bool:
-    if not custody.changed or now < custody.pace.next_at or standing.earlier_release(s) or are_elsewhere(row.vm, s.me):
+    if not custody.changed or now < custody.pace.next_at or are_elsewhere(row.vm, s.me):
         return False
     if standing.has_only_leftovers(s, custody, row):
         return False

@@ -2,7 +2,6 @@
 
 from typing import NamedTuple
 
-from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.migration.belongings import CopyOffer, copy_of
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import FetchCopy
@@ -61,7 +60,7 @@ def _wanted(s: VmsScope) -> dict[Key, NodeId]:
 
 def _sources(s: VmsScope, first: NodeId) -> tuple[NodeId, ...]:
     peers = s.group.peers
-    able = (node for node in s.group.present if peers[node].hypervisor and peers[node].protocol >= COPIES_SINCE)
+    able = (node for node in s.group.present if peers[node].hypervisor)
     return tuple(sorted((node for node in able if node != s.me), key=lambda node: node != first))
 
 

@@ -3,9 +3,7 @@
 from dataclasses import replace
 from typing import NamedTuple
 
-from corolistener.core.membership import presence
 from corolistener.core.model import needs, origin
-from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.migration.belongings import Copies, CopyOffer, are_elsewhere, copy_of
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed
@@ -17,12 +15,6 @@ from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.local_state import Custody
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
-
-
-def earlier_release(s: VmsScope) -> str:
-    """Return why this view makes no copies, or ''."""
-    older = [node for node, peer in s.group.peers.items() if peer.protocol < COPIES_SINCE]
-    return f"{presence.called(s, min(older))} runs an earlier release" if older else ""
 
 
 def outdated(s: VmsScope, custody: Custody, row: Placed) -> bool:
@@ -40,21 +32,14 @@ def is_known_here(s: VmsScope, custody: Custody, row: Placed) -> bool:
 def wanted(s: VmsScope, custody: Custody, row: Placed) -> Copy | None:
     """Return the copy that the ledger should name; None if this node has no claim."""
     copy = copy_of(row.vm)
-    if earlier_release(s):
-        return None
     if copy is not None and copy.node != s.me:
         return Copy(copy.sha256, s.me) if custody.records else None
     return custody.newest
 
 
-def _trouble(s: VmsScope, custody: Custody) -> str:
-    """Return why no copies of the VM are recorded, or ''."""
-    return earlier_release(s) or custody.failure
-
-
-def _tie(s: VmsScope, custody: Custody) -> str:
+def _tie(custody: Custody) -> str:
     """Return why the copy may be much older than the VM's files, or ''."""
-    return _trouble(s, custody) or ("the guest changes it too often" if custody.pace.restless else "")
+    return custody.failure or ("the guest changes it too often" if custody.pace.restless else "")
 
 
 def _is_saved(custody: Custody) -> bool:
@@ -69,7 +54,7 @@ def permits(s: VmsScope, instance: Instance, operation: Operation, row: Placed |
     if row is None or (custody := s.belongings.custodies.get(row.vm.name)) is None:
         return True
     if operation is Operation.MIGRATE:
-        return custody.saved or bool(_trouble(s, custody))
+        return custody.saved or bool(custody.failure)
     if operation is not Operation.START or custody.files or copy_of(row.vm) is None:
         return True
     if custody.failure:
@@ -81,7 +66,7 @@ def permits(s: VmsScope, instance: Instance, operation: Operation, row: Placed |
 def why_uncopied(s: VmsScope, row: Placed) -> str:
     """Return why no copies of a VM's belongings are recorded, or ''."""
     custody = s.belongings.custodies.get(row.vm.name)
-    return "" if custody is None else _trouble(s, custody)
+    return "" if custody is None else custody.failure
 
 
 def migrating_copy(row: Placed) -> str:
@@ -100,7 +85,7 @@ def obstacle(s: VmsScope, row: Placed) -> str:
 
 def unfinished(s: VmsScope) -> bool:
     """Return whether a leaving node must stay, because the last state of a VM is not copied yet."""
-    active = any(each.active and not _trouble(s, each) for each in s.belongings.custodies.values())
+    active = any(each.active and not each.failure for each in s.belongings.custodies.values())
     return active or bool(s.belongings.report.unsaved)
 
 
@@ -121,13 +106,13 @@ def described(s: VmsScope, report: Report) -> Report:
     """Return the report about a VM, with whether the copy frees it from this node."""
     row = s.replica.ledger.row_of(report.vm)
     custody = None if row is None else s.belongings.custodies.get(row.vm.name)
-    if custody is None or _trouble(s, custody):
+    if custody is None or custody.failure:
         snapshots = s.belongings.snapshots.get(report.vm.name)
         if snapshots and not report.unmanaged and report.state is not None:
             report = replace(report, immovable=snapshots)
     if row is None or not report.vm.later:
         return report
-    why = "" if custody is None else _tie(s, custody)
+    why = "" if custody is None else _tie(custody)
     was_copied = needs.is_copied(row.vm) and not report.brought
     copied = was_copied or (custody is not None and custody.saved)
     vm = needs.with_state(report.vm, copied and not why, why)
@@ -146,7 +131,7 @@ class CustodyVerdict(NamedTuple):
 def conclude(s: VmsScope) -> None:
     """Prepare this node's report, and have the instances examined again if their belongings now allow something else."""
     mine = s.belongings
-    ties = {name: _tie(s, each) for name, each in mine.custodies.items()}
+    ties = {name: _tie(each) for name, each in mine.custodies.items()}
     verdicts = tuple(
         CustodyVerdict(
             vm=name,
@@ -190,7 +175,7 @@ def _report(s: VmsScope) -> Copies:
 
 
 def _owes_last_copy(s: VmsScope, custody: Custody, row: Placed) -> bool:
-    if custody.active or _is_saved(custody) or _trouble(s, custody) or not is_known_here(s, custody, row):
+    if custody.active or _is_saved(custody) or custody.failure or not is_known_here(s, custody, row):
         return False
     return not has_only_leftovers(s, custody, row)
 

@@ -6,7 +6,6 @@ The short timeout is in force only while it costs nothing that the usual one wou
 from corolistener.core.fencing import offers
 from corolistener.core.model import mirrors
 from corolistener.core.model.config import IsolationConfig
-from corolistener.core.model.levels import DISARM_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.vm import Vm
 from corolistener.core.vms.scope import VmsScope
@@ -19,8 +18,6 @@ def proceed(s: VmsScope) -> None:
         return
     s.watchdog.wanted_ms = _wanted_ms(s, config)
     offer = offers.offer(not obstacle(s, config), config.shares, config.addresses, config.unwatched)
-    if s.group.has_older(DISARM_SINCE):
-        offer = ()  # such a master would drop it from this node's row, and the node would never be admitted
     if offer != s.watchdog.offer:
         s.watchdog.offer = offer
         s.out.hello = True

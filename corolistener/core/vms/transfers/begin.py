@@ -1,6 +1,5 @@
 """The network, the bandwidth and the throttle with which a live migration begins."""
 
-from corolistener.core.model.levels import MIGRATION_NETWORK_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import paused
 from corolistener.core.protocol.actions import MigrateVm, Until
@@ -19,13 +18,14 @@ def migration(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, unti
     """Return the action that begins the migration of this move."""
     config, vm = s.config.vms.migration, instance.vm
     return MigrateVm(
-        *(ticket, vm.name, row.to, s.address_of(row.to), until, Reason.ORDERED, vm.uuid, arrivals.paused(s, row)),
+        *(ticket, vm.name, row.to, s.address_of(row.to), until, Reason.ORDERED, vm.uuid),
+        paused=True,
         watched=config.watched,
         throttle=THROTTLE if config.watched and config.throttles else (),
         bandwidth_mib=config.bandwidth_mib,
         via=address(s, row) or "",
         copy=standing.migrating_copy(row),
-        keeps_pause=not paused.obstacle(row.vm, s.group.level, config.latched),
+        keeps_pause=not paused.obstacle(row.vm, config.latched),
         pressed=instance.pressed,
         may_omit_latch=arrivals.target_can_wait(s, row),
     )
@@ -34,6 +34,6 @@ def migration(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, unti
 def address(s: VmsScope, row: Placed) -> str | None:
     """Return the target's address in the migration network; '' to use the ring's network; None if it lacks an address."""
     peer = s.group.peers.get(row.to)
-    if not s.config.vms.migration.network or peer is None or peer.protocol < MIGRATION_NETWORK_SINCE:
+    if not s.config.vms.migration.network or peer is None:
         return ""
     return (peer.capacity.migration_address or None) if peer.capacity is not None else None

@@ -2,7 +2,6 @@
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission
-from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import SwitchWatchdog
 from corolistener.core.protocol.events import Outcome, Result
@@ -80,8 +79,7 @@ def _relied_on(s: VmsScope) -> bool:
     if s.drill.node == s.me and not s.arming.unwatched:
         return True
     duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
-    older = s.group.has_older(PAUSED_SINCE)  # an older member migrates a VM here without pausing it
-    return not s.arming.unwatched and (duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)
+    return not s.arming.unwatched and (duty or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)
 
 
 def reliable(s: VmsScope) -> bool:
