@@ -7,8 +7,7 @@ heartbeats skip the queue, because they do not depend on earlier messages.
 
 A message is delivered only when all its parts have arrived. A daemon that joins the group in the middle of a message has missed
 the earlier parts. So whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them
-from the first part. As a result, all members receive the messages in the same order. Protocol level 1 does not support parts.
-If any daemon in the group uses that level, messages are not split, and their fields also have that level's names (wire/names).
+from the first part. As a result, all members receive the messages in the same order.
 """
 
 from collections import deque
@@ -16,7 +15,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from corolistener.core.model.levels import PARTS_SINCE
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Event, GroupChanged, RingChanged, Speaking
 from corolistener.core.protocol.messages import Heartbeat, Hello, Message
 from corolistener.errors import PeerError
@@ -32,9 +30,10 @@ BULK_MOST = SHORT_MOST + COST
 PACKET_MOST = BULK_MOST + 290
 """Maximum number of bytes that this node has in flight, including its heartbeat. An encrypted packet with this payload fits a
 path MTU of 1000 bytes. The largest payload that fits was measured as 830 bytes."""
-UNKNOWN_MS = 500
-"""Maximum ms that a long message is delayed after a new daemon has joined. The new daemon's first message shows whether that
-daemon supports split messages."""
+JOIN_WAIT_MS = 500
+"""Maximum ms that a long message waits for the first heartbeat, Hello or part of a daemon that has joined.
+
+Parts would work without this wait. But it shapes the timing after every join, on which several stories rely."""
 TOLD_EVERY = 8
 """While a long message is arriving, the core gets a `Speaking` event after every TOLD_EVERY parts."""
 ASK_AGAIN_MS = 20
@@ -106,8 +105,7 @@ class Speech:
         self.on_their_way: deque[tuple[int, bool]] = deque()
         """For each frame in flight: its size in bytes with overhead, and whether it is a heartbeat."""
         self.number = 0
-        self.level: dict[NodeId, int] = {}
-        self.unknown: dict[NodeId, Instant] = {}
+        self.silent_joiners: dict[NodeId, Instant] = {}
         """The members that have sent nothing yet, each with the time at which it was first seen in the group."""
         self.partial: dict[tuple[NodeId, int], Parts] = {}
         """Incomplete messages, keyed by node and process id. The process id is needed because another process on the sender's
@@ -131,7 +129,7 @@ class Speech:
 
     def _encode(self, message: Message) -> bytes:
         hidden = self.hides or (self.hides_heartbeats and isinstance(message, Heartbeat))
-        return wire.hide(message) if hidden else wire.encode(message, self._old)
+        return wire.hide(message) if hidden else wire.encode(message)
 
     def __len__(self) -> int:
         """The number of waiting messages."""
@@ -145,8 +143,9 @@ class Speech:
 
     def next(self, now: Instant) -> Frame | None:
         """Return the frame to send now, or None. The same frame is returned until `sent` is called with it."""
-        if self.unknown:  # drop expired entries first, or `looks_again` could return a time in the past
-            self.unknown = {node: since for node, since in self.unknown.items() if now < since + UNKNOWN_MS}
+        if self.silent_joiners:  # drop expired entries first, or `looks_again` could return a time in the past
+            joiners = self.silent_joiners.items()
+            self.silent_joiners = {node: since for node, since in joiners if now < since + JOIN_WAIT_MS}
         if self.beat is not None:
             # The limit on bytes in flight leaves room for one heartbeat. So a heartbeat is delayed only if both an older
             # heartbeat and another frame are still in flight, which can happen after a ring change.
@@ -167,22 +166,13 @@ class Speech:
     def _begin(self) -> bool:
         """Return whether the first waiting message can be sent now. A long message is split into parts."""
         message, data = self.waiting[0]
-        if old := self._old:  # the message may have been queued before that was known
-            data = self._encode(message)
-            self.waiting[0] = message, data
         if len(data) <= SHORT_MOST:
             return True
-        if self.unknown and not old:
+        if self.silent_joiners:
             return False
-        if not old or len(data) > wire.MOST:
-            self.waiting.popleft()
-            self._cut(message, data)
+        self.waiting.popleft()
+        self._cut(message, data)
         return True
-
-    @property
-    def _old(self) -> bool:
-        """True if a daemon in the group has protocol level 1."""
-        return any(level < PARTS_SINCE for level in self.level.values())
 
     def _cut(self, message: Message, data: bytes) -> None:
         self.number += 1
@@ -204,11 +194,11 @@ class Speech:
     def looks_again(self) -> Instant | None:
         """Return the time until which the next long message is delayed, or None if no message is delayed.
 
-        A long message is delayed while the protocol level of a new daemon is unknown.
+        A long message is delayed while a new daemon has sent nothing (JOIN_WAIT_MS).
         """
-        if not self.unknown or self.long is not None or not self.waiting or len(self.waiting[0][1]) <= SHORT_MOST:
+        if not self.silent_joiners or self.long is not None or not self.waiting or len(self.waiting[0][1]) <= SHORT_MOST:
             return None
-        return Instant(max(self.unknown.values()) + UNKNOWN_MS)
+        return Instant(max(self.silent_joiners.values()) + JOIN_WAIT_MS)
 
     # Receiving
 
@@ -219,7 +209,7 @@ class Speech:
                 return self._part(sender, part, pid)
             case Delivered(sender, message, pid):
                 if isinstance(message, Heartbeat | Hello):
-                    self._knows(sender, message.protocol)
+                    self.silent_joiners.pop(sender, None)
                 if self._mine(sender, pid):
                     self._back()
             case GroupChanged():
@@ -234,11 +224,6 @@ class Speech:
                 pass
         return event
 
-    def _knows(self, sender: NodeId, level: int) -> None:
-        if sender != self.me:
-            self.level[sender] = level
-            self.unknown.pop(sender, None)
-
     def _mine(self, sender: NodeId, pid: int) -> bool:
         """Return whether a message came from this process, not from another process of this node."""
         return sender == self.me and (not pid or not self.pid or pid == self.pid)
@@ -252,7 +237,7 @@ class Speech:
             self.on_their_way.popleft()
 
     def _part(self, sender: NodeId, part: Part, pid: int) -> Event | None:
-        self._knows(sender, PARTS_SINCE)
+        self.silent_joiners.pop(sender, None)
         if self._mine(sender, pid):
             self._back()
             if self.long is not None and part.number == self.number:
@@ -277,8 +262,6 @@ class Speech:
             return BadMessage(sender, error.why, pid)
         if isinstance(message, Part):
             return BadMessage(sender, "a reassembled message is itself a message part", pid)
-        if isinstance(message, Hello):
-            self._knows(sender, message.protocol)
         return Delivered(sender, message, pid)
 
     def _group(self, event: GroupChanged, now: Instant) -> None:
@@ -290,20 +273,18 @@ class Speech:
         if joins:  # this process was not in the group before, so its earlier messages reach no member
             self.forget()
         for node in event.members if joins else event.joined:
-            self.level.pop(node, None)
             if node != self.me:
-                self.unknown[node] = now
+                self.silent_joiners[node] = now
         if event.joined:
             self._begin_anew()
 
     def _forget_departed(self, event: GroupChanged) -> None:
-        """Drop the incomplete messages of processes that left the group, and the protocol levels of nodes that left."""
+        """Drop the incomplete messages of processes that left the group, and stop waiting for nodes that left."""
         there = event.processes or tuple((node, 0) for node in event.members)
         self.partial = {each: heard for each, heard in self.partial.items() if each in there}
         for node, _ in event.left:
             if node not in event.members:
-                self.level.pop(node, None)
-                self.unknown.pop(node, None)
+                self.silent_joiners.pop(node, None)
 
     def _begin_anew(self) -> None:
         """Discard partly received messages and restart the long message being sent: a new daemon may have missed some parts.

@@ -4,7 +4,7 @@ A Codec gets a table that declares each class with one word for each field:
 
     term                 the field `term` is written as "term"
     term=era             the field `era` is written as "term": the field was renamed in the code, and no byte has changed
-    term|chapter         as the first line; "chapter" is its name at protocol level 1, and is read too
+    term|chapter         as the first line; "chapter" was its name in the first release, and is still read
     term?                left out while it has its default, so that the data of those who do not use the field stays as it was
 
 A class whose fields differ from its declaration is refused when a Codec is built, which is at import. In place of a
@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Name(NamedTuple):
-    """`written`: the name of the attribute `field` in the data. `first`: its name at protocol level 1, or ''."""
+    """`written`: the name of the attribute `field` in the data. `first`: its name in the first release, or ''."""
 
     field: str
     written: str
@@ -36,12 +36,12 @@ class Shape(NamedTuple):
 
     - `decoded`: the type that msgspec decodes.
     - `read`: turns a value of `decoded` into the real value.
-    - `write`: turns the real value into one that msgspec encodes. Its second argument is True to add the first names.
+    - `write`: turns the real value into one that msgspec encodes.
     """
 
     decoded: Any
     read: Callable[[Any], Any]
-    write: Callable[[Any, bool], Any]
+    write: Callable[[Any], Any]
 
 
 Names = Mapping[type, str | Shape]
@@ -70,9 +70,9 @@ class Codec(Generic[T]):
         self._shape = _shape(kind, names) or _same(kind)
         self._decoder, self._encoder = language.Decoder(self._shape.decoded), language.Encoder()
 
-    def plain(self, value: T, first_names: bool = False) -> Any:
-        """Return what msgspec encodes with the declared names. With `first_names`, a field may be there under two names."""
-        return self._shape.write(value, first_names)
+    def plain(self, value: T) -> Any:
+        """Return what msgspec encodes with the declared names."""
+        return self._shape.write(value)
 
     def encode(self, value: T) -> bytes:
         """Return the bytes of a value. Raises the errors of msgspec."""
@@ -86,7 +86,7 @@ class Codec(Generic[T]):
 
 
 def _same(kind: Any) -> Shape:
-    return Shape(kind, lambda value: value, lambda value, first: value)
+    return Shape(kind, lambda value: value, lambda value: value)
 
 
 def _shape(kind: Any, declared: Names) -> Shape | None:
@@ -103,7 +103,7 @@ def _shape(kind: Any, declared: Names) -> Shape | None:
         return Shape(
             decoded | None,
             lambda value: None if value is None else read(value),
-            lambda value, first: None if value is None else write(value, first),
+            lambda value: None if value is None else write(value),
         )
     if origin is not tuple:
         raise TypeError(f"{kind}: fields with another name can only be inside of a tuple or of `X | None`")
@@ -114,11 +114,11 @@ def _tuple(shapes: list[Shape]) -> Shape:
     decoded = types.GenericAlias(tuple, tuple(each.decoded for each in shapes))
     if shapes[-1].decoded is ...:
         _, read, write = shapes[0]
-        return Shape(decoded, lambda items: tuple(map(read, items)), lambda items, first: [write(one, first) for one in items])
+        return Shape(decoded, lambda items: tuple(map(read, items)), lambda items: [write(one) for one in items])
     return Shape(
         decoded,
         lambda items: tuple(each.read(one) for each, one in zip(shapes, items, strict=True)),
-        lambda items, first: [each.write(one, first) for each, one in zip(shapes, items, strict=True)],
+        lambda items: [each.write(one) for each, one in zip(shapes, items, strict=True)],
     )
 
 
@@ -164,10 +164,10 @@ def _around(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: d
             values[place] = fields[place].default if values[place] is msgspec.UNSET else convert(values[place])
         return kind(*values)
 
-    def write(value: Any, with_first: bool) -> dict[str, Any]:
+    def write(value: Any) -> dict[str, Any]:
         data = {field: getattr(value, field) for field in order}
         for field, shape in inner.items():
-            data[field] = shape.write(data[field], with_first)
+            data[field] = shape.write(data[field])
         return data
 
     return Shape(msgspec.defstruct(kind.__name__, slots), read, write)
@@ -184,15 +184,11 @@ def _read(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], stru
         raise ValueError(str(error)) from None
 
 
-def _write(
-    names: tuple[Name, ...], inner: dict[str, Shape], defaults: dict[str, Any], value: Any, with_first: bool
-) -> dict[str, Any]:
+def _write(names: tuple[Name, ...], inner: dict[str, Shape], defaults: dict[str, Any], value: Any) -> dict[str, Any]:
     data = {}
-    for field, written, first, optional in names:
+    for field, written, _, optional in names:
         each = getattr(value, field)
         if optional and each == defaults[field]:
             continue
-        data[written] = inner[field].write(each, with_first) if field in inner else each
-        if first and with_first:
-            data[first] = data[written]
+        data[written] = inner[field].write(each) if field in inner else each
     return data

@@ -44,7 +44,7 @@ class LaterCodec(Generic[L]):
             raise TypeError(f"{kind.__name__} differs from its formats by {sorted(differing)}: see corolistener/wire/later.py")
         self.decode: Callable[[Later], L] = lru_cache(REMEMBERED)(self._decode)
         self.encode: Callable[[L], Later] = lru_cache(REMEMBERED)(self._encode)
-        self.shape = Shape(Later, self.decode, lambda value, first: self.encode(value))
+        self.shape = Shape(Later, self.decode, self.encode)
 
     def _decode(self, pairs: Later) -> L:
         ordered = tuple(sorted(dict(pairs).items()))

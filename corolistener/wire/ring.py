@@ -134,14 +134,11 @@ def sendable(text: str) -> str:
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
 
 
-def encode(message: messages.Message, first_names: bool = True) -> bytes:
-    """Encode a message of any length. Raises a msgspec error if the message contains a value that cannot be encoded.
-
-    Without `first_names` the message is shorter, but a daemon of protocol level 1 misreads it.
-    """
+def encode(message: messages.Message) -> bytes:
+    """Encode a message of any length. Raises a msgspec error if the message contains a value that cannot be encoded."""
 
     def named(value: object) -> bytes:
-        return _packed(_CODECS[type(value)].plain(value, first_names))
+        return _packed(_CODECS[type(value)].plain(value))
 
     if isinstance(message, messages.Proposed):
         number = PROPOSED

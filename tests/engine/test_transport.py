@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.levels import PARTS_SINCE
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.events import (
     BadMessage,
@@ -18,7 +18,7 @@ from corolistener.core.protocol.events import (
     Speaking,
 )
 from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Message
-from corolistener.engine.transport import BULK_MOST, COST, PACKET_MOST, UNKNOWN_MS, Frame, Heard, Piece, Speech, heard
+from corolistener.engine.transport import BULK_MOST, COST, JOIN_WAIT_MS, PACKET_MOST, Frame, Heard, Piece, Speech, heard
 from corolistener.ids import Instant, NodeId
 from corolistener.wire import parts
 from corolistener.wire import ring as wire
@@ -26,7 +26,7 @@ from corolistener.wire.parts import SHORT_MOST, Part
 
 ME, OTHER, THIRD, RING = NodeId(1), NodeId(2), NodeId(3), RingId(8, NodeId(1))
 NOW = Instant(1000)
-BEAT, FILE = Heartbeat(RING, 1, protocol=PARTS_SINCE), ConfigId(1, "a" * 64)
+BEAT, FILE = Heartbeat(RING, 1, protocol=PROTOCOL), ConfigId(1, "a" * 64)
 
 
 def long(size: int, word: bytes = b"x") -> ConfigContent:
@@ -186,26 +186,14 @@ def test_what_another_program_of_this_node_says_frees_no_room() -> None:
     assert speech.next(NOW) is None
 
 
-def test_an_older_daemon_gets_everything_in_one_piece() -> None:
-    ring = Ring(ME, OTHER)
-    ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)))
-    old = Heartbeat(RING, 1)
-    for speech in ring.nodes.values():
-        speech.taken(Delivered(THIRD, old), NOW)
-    message = long(5000)
-    ring.nodes[ME].say(message)
-    ring.say()
-    assert [wire.decode(data, ME) for _, data in ring.log] == [message]
-
-
 def test_a_long_message_waits_for_the_first_word_of_a_joiner_but_not_for_ever() -> None:
     ring = Ring(ME, OTHER)
     ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)))
     speech, message = ring.nodes[ME], long(5000)
     speech.say(message)
     assert speech.next(NOW) is None
-    assert speech.looks_again == NOW + UNKNOWN_MS
-    late = Instant(NOW + UNKNOWN_MS)
+    assert speech.looks_again == NOW + JOIN_WAIT_MS
+    late = Instant(NOW + JOIN_WAIT_MS)
     frame = speech.next(late)
     assert frame is not None
     assert isinstance(heard(ME, frame.data), Piece)
@@ -222,8 +210,8 @@ def test_the_end_of_that_wait_is_over_though_a_heartbeat_has_no_room() -> None:
         speech.say(Heartbeat(RING, 1))
     speech.taken(GroupChanged((ME, OTHER, THIRD), (THIRD,)), NOW)
     speech.say(long(5000))
-    assert speech.looks_again == NOW + UNKNOWN_MS
-    assert speech.next(Instant(NOW + UNKNOWN_MS)) is None
+    assert speech.looks_again == NOW + JOIN_WAIT_MS
+    assert speech.next(Instant(NOW + JOIN_WAIT_MS)) is None
     assert speech.looks_again is None
 
 

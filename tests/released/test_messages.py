@@ -2,20 +2,13 @@
 
 import json
 import zlib
-from dataclasses import replace
 
 import msgspec
-import pytest
 from released.growth import lost, releases_with
 from released.record_peers import CHANNEL, REPLIES, REQUESTS
 from released.trees import HERE
 
-from corolistener.core.model.rows import Version
-from corolistener.core.model.view import RingId
-from corolistener.core.protocol.events import Delivered
-from corolistener.core.protocol.messages import Heartbeat, Hello
 from corolistener.effects.store import sharing
-from corolistener.engine.transport import Speech
 from corolistener.wire import ports, pull, ring
 
 unpacked = msgspec.msgpack.decode
@@ -26,6 +19,24 @@ def frames(path):
 
 
 FIRST = {name.split()[0]: data for name, data in frames(HERE / "fcaa2b9/ring.json").items()}
+PRESENT_NAMES = {
+    "chapter": "term",
+    "copies": "instances",
+    "dirty": "held_resources",
+    "excused": "maintenance",
+    "lapsed": "lease_expired",
+    "stray": "rogue",
+    "wishes": "policy",
+}
+"""The names of the first release, which are read but not written."""
+
+
+def with_present_names(value):
+    if isinstance(value, list):
+        return [with_present_names(each) for each in value]
+    if isinstance(value, dict):
+        return {PRESENT_NAMES.get(key, key): with_present_names(each) for key, each in value.items()}
+    return value
 
 
 @releases_with("ring.json")
@@ -34,14 +45,7 @@ def test_every_field_of_every_message_is_read_and_written(recorded):
     for name, data in frames(recorded).items():
         again = ring.encode(ring.decode(data, 1))
         assert again[:4] == data[:4], name
-        assert list(lost(unpacked(data[4:]), unpacked(again[4:]), name)) == []
-
-
-def test_level_2_gets_no_first_names():
-    for name, data in frames(HERE / "8fce17c4/ring.json").items():
-        again = ring.encode(ring.decode(data, 1), first_names=False)
-        assert list(lost(unpacked(data[4:]), unpacked(again[4:]), name)) == []
-        assert b"chapter" not in again
+        assert list(lost(with_present_names(unpacked(data[4:])), unpacked(again[4:]), name)) == []
 
 
 def test_the_first_names_mean_the_same():
@@ -53,25 +57,6 @@ def test_the_first_names_mean_the_same():
         hello = ring.decode(FIRST["1"][:4] + msgspec.msgpack.encode({**fields, first: False}), 1)
         assert (getattr(hello, field), getattr(hello, other)) == (False, True)
     assert ring.decode(FIRST["18"], 1).rows.maintenance[0].drained
-
-
-@pytest.mark.parametrize("queued_first", [False, True])
-@pytest.mark.parametrize("number", sorted(set(FIRST) - {"2"}))
-def test_a_daemon_of_level_1_gets_its_names(number, queued_first):
-    speech, message = Speech(1), ring.decode(FIRST[number], 1)
-    steps = [lambda: speech.taken(Delivered(2, Heartbeat(RingId(4, 1), 1)), 0), lambda: speech.say(message)]
-    for step in steps[::-1] if queued_first else steps:
-        step()
-    assert list(lost(unpacked(FIRST[number][4:]), unpacked(speech.next(0).data[4:]))) == []
-
-
-def test_heartbeats_have_the_first_names_only_beside_level_1():
-    speech, beat = Speech(1), Heartbeat(RingId(4, 1), 1, Version(13, 10, 11))
-    hello: Hello = ring.decode(FIRST["1"], 1)
-    for level, chapter in ((1, 10), (2, None)):
-        speech.taken(Delivered(2, replace(hello, protocol=level)), 0)
-        speech.say(beat)
-        assert unpacked(speech.next(0).data[4:])["stored"].get("chapter") == chapter
 
 
 @releases_with("peers.json")
