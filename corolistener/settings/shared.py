@@ -3,7 +3,7 @@
 The first lines also have a random salt. So the checksum, which the ledger and the journals have, does not help to guess a
 password.
 
-Earlier releases refuse a key that they do not know. So a newer key is stored behind a mark, which makes it a comment for them.
+Releases from 0.4.0 to 0.7.0 have stored some keys behind MARK, as comments for their predecessors. These keys still count.
 """
 
 import hashlib
@@ -64,13 +64,8 @@ def origin(text: bytes) -> str:
     return head[2].decode(errors="replace") if (head := HEAD.match(text)) else ""
 
 
-def marked(text: bytes) -> bytes:
-    """Return the text as every release can read it."""
-    return re.sub(rb"(?m)^" + NEWER_KEY, MARK, text)
-
-
 def unmarked(text: bytes) -> bytes:
-    """Undo `marked`."""
+    """Return the text without the marks of earlier releases."""
     return re.sub(rb"(?m)^" + re.escape(MARK) + NEWER_KEY, b"", text)
 
 
@@ -82,7 +77,7 @@ def body(text: bytes, path: str = NAME) -> str:
 
 def stamped(toml: str, version: int, by: str) -> bytes:
     """Return the text of a new version. Raises ConfigError if it is too long."""
-    if len(encoded := marked(toml.encode())) > MOST:
+    if len(encoded := toml.encode()) > MOST:
         raise ConfigError(NAME, 0, f"{len(encoded)} bytes are too many: at most {MOST}")
     head = f"# corolistener: version {version} of the shared settings, {time.strftime('%Y-%m-%d %H:%M:%S %z')}, from {by}\n"
     return f"{head}# Change them only with `corolistener settings`. Salt: {secrets.token_hex(16)}\n".encode() + encoded

@@ -1,4 +1,4 @@
-"""Earlier releases can use the shared settings that `init` writes today."""
+"""The previous release can use the shared settings that `init` writes today, and what any release has stored still counts."""
 
 import subprocess
 import sys
@@ -21,9 +21,8 @@ sys.stdout.buffer.write(shared.stamped(text, 2, "n2"))
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", ["bd7c233d", "9b847e69", "55baad7c"])
-def test_a_release_reads_and_changes_them_and_the_newer_key_stays(commit, tmp_path):
-    if (tree := trees.tree(commit)) is None:
+def test_the_previous_release_reads_and_changes_them(tmp_path):
+    if (tree := trees.tree("4027e11c")) is None:
         pytest.skip("this checkout lacks the release")
     own = tmp_path / "corolistener.toml"
     own.touch()
@@ -34,7 +33,22 @@ def test_a_release_reads_and_changes_them_and_the_newer_key_stays(commit, tmp_pa
     assert settings.vms.shutdown_timeout_s == 300
 
 
-def test_users_do_not_see_the_mark():
-    stored = shared.stamped(TEXT, 1, "init")
-    assert b"\nisolation" not in stored
-    assert shared.body(stored) == TEXT
+@pytest.mark.parametrize(
+    "line",
+    [
+        "fencing.isolation_watchdog_ms = 10000",
+        "self_check_s = 60",
+        "hold_s = 0",
+        "shutdown_timeout_s = 300",
+        "mirrors = true",
+        'mirror_network = "10.0.0.0/24"',
+        "mirror_verify_days = 7",
+        "resync_bandwidth_mib = 60",
+    ],
+)
+def test_a_key_behind_the_mark_of_an_earlier_release_counts(line):
+    assert shared.body(f"#0.4.0: {line}\n".encode()) == f"{line}\n"
+
+
+def test_no_mark_is_written():
+    assert shared.stamped(TEXT, 1, "init").endswith(TEXT.encode())

@@ -41,12 +41,10 @@ def test_the_mirrors_are_no_volume_group(tmp_path, own, common):
 def test_a_volume_group_may_be_called_mirror(tmp_path):
     assert examined(tmp_path, "", BOTH).settings.vms.volume_groups() == ("/dev/san", "/dev/mirror")
     assert not examined(tmp_path, "", 'shared_storage = ["/dev/mirror"]').settings.vms.has_mirrors()
-    assert shared.marked(b"mirrors = true").startswith(b"#")
 
 
-def test_the_network_is_a_comment_for_earlier_releases(tmp_path):
+def test_the_network_can_be_shared(tmp_path):
     line = 'mirror_network = "10.0.0.0/24"'
-    assert shared.marked(line.encode()).startswith(b"#")
     assert examined(tmp_path, "", line).settings.vms.mirror_network == "10.0.0.0/24"
 
 

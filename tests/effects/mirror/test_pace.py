@@ -12,7 +12,6 @@ from corolistener.effects.mirror import pace, resource_file
 from corolistener.effects.mirror.listing import Resource, parse
 from corolistener.effects.mirror.pace import UNPACED, Pace
 from corolistener.effects.mirror.run_files import Record
-from corolistener.settings import shared
 from effects.mirror.test_listing import RECORDED
 
 pytestmark = pytest.mark.usefixtures("places")
@@ -179,9 +178,3 @@ def test_the_shares_use_most_of_the_limit_and_seldom_change():
     assert all(0.8 * (100 << 10) <= count * share <= 100 << 10 for count, share in shares.items())
     assert len(set(shares.values())) < 30
     assert pace.share_of(1, MIRRORS_MOST) == pace.LEAST_KIB
-
-
-def test_earlier_releases_read_the_setting_as_a_comment():
-    line = b"resync_bandwidth_mib = 60\n"
-    assert shared.marked(line).startswith(b"#")
-    assert shared.unmarked(shared.marked(line)) == line
