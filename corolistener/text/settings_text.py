@@ -46,4 +46,4 @@ def _of_version(node: SettingsUser, version: int) -> Iterator[tuple[Topic, str]]
     elif version and not node["member"]:
         yield "away", f"away; fetches version {version} when it is back"
     elif version and node["current"] is None:
-        yield "behind", "has not reported its version; a node with an earlier release uses only its own file"
+        yield "behind", "has not reported its version"

@@ -17,14 +17,14 @@ TOPIC = "outage"
 SHORT_MS = 10_000
 GAIN = (
     "with isolation, the VMs of a dead node restart after about 20 s, and no outage of the switch resets a node, if the NFS"
-    " server suits it (FreeBSD and TrueNAS CORE do not). Once all nodes run a release after 0.4.0:"
+    " server suits it (FreeBSD and TrueNAS CORE do not):"
     f" `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
 )
 AMPLE_MS = 8000
 """A shorter watchdog leaves little or no reserve after the slowest isolation (core/vms/isolation/stages)."""
 TIGHT = (
     f"with isolation_watchdog_ms below {AMPLE_MS}, an outage of the switch may reset a node, because an isolation can take more"
-    " than 5 s; 0.4.0 and 0.4.1 refuse such a value, so raise it before a downgrade"
+    " than 5 s"
 )
 COURTESY = "it keeps the locks of a silent client beyond its lock timeout, as Linux does since 5.19"
 JOB = "while libvirt cannot suspend a VM, as during an internal snapshot"

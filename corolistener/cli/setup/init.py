@@ -139,7 +139,7 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
             for server in sorted({share_of(each).server for each in storages if suits(each)}):
                 asyncio.run(try_server(server, CALL_S))
         except Unsafe as error:
-            suitable = False  # with the setting, a node that joins with 0.4.0 would lose its own locks there
+            suitable = False
             wanted = wanted._replace(slow=str(error))
         except OSError as error:
             wanted = wanted._replace(slow=f"the trial of the NFS server fails ({error}); the daemon repeats it")

@@ -1,4 +1,4 @@
-"""What a node's row says about isolation and about its locks on NFS (safety rules 46 and 47). Older releases only store it."""
+"""What a node's row says about isolation and about its locks on NFS (safety rules 46 and 47)."""
 
 import json
 from collections.abc import Iterable

@@ -108,15 +108,8 @@ def _would_fence(s: FencingScope, master: NodeId | None, node: NodeId) -> bool:
 
 
 def fences(s: FencingScope, member: NodeId) -> tuple[NodeId, ...]:
-    """Return the nodes that a member can fence.
-
-    An earlier release does not report its agents. It is taken to have those of this node, and one for this node in return.
-    """
-    told = s.group.peers[member].fences
-    own = s.config.vms.agents
-    if told is not None:
-        return told
-    return (*own, s.me) if member in own else own
+    """Return the nodes that a member can fence."""
+    return s.group.peers[member].fences or ()
 
 
 def resisting(s: FencingScope) -> set[NodeId]:

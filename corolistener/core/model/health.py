@@ -42,7 +42,7 @@ class StorageFailure:
     """A shared storage that has failed on one node, or a disk or port of one VM there.
 
     - `hangs`: True if calls do not return, so that writes may be pending.
-    - `vm`: the VM whose device has failed. `storage` then describes the device, so an earlier release only shows the failure.
+    - `vm`: the VM whose device has failed. `storage` then describes the device.
     - `lies_on`: the device's storage, if only a new instance of that VM can write again. Otherwise the failure is only shown.
     """
 

@@ -1,6 +1,6 @@
 """The upkeep of a mirror in the ledger: its scrubs, its room for snapshots, and a copy that is offline.
 
-It is a row of its own. An older master would drop these keys from the mirror's row, and a permit would wait for their commit.
+It is a row of its own, because a permit waits for the commit of the mirror's row.
 """
 
 import json

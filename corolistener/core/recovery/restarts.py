@@ -29,7 +29,7 @@ def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
 def source_has_deleted(s: RecoveryScope, row: Placed) -> bool:
     """Return whether only the target is known to have the TPM state.
 
-    A completed migration deletes it on a source with release 0.4.0 or a libvirt before 8.9, and for a transient VM.
+    A completed migration deletes it on a source with a libvirt before 8.9, and for a transient VM.
     """
     if not needs.own(row.vm, needs.TPM_STATE) or not _is_handed_over(s, row):
         return False

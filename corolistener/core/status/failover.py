@@ -31,7 +31,7 @@ from corolistener.ids import NodeId
 WORK_MOST = 2000
 """The limit of `bearable`: the number of losses that it judges, times the number of members."""
 FOLLOWING = (databases.PRIMARY, databases.STREAMING, databases.PAUSED, databases.UNKNOWN, LAGGING, REPLAY_LAGGING)
-"""The states of a server that could take the database over. An earlier release reports no state."""
+"""The states of a server that could take the database over. Another hook reports no state."""
 Judge = Callable[[StatusScope, frozenset[NodeId], bool], list[Gap]]
 """`gaps` or `basic_gaps`."""
 
