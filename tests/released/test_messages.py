@@ -45,7 +45,10 @@ def test_every_field_of_every_message_is_read_and_written(recorded):
     for name, data in frames(recorded).items():
         again = ring.encode(ring.decode(data, 1))
         assert again[:4] == data[:4], name
-        assert list(lost(with_present_names(unpacked(data[4:])), unpacked(again[4:]), name)) == []
+        fields = unpacked(data[4:])
+        if name.split()[0] in FIRST:
+            fields = with_present_names(fields)
+        assert list(lost(fields, unpacked(again[4:]), name)) == []
 
 
 def test_the_first_names_mean_the_same():

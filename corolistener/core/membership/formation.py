@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.health import Health
-from corolistener.core.model.levels import FIRST
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
@@ -44,7 +44,7 @@ class Peer:
     unfenced: tuple[tuple[NodeId, str], ...] = ()
     """The lost nodes that the member's fence agents could not switch off, with the error messages of the agents."""
     inventory: Inventory = NO_INVENTORY
-    protocol: int = FIRST
+    protocol: int = PROTOCOL
     """The highest protocol level that the member supports."""
     arrival: Arrival = Arrival()
     fences: tuple[NodeId, ...] | None = None

@@ -5,7 +5,7 @@ import hashlib
 from corolistener.core.ledger.definitions import WORK_MOST, DefinitionStore
 from corolistener.core.protocol.actions import Action, KeepDefinitions, Multicast, ReadDefinition
 from corolistener.core.protocol.events import Defined, Outcome, Result
-from corolistener.core.protocol.messages import Definition
+from corolistener.core.protocol.messages import Definition, Definitions
 from corolistener.core.protocol.outbox import Out
 from corolistener.engine.lanes import MOST
 from corolistener.ids import Instant, VmName
@@ -39,6 +39,9 @@ def test_many_at_once_do_not_fill_the_lane_and_all_are_told() -> None:
             case Multicast(message=Definition() as message):
                 told.add(message.name)
                 definitions.delivered(message, True, out)
+            case Multicast(message=Definitions() as together):
+                told.update(each.name for each in together.texts)
+                definitions.delivered(together, True, out)
     assert not waiting
     assert len(definitions.on_disk) == len(told) == 100
     assert not definitions.to_multicast

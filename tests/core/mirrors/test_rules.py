@@ -114,7 +114,7 @@ def test_a_copy_is_kept_apart_only_while_its_host_needs_nothing():
 
 def test_a_blank_copy_waits_for_the_reading_of_its_source():
     def allows(check):
-        return rules.has_readable_source(replace(EXCLUDED, sources_read=True, other=CopyReport(GOOD, source=check)))
+        return rules.has_readable_source(replace(EXCLUDED, other=CopyReport(GOOD, source=check)))
 
     read = SourceCheck(serial=1, retries=0, done=True)
     assert allows(read)

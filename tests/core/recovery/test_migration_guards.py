@@ -6,7 +6,6 @@ import pytest
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model import needs
-from corolistener.core.model.levels import PAUSED_SINCE, PROTOCOL
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, SourceMemory
 from corolistener.core.model.ties import Tie
@@ -43,12 +42,6 @@ COPIED = needs.with_copied(A, [needs.VARIABLES])
 OLD = replace(VERSION, index=5)
 
 
-def view(row, level=PROTOCOL, **inventories):
-    s = line(row, **inventories)
-    s.group.peers = {node: replace(peer, protocol=level) for node, peer in s.group.peers.items()}
-    return s
-
-
 def ending(s, lost=None):
     """Return the next row, at the latest after the wait for late reports."""
     return outcome(s, lost) or outcome(s, lost, LATE)
@@ -59,21 +52,20 @@ def paused(pause, **more):
 
 
 @pytest.mark.parametrize(
-    ("source", "target", "level", "ended"),
+    ("source", "target", "ended"),
     [
-        (SENT, NEVER_RAN, PROTOCOL, BACK),
-        (SENT, NEVER_RAN, PAUSED_SINCE - 1, BACK_ANEW),
-        (SENT, has(), PROTOCOL, BACK_ANEW),
-        (KEPT, has(), PROTOCOL, BACK),
+        (SENT, NEVER_RAN, BACK),
+        (SENT, has(), BACK_ANEW),
+        (KEPT, has(), BACK),
     ],
-    ids=["never-ran", "ran-by-itself", "may-have-run", "kept"],
+    ids=["never-ran", "may-have-run", "kept"],
 )
-def test_a_suspended_source_keeps_its_generation_only_if_its_memory_is_current(source, target, level, ended):
-    assert ending(view(ASKED, level, source=has(source), target=target)) == ended
+def test_a_suspended_source_keeps_its_generation_only_if_its_memory_is_current(source, target, ended):
+    assert ending(line(ASKED, source=has(source), target=target)) == ended
 
 
 def test_the_last_word_of_a_lost_target_does_not_count():
-    s = view(ASKED, source=has(SENT), target=NEVER_RAN)
+    s = line(ASKED, source=has(SENT), target=NEVER_RAN)
     s.group.members = (HERE, SOURCE)
     assert ending(s, {TARGET}) == BACK_ANEW
 
@@ -90,31 +82,31 @@ def test_the_last_word_of_a_lost_target_does_not_count():
     ids=["by-its-user", "older", "in-a-job", "incomplete", "our-move"],
 )
 def test_a_paused_target_keeps_its_generation_only_if_it_has_all_memory(row, there, ended):
-    assert ending(view(row, target=has(there))) == ended
+    assert ending(line(row, target=has(there))) == ended
 
 
 @pytest.mark.parametrize(("migrated", "ended"), [((A.name,), None), ((), THERE_ANEW)])
 def test_a_job_after_a_users_migration_is_awaited(migrated, ended):
-    assert ending(view(BY_USER, source=has(migrated=migrated), target=has(paused(Pause.BUSY)))) == ended
+    assert ending(line(BY_USER, source=has(migrated=migrated), target=has(paused(Pause.BUSY)))) == ended
 
 
 def test_a_namesake_on_the_target_is_no_arrival():
     row = replace(ASKED, vm=replace(A, uuid="ours"))
     namesake = Report(replace(A, uuid="another"), RUNNING, 4)
-    assert ending(view(row, target=has(namesake))).generation == 5
+    assert ending(line(row, target=has(namesake))).generation == 5
 
 
 def test_a_paused_guest_that_is_sent_again_voids_the_question():
-    assert outcome(view(ASKED, source=has(paused(Pause.USER)))) == ROW
+    assert outcome(line(ASKED, source=has(paused(Pause.USER)))) == ROW
 
 
 def test_a_suspended_source_of_a_cold_move_boots_if_its_target_is_lost():
-    assert ending(view(replace(ROW, live=False), source=has(instance(SUSPENDED))), {TARGET}) == BACK_ANEW
+    assert ending(line(replace(ROW, live=False), source=has(instance(SUSPENDED))), {TARGET}) == BACK_ANEW
 
 
 def test_the_end_of_a_move_removes_its_marks():
     """The next move may have the same generation and the same target."""
-    assert ending(view(replace(BY_USER, asked=True), source=has(KEPT))) == BACK
+    assert ending(line(replace(BY_USER, asked=True), source=has(KEPT))) == BACK
 
 
 def test_the_marks_of_another_move_do_not_count():
@@ -125,7 +117,7 @@ def test_the_marks_of_another_move_do_not_count():
 
 
 def test_a_stop_that_is_older_than_the_row_switches_nothing_off():
-    s = view(ASKED, source=has(ended=(A.name,), at=OLD))
+    s = line(ASKED, source=has(ended=(A.name,), at=OLD))
     assert ending(s, {SOURCE}).on
 
 
@@ -162,7 +154,7 @@ def test_a_stop_that_is_older_than_the_row_switches_nothing_off():
     ],
 )
 def test_a_vm_without_an_instance_belongs_where_its_data_is(row, source, target, node):
-    assert ending(view(row, source=source, target=target)).node == node
+    assert ending(line(row, source=source, target=target)).node == node
 
 
 @pytest.mark.parametrize(
@@ -177,25 +169,25 @@ def test_a_vm_without_an_instance_belongs_where_its_data_is(row, source, target,
     ids=["tpm-deleted", "tpm-kept", "incomplete", "no-tpm", "changed-in-a-hold"],
 )
 def test_it_waits_for_a_lost_target_only_if_its_data_is_there(vm, source, node):
-    assert ending(view(replace(ROW, vm=vm), source=source), {TARGET}).node == node
+    assert ending(line(replace(ROW, vm=vm), source=source), {TARGET}).node == node
 
 
 def test_the_target_is_asked_before_a_vm_with_state_boots_there():
     row = replace(ROW, vm=COPIED)
-    assert ending(view(row, target=has(instance(SUSPENDED)))) == replace(row, asked=True)
+    assert ending(line(row, target=has(instance(SUSPENDED)))) == replace(row, asked=True)
 
 
 @pytest.mark.parametrize(("state", "ended"), [("unsaved", None), ("failed", SOURCE)])
 def test_a_cold_move_does_not_leave_the_last_state_behind(state, ended):
     said = {"unsaved": (A.name,)} if state == "unsaved" else {"failed": ((A.name, "no room"),)}
     source = has(belongings=replace(has().belongings, **said))
-    row = ending(view(replace(ROW, vm=COPIED, live=False), source=source))
+    row = ending(line(replace(ROW, vm=COPIED, live=False), source=source))
     assert (row and row.node) == ended
 
 
 def test_the_name_of_a_moving_vm_is_not_free():
     row = replace(ROW, on=False)
-    assert not member_reports.vacant(view(row), row)
+    assert not member_reports.vacant(line(row), row)
 
 
 # -- the beginning
@@ -207,10 +199,10 @@ def test_the_name_of_a_moving_vm_is_not_free():
     ids=["unlisted", "in-doubt", "in-a-job", "suspended-by-its-node"],
 )
 def test_a_drain_waits_for_a_guest_that_it_would_have_to_shut_down(source):
-    assert migration.busy(view(BACK, source=source), BACK)
+    assert migration.busy(line(BACK, source=source), BACK)
 
 
 @pytest.mark.parametrize(("found", "live"), [(Report(A, RUNNING, 4), True), (paused(Pause.IO_ERROR), False)])
 def test_a_new_move_is_unasked_and_live_only_if_the_guest_can_migrate(found, live):
     row = replace(BACK, asked=True)
-    assert migration.move(view(row, source=has(found)), row, TARGET, live=True) == replace(ROW, live=live)
+    assert migration.move(line(row, source=has(found)), row, TARGET, live=True) == replace(ROW, live=live)

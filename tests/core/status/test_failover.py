@@ -80,15 +80,6 @@ def test_the_service_is_promised_exactly_if_a_survivor_can_run_it(nodes, faults,
     assert any(each.service and each.locks for each in teller.w.machines.values()) == serves
 
 
-@pytest.mark.parametrize(("fencing", "gaps"), [(AGENTS, []), (NOTHING, [{"why": "no-proof", "nodes": [1]}])])
-def test_earlier_releases_count_as_having_agents_if_this_node_has_them(fencing, gaps) -> None:
-    asked = core(cluster("3", fencing), 1)
-    for node in (NodeId(2), NodeId(3)):
-        asked.state.group.peers[node] = replace(asked.state.group.peers[node], fences=None)
-    planned = asked.plan(frozenset([1]), False)
-    assert (planned["gaps"], planned["endurance"]["agents"], asked.layout()[1].losses) == (gaps, not gaps, int(not gaps))
-
-
 @pytest.mark.parametrize(("commits", "fault"), [(0, "server-broken"), (1, "server-cut")])
 def test_standbys_that_do_not_follow_the_primary_are_a_gap(commits, fault) -> None:
     teller = cluster(f"3 database postgresql commits={commits} replication=on,on,on", AGENTS, "advance 6s")
@@ -179,7 +170,8 @@ def test_a_lone_node_says_what_helps(nodes, commands, said) -> None:
 
 
 def test_every_gap_has_a_text() -> None:
-    assert set(render.GAPS) == set(render.GAP_REMEDIES) == {each.value for each in Lack}
+    of_older_daemons = {"old-release", "old-console"}
+    assert set(render.GAPS) == set(render.GAP_REMEDIES) == {each.value for each in Lack} | of_older_daemons
 
 
 @pytest.mark.parametrize(

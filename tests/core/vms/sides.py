@@ -9,7 +9,6 @@ from corolistener.core.machine import Core
 from corolistener.core.membership import admission
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model.config import Cluster, Config, ConfigId, MigrationConfig, VmConfig
-from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Inventory, OutgoingJob, Pause, Report, VmState
@@ -59,7 +58,7 @@ class Side:
         s.group.ring = RingId(8, 1)
         s.group.ring_nodes = s.group.members = NODES
         s.group.joined = True
-        s.group.peers = {node: Peer("boot", f"run-{node}", file, protocol=PROTOCOL) for node in NODES}
+        s.group.peers = {node: Peer("boot", f"run-{node}", file) for node in NODES}
         s.lease.ever_held = True
         s.replica.version = Version(8, 0, 0, "run-1")
         s.replica.open = True

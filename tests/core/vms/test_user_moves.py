@@ -133,10 +133,10 @@ def test_an_allowed_instance_may_run_before_libvirt_reports_it(move):
     assert not move.state.instances.quiet
 
 
-def test_older_members_and_xen_are_refused(move):
+def test_a_node_without_a_view_and_xen_are_refused(move):
     assert not move.incoming().refusal()
-    move.state.group.peers[1] = replace(move.state.group.peers[1], protocol=7)
-    assert "older version" in move.incoming().refusal()
+    move.state.group.peers.clear()
+    assert "not a member" in move.incoming().refusal()
     vms = move.state.config.vms
     move.state.config = replace(move.state.config, vms=replace(vms, migration=replace(vms.migration, watched=False)))
     assert "QEMU" in move.incoming().refusal()
