@@ -8,6 +8,9 @@ heartbeats skip the queue, because they do not depend on earlier messages.
 A message is delivered only when all its parts have arrived. A daemon that joins the group in the middle of a message has missed
 the earlier parts. So whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them
 from the first part. As a result, all members receive the messages in the same order.
+
+The first release cannot read parts. Its daemon is no member, but must get whole Hellos, or it may fence a member
+(safety rule 57).
 """
 
 from collections import deque
@@ -15,6 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from corolistener.core.model.levels import FIRST
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Event, GroupChanged, RingChanged, Speaking
 from corolistener.core.protocol.messages import Heartbeat, Hello, Message
 from corolistener.errors import PeerError
@@ -33,7 +37,7 @@ path MTU of 1000 bytes. The largest payload that fits was measured as 830 bytes.
 JOIN_WAIT_MS = 500
 """Maximum ms that a long message waits for the first heartbeat, Hello or part of a daemon that has joined.
 
-Parts would work without this wait. But it shapes the timing after every join, on which several stories rely."""
+That message shows whether the daemon reads parts. The wait also shapes the timing after every join, on which stories rely."""
 TOLD_EVERY = 8
 """While a long message is arriving, the core gets a `Speaking` event after every TOLD_EVERY parts."""
 ASK_AGAIN_MS = 20
@@ -105,6 +109,8 @@ class Speech:
         self.on_their_way: deque[tuple[int, bool]] = deque()
         """For each frame in flight: its size in bytes with overhead, and whether it is a heartbeat."""
         self.number = 0
+        self.partless: set[NodeId] = set()
+        """The nodes whose daemon cannot read parts."""
         self.silent_joiners: dict[NodeId, Instant] = {}
         """The members that have sent nothing yet, each with the time at which it was first seen in the group."""
         self.partial: dict[tuple[NodeId, int], Parts] = {}
@@ -168,6 +174,8 @@ class Speech:
         message, data = self.waiting[0]
         if len(data) <= SHORT_MOST:
             return True
+        if self.partless and isinstance(message, Hello) and len(data) <= wire.MOST:
+            return True
         if self.silent_joiners:
             return False
         self.waiting.popleft()
@@ -210,6 +218,8 @@ class Speech:
             case Delivered(sender, message, pid):
                 if isinstance(message, Heartbeat | Hello):
                     self.silent_joiners.pop(sender, None)
+                    if message.protocol == FIRST and sender != self.me:
+                        self.partless.add(sender)
                 if self._mine(sender, pid):
                     self._back()
             case GroupChanged():
@@ -273,6 +283,7 @@ class Speech:
         if joins:  # this process was not in the group before, so its earlier messages reach no member
             self.forget()
         for node in event.members if joins else event.joined:
+            self.partless.discard(node)
             if node != self.me:
                 self.silent_joiners[node] = now
         if event.joined:
@@ -284,6 +295,7 @@ class Speech:
         self.partial = {each: heard for each, heard in self.partial.items() if each in there}
         for node, _ in event.left:
             if node not in event.members:
+                self.partless.discard(node)
                 self.silent_joiners.pop(node, None)
 
     def _begin_anew(self) -> None:

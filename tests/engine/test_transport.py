@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.core.model.view import RingId
+from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.events import (
     BadMessage,
     CorosyncLost,
@@ -17,7 +17,7 @@ from corolistener.core.protocol.events import (
     RingChanged,
     Speaking,
 )
-from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Message
+from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Hello, Message
 from corolistener.engine.transport import BULK_MOST, COST, JOIN_WAIT_MS, PACKET_MOST, Frame, Heard, Piece, Speech, heard
 from corolistener.ids import Instant, NodeId
 from corolistener.wire import parts
@@ -184,6 +184,19 @@ def test_what_another_program_of_this_node_says_frees_no_room() -> None:
     assert isinstance(garbage, BadMessage)
     assert speech.taken(garbage, NOW) == garbage
     assert speech.next(NOW) is None
+
+
+def test_a_hello_is_whole_only_while_the_first_release_is_in_the_group() -> None:
+    ring = Ring(ME, OTHER)
+    hello = Hello(RING, (ME,), long(2000).text.hex(), "run", Epoch(), FILE, FILE, (), protocol=PROTOCOL)
+    ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)), Delivered(THIRD, Heartbeat(RING, 1)))
+    ring.nodes[ME].say(hello)
+    ring.say()
+    assert [wire.decode(data, ME) for _, data in ring.log] == [hello]
+    ring.run()
+    ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)), Delivered(THIRD, BEAT))
+    ring.nodes[ME].say(hello)
+    assert isinstance(wire.decode(ring.nodes[ME].next(NOW).data, ME), Part)
 
 
 def test_a_long_message_waits_for_the_first_word_of_a_joiner_but_not_for_ever() -> None:
