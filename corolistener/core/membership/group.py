@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.levels import FIRST, OLDEST_MEMBER, REFUSES_SINCE
+from corolistener.core.model.levels import OLDEST_MEMBER, REFUSES_SINCE
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
@@ -136,17 +136,17 @@ class Group:
         return bool(self.peers)
 
     @property
-    def level(self) -> int:
-        """The protocol level of the view: the lowest level of its members, or `FIRST` if there is no view.
+    def level(self) -> int | None:
+        """The protocol level of the view: the lowest level of its members, or None if there is no view.
 
         All members compute the same level, because a view is formed from the same Hellos. The master may write only data that
         this level supports.
         """
-        return min((peer.protocol for peer in self.peers.values()), default=FIRST)
+        return min((peer.protocol for peer in self.peers.values()), default=None)
 
     def has_older(self, level: int) -> bool:
         """Return whether a member supports less than this protocol level."""
-        return bool(self.peers) and self.level < level
+        return any(peer.protocol < level for peer in self.peers.values())
 
     @property
     def held_back_by(self) -> tuple[NodeId, ...]:

@@ -45,7 +45,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
     status: Status = {
         "version": corolistener.__version__,
         "protocol": PROTOCOL,
-        "level": group.level if group.peers else None,
+        "level": group.level,
         "held_back_by": list(group.held_back_by),
         "uptime_ms": 0,
         "cluster": s.local_file.cluster.name,

@@ -40,6 +40,8 @@ from corolistener.sim.machine import conffile
 from corolistener.sim.machine.conffile import Disk
 from corolistener.sim.machine.ledger_disk import Memory
 
+FIRST_LEVEL_WITH_HOLDS = 7
+
 
 @dataclass(slots=True)
 class Ailments:
@@ -206,6 +208,11 @@ class Machine:
         self.address = self.service = self.primary = False
         self.locks.clear()
         self.kills, self.deadline = self.kills + 1, Instant(0)
+
+    @property
+    def knows_holds(self) -> bool:
+        """False if the installed version is older than 0.5.0. The keepers must then not hold."""
+        return self.protocol >= FIRST_LEVEL_WITH_HOLDS
 
 
 def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:

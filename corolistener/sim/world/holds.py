@@ -11,7 +11,6 @@ from functools import partial
 from corolistener.core.model.hold.drift import Drift
 from corolistener.core.model.hold.records import Beat
 from corolistener.core.model.hold.rule import Hold, Surroundings
-from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.process import Corosync
 from corolistener.sim.corosync.rings import Ring
@@ -132,7 +131,7 @@ class HoldingKeeper:
 
     def _mixed(self) -> bool:
         corosync = self.world.totem.nodes.get(self.machine.id)
-        return corosync is not None and any(self.world.machines[node].protocol < HOLD_SINCE for node, _ in corosync.processes)
+        return corosync is not None and any(not self.world.machines[node].knows_holds for node, _ in corosync.processes)
 
     def _follow_corosync(self, hold: Hold) -> None:
         corosync = self.world.totem.nodes.get(self.machine.id)

@@ -6,7 +6,6 @@ from functools import partial
 
 from corolistener.core.model.config import Config, XapiConfig
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift
-from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.engine.ports import Effect
 from corolistener.ids import Instant, NodeId
@@ -97,7 +96,7 @@ class World(Nodes):
         serving.release(self, node)
 
     def _daemon_started(self, daemon: Daemon) -> None:
-        if daemon.machine.protocol < HOLD_SINCE:
+        if not daemon.machine.knows_holds:
             daemon.machine.permit = None
         if not daemon.machine.keeper:
             self.keepers[daemon.machine.id].report()

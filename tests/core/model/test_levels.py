@@ -7,11 +7,14 @@ import pytest
 
 from corolistener.core.ledger import replication
 from corolistener.core.model.config import ConfigId
+from corolistener.core.model.edits import AddNode
 from corolistener.core.model.levels import FIRST, PROTOCOL
 from corolistener.core.model.rows import Rows
 from corolistener.core.model.view import Epoch, RingId
-from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.actions import Answer, Multicast
+from corolistener.core.protocol.events import ChangeAsked, RequestMade
 from corolistener.core.protocol.messages import Heartbeat, Hello, Term
+from corolistener.core.protocol.requests import ForgetRequest
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
@@ -26,7 +29,7 @@ COLOUR_SINCE = 10
 
 def row(s: State) -> tuple[str, ...]:
     """Return an example row as a master would write it. Its colour field requires protocol level 10."""
-    return ("web", "green") if s.group.level >= COLOUR_SINCE else ("web",)
+    return ("web", "green") if not s.group.has_older(COLOUR_SINCE) else ("web",)
 
 
 def state(levels: dict[str, int]) -> State:
@@ -52,10 +55,10 @@ def test_the_master_writes_what_every_member_knows(
     assert (s.group.level, s.group.held_back_by, row(s)) == (level, held_back_by, written)
 
 
-def test_without_a_view_only_the_first_level_is_sure() -> None:
+def test_without_a_view_there_is_no_level() -> None:
     s = state({"n1": 10, "n2": 10})
     s.group.disconnected()
-    assert (s.group.level, s.group.held_back_by) == (FIRST, ())
+    assert (s.group.has_view, s.group.level, s.group.held_back_by) == (False, None, ())
 
 
 @pytest.mark.parametrize(
@@ -72,6 +75,23 @@ def test_a_daemon_that_reports_no_level_has_the_first(message: Hello | Heartbeat
     fields = msgspec.msgpack.decode(data[HEAD:])
     del fields["protocol"]
     assert wire.decode(data[:HEAD] + msgspec.msgpack.encode(fields), MASTER) == replace(message, protocol=FIRST)
+
+
+@pytest.mark.parametrize("kind", [*wire.REQUESTS.values(), *wire.CHANGES.values()])
+def test_every_request_states_its_level(kind: type) -> None:
+    assert "level" in vars(kind), "an older master would ignore what it does not know: see core/protocol/requests.py"
+
+
+@pytest.mark.parametrize(("lowest", "refused"), [(PROTOCOL - 1, True), (PROTOCOL, False)])
+@pytest.mark.parametrize("event", [RequestMade(7, ForgetRequest("web")), ChangeAsked(7, AddNode("192.0.2.9"))])
+def test_a_request_is_refused_beside_a_member_below_its_level(monkeypatch, event, lowest, refused):
+    monkeypatch.setattr(ForgetRequest, "level", PROTOCOL)
+    monkeypatch.setattr(AddNode, "level", PROTOCOL)
+    teller = Teller()
+    teller.play(["nodes 3", f"install {lowest} n3", "boot", "settle"])
+    actions = teller.w.daemons[MASTER].pump.core.step(event, teller.w.heap.now)
+    whys = [dict(each.fields)["why"] for each in actions if isinstance(each, Answer)]
+    assert any(why.endswith("upgrade all nodes first") for why in whys) == refused
 
 
 def without_owner(node):
