@@ -46,7 +46,7 @@ def test_every_field_of_every_message_is_read_and_written(recorded):
         again = ring.encode(ring.decode(data, 1))
         assert again[:4] == data[:4], name
         fields = unpacked(data[4:])
-        if name.split()[0] in FIRST:
+        if not name.endswith("MirrorReport"):  # its `copies` is a present name
             fields = with_present_names(fields)
         assert list(lost(fields, unpacked(again[4:]), name)) == []
 
