@@ -21,7 +21,6 @@ from corolistener.core.model.wish import Goal
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.core.placement.planner import Placement, Plan
-from corolistener.core.protocol import commands
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes, restarts
 from corolistener.core.recovery.planning import REPORT_LAG_MS
@@ -167,8 +166,7 @@ def _is_users_again(s: RecoveryScope, row: Placed, there: Report) -> bool:
 def _abandoned(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
     target = presence.called(s, row.to)
-    destroy = commands.virsh("destroy", row.vm.name)
-    why = f"{target} must destroy its suspended instance; with 0.4.0 or earlier, run `{destroy}` there"
+    why = f"{target} must destroy its suspended instance"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     return moves.abandon(row)
 
