@@ -50,7 +50,6 @@ class Target:
             is_followed=lambda: self.incoming.row == MOVING,
             has_former_name=lambda: False,
             has_failed=lambda job: False,
-            source_checks_job=lambda: True,
             source_is_ready=lambda: True,
             source_has_no_instance=lambda: False,
             refusal=lambda: "",
@@ -157,13 +156,10 @@ def test_the_move_of_another_job_admits_nothing(target):
     assert "has not recorded" in target.refusal("migrate")
 
 
-@pytest.mark.parametrize("source_checks_job", [True, False])
-def test_an_ended_job_is_not_taken_for_the_new_one(target, source_checks_job):
-    target.incoming.source_checks_job = lambda: source_checks_job
+def test_an_ended_job_is_not_taken_for_the_new_one(target):
     target.incoming.job = OutgoingJob("ended")
     assert not target.refusal("migrate", meanwhile=lambda: setattr(target.incoming, "job", OutgoingJob("job")))
     assert target.moves[-1] == (2, "job")
-    assert source_checks_job or len(target.moves) == 1
 
 
 def test_only_root_moves_a_vm(target):
