@@ -46,14 +46,25 @@ refuse_to_skip_a_release() {
     0.[0-6].*) found="this host runs $1" ;;
     *)
         # The level is that of the oldest member. A daemon without an answer or a lease must not block its own repair.
-        case $(timeout 20 corolistener -l --json 2>/dev/null) in
-        *'"level": '[1-8],*'"valid": true'*) found="another member runs a release before 0.7.0" ;;
+        status=$(timeout 20 corolistener -l --json 2>/dev/null) || return 0
+        case $status in
+        *'"level": '[1-8],*'"valid": true'*) ;;
         *) return 0 ;;
         esac
+        # held_back_by has the ids of the oldest members, and the later list of nodes has their names.
+        ids=${status#*'"held_back_by": ['}
+        nodes=${status#*'"nodes": ['}
+        names=
+        for id in ${ids%%%%]*}; do
+            name=${nodes#*\"id\": "${id%%,}",*\"name\": \"}
+            names=${names:+$names, }${name%%%%\"*}
+        done
+        found="another member runs a release before 0.7.0${names:+ ($names)}"
         ;;
     esac
     echo "corolistener: not upgraded: $found, and this package works only beside 0.7.0 or later.
-To keep the VMs running, install 0.7.0 on all hosts, one after the other. Then install this package.
+To keep the VMs running, install 0.7.0 on all hosts, one after the other, also on a third machine without VMs.
+Then install this package.
 Or make a cold upgrade, which shuts the VMs down. Finish each step on all hosts before the next:
   1. systemctl stop corolistener corosync
   2. install this package

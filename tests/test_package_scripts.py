@@ -70,7 +70,9 @@ def start_upgrade(root, kind, version, *, daemon="active", corosync="active", le
     """
     (root / "run/systemd/system").mkdir(parents=True, exist_ok=True)
     write(root / "bin/systemctl", SYSTEMCTL.format(daemon=daemon, corosync=corosync))
-    answer = json.dumps({"protocol": 1, "level": level, "lease": {"valid": lease}}, indent=2)
+    nodes = [{"id": 1, "name": "n1"}, {"id": 3, "name": "third"}, {"id": 12, "name": "n12"}, {"id": 13, "name": "n13"}]
+    status = {"protocol": 1, "level": level, "held_back_by": [3, 12], "lease": {"valid": lease}, "nodes": nodes}
+    answer = json.dumps(status, indent=2)
     write(root / "bin/corolistener", "#!/bin/sh\nexit 1" if level == "" else f"#!/bin/sh\necho '{answer}'")
     for name in ("py3compile", "getent"):
         write(root / "bin" / name, "#!/bin/sh\n")
@@ -118,6 +120,12 @@ def test_a_daemon_that_names_no_older_member_is_upgraded(tmp_path, kind, level):
 
 
 @each_package
+def test_the_refusal_names_the_older_members(tmp_path, kind):
+    refusal = start_upgrade(tmp_path, kind, OLDEST_RELEASE, level=OLDEST_MEMBER - 1)
+    assert f"another member runs a release before {OLDEST_RELEASE} (third, n12), and" in refusal
+
+
+@each_package
 def test_a_host_that_an_old_daemon_has_cost_its_lease_is_upgraded(tmp_path, kind):
     """The upgraded members leave out a daemon that follows an old one, and `status` advises this upgrade."""
     assert start_upgrade(tmp_path, kind, OLDEST_RELEASE, level=OLDEST_MEMBER - 1, lease=False) == ""
@@ -141,7 +149,7 @@ def test_the_oldest_member_is_the_last_release_for_the_daemon_and_the_packages(t
 def test_both_packages_refuse_alike():
     pattern = r"(?ms)^refuse_to_skip_a_release\(\) \{$.*?^\}$"
     (function,) = re.findall(pattern, (CHECKOUT / "debian/corolistener.preinst").read_text())
-    assert function in (CHECKOUT / "rpm/corolistener.spec").read_text()
+    assert function.replace("%", "%%") in (CHECKOUT / "rpm/corolistener.spec").read_text()
 
 
 @in_each_way
