@@ -164,6 +164,12 @@ def test_possible_holders_include_absent_nodes() -> None:
     assert form(said, RING).holders == nodes(1, 7, 8)
 
 
+def test_one_member_tells_all_that_a_former_master_needs_a_proof() -> None:
+    """The other members may have restarted, and know neither the former master nor its database."""
+    formed = form(hellos(n2=replace(BASE, claims=nodes_of(7, 8), unattended=nodes_of(7))), RING)
+    assert (formed.holders, formed.unattended) == (nodes(7, 8), nodes(7))
+
+
 def nodes_of(*numbers: int) -> tuple[NodeId, ...]:
     return tuple(map(NodeId, numbers))
 
