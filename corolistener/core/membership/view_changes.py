@@ -292,12 +292,15 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
         return
     mine = s.group.said.get(s.me)
     before, pending = {*s.group.peers, *s.group.pending}, dict(s.group.pending)
+    refused_before = set(s.group.refused)
     formed = s.group.close_round(now)
     yield from tell_lost(s, tuple(sorted(before.intersection(s.group.refused))), pending=pending)
     old_daemons.forget_logged_members(s)
     expired, database = s.standing.lease_expired, s.config.database
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
         s.out.hello = _settings_changed(s, mine)
+    if refused_before.intersection(formed.peers):
+        s.out.hello = True  # each side has missed what the other sent after its Hello (safety rule 57)
     if mine is not None and mine.disallowed:
         s.standing.asks_quarantine = False
     s.standing.primary_joined = False

@@ -103,3 +103,28 @@ def test_an_old_daemon_stores_nothing_of_the_ledger():
 def test_a_daemon_that_follows_an_old_one_confirms_no_lease():
     teller = played("nodes 3", "install 9 n2", "boot", "settle", "install 8 n3", "advance 10s")
     assert [state(teller, node).lease.ends is not None for node in (1, 2, 3)] == [False, True, True]
+
+
+def test_a_readmitted_daemon_learns_what_was_hidden_in_that_round():
+    teller = played("nodes 5", "install 9 n4", "boot", "settle", "install 8 n5", "advance 2s")
+    teller.play(["sigstop n5", "install 10 n3", "advance 1s"])
+    before = state(teller, 1).group.peers[2].file
+    assert 2 in state(teller, 1).group.said
+    teller.play(["hand-edit n2", "disk n2 full", "advance 3s"])
+    assert state(teller, 4).group.peers[2].file == state(teller, 1).group.peers[2].file != before
+
+
+@pytest.mark.parametrize(("nodes", "old"), [(3, "n3"), (4, "n2"), (5, "n1")])
+def test_the_rounds_end_whatever_an_old_daemon_has_missed(monkeypatch, nodes, old):
+    """The old daemon cannot read the Absent about itself, so it ends that round after the members."""
+    hide = wire.hide
+    unreadable = wire.MAGIC + bytes((wire.VERSION, wire.HIDDEN))
+    monkeypatch.setattr(wire, "hide", lambda each: unreadable + hide(each)[3:] if isinstance(each, Absent) else hide(each))
+    restarted = "n2" if old == "n3" else "n3"
+    teller = played(f"nodes {nodes}", "boot", "settle", f"install 8 {old}", "advance 2s")
+    teller.play([f"sigstop {old}", f"install 10 {restarted}", "advance 3s"])
+    log = teller.play([f"sigcont {old}", "advance 2s"])
+    views = state(teller, int(restarted[1])).group.news
+    log += teller.play(["advance 4s"])
+    assert state(teller, int(restarted[1])).group.news == views
+    assert not [line for line in log if "absent" in line or "lease-ended" in line.removeprefix(f"{old} lease-ended")]
