@@ -9,26 +9,26 @@ from corolistener.ids import Instant, NodeId
 from corolistener.sim.checkers.rule import Records, Rule
 
 MOST_HELLOS = 50
-"""The most Hellos that a node may send within a second. Endless rounds have over 100."""
+"""The most Hellos that a node may send within a second for one group. Endless rounds have over 100."""
 
 
 class OldDaemonChecker(Rule):
     """Checks the views of this release's daemons, and the leases of those that are too old.
 
     - `lease_ends`: the end of each old daemon's lease at the last check.
-    - `hello_times`: when each node sent its latest Hellos.
+    - `hello_times`: when each node sent its latest Hellos for a group. Each join rightly begins a round.
     """
 
     def __init__(self, records: Records) -> None:
         super().__init__(records)
         self.lease_ends: dict[NodeId, Instant | None] = {}
-        self.hello_times: dict[NodeId, deque[int]] = {}
+        self.hello_times: dict[tuple[NodeId, tuple[NodeId, ...]], deque[int]] = {}
 
     def said(self, node: NodeId, message: Message) -> str | None:
         """Check that the rounds of Hellos end. A node sends one Hello in each round."""
         if not isinstance(message, Hello):
             return None
-        times = self.hello_times.setdefault(node, deque(maxlen=MOST_HELLOS + 1))
+        times = self.hello_times.setdefault((node, message.members), deque(maxlen=MOST_HELLOS + 1))
         times.append(self.world.heap.now)
         if len(times) > MOST_HELLOS and times[-1] - times[0] < 1000:
             return f"node {node} has taken part in more than {MOST_HELLOS} rounds of Hellos within a second"
