@@ -5,10 +5,10 @@ import hashlib
 from corolistener.core.ledger.definitions import WORK_MOST, DefinitionStore
 from corolistener.core.protocol.actions import Action, KeepDefinitions, Multicast, ReadDefinition
 from corolistener.core.protocol.events import Defined, Outcome, Result
-from corolistener.core.protocol.messages import Definition, Definitions
+from corolistener.core.protocol.messages import Definition, DefinitionRequest, Definitions
 from corolistener.core.protocol.outbox import Out
 from corolistener.engine.lanes import MOST
-from corolistener.ids import Instant, VmName
+from corolistener.ids import Instant, NodeId, VmName
 
 NOW, RETRY_MS = Instant(1000), 30_000
 
@@ -46,3 +46,14 @@ def test_many_at_once_do_not_fill_the_lane_and_all_are_told() -> None:
     assert len(definitions.on_disk) == len(told) == 100
     assert not definitions.to_multicast
     assert not definitions.unwritten
+
+
+def test_many_requested_definitions_are_read_a_few_at_a_time() -> None:
+    me = NodeId(1)
+    keys = tuple(text(number)[:2] for number in range(100))
+    definitions = DefinitionStore(on_disk=set(keys))
+    out = Out()
+    definitions.lacking(DefinitionRequest(definitions=keys, of=me), me)
+    definitions.tell(NOW, out)
+    definitions.tell(NOW, out)
+    assert [type(each) for each in out.take()] == [ReadDefinition] * WORK_MOST
