@@ -50,10 +50,9 @@ REQUESTS = {
     "accept-loss": lambda c: r.AcceptLossRequest(),
     "drill-passed": lambda c: r.DrillRequest(c.home, "watchdog", passed=True, at="2026-01-01", text="reset"),
     "drill-clear": lambda c: r.DrillRequest(c.home),
+    "restart": lambda c: r.RestartRequest(VM),
+    "restart-force": lambda c: r.RestartRequest(VM, force=True, overcommit=True),
 }
-if hasattr(r, "RestartRequest"):  # PRODUCT may name a checkout without it
-    REQUESTS["restart"] = lambda c: r.RestartRequest(VM)
-    REQUESTS["restart-force"] = lambda c: r.RestartRequest(VM, force=True, overcommit=True)
 CALLS = {
     "disarm": "disarm n{at} work",
     "arm": "arm n{at}",

@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 from functools import partial
 
+from sequences.copies import Copies
 from sequences.events import Event
 from sequences.room import TICK_MS, Room, Timers
 from sequences.sides import Sides
@@ -16,7 +17,7 @@ from corolistener.engine import arrival
 from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.machine.instances import with_disks
 from corolistener.sim.world import by_hand, outside, user_migrations
-from corolistener.sim.world.options import VmOptions, read_vm
+from corolistener.sim.world.options import read_vm
 
 from .cases import CALLS, CHORES, COMMANDS, NOTHING, RELEASES, REQUESTS, VIRSH, VM, Cluster
 from .record import ASLEEP, PAUSED, RUNS, Guest, Machines, Record, Reply, Step
@@ -46,11 +47,7 @@ class Recorder:
         self.record = Record(cluster, room.world.vm_world.executions.ends)
         self.asked = {}
         self.heard = 0
-        self.copies = None
-        if room.mirrored:
-            from sequences.copies import Copies  # PRODUCT may name a checkout without mirrors
-
-            self.copies = Copies(room, Sides(room))
+        self.copies = Copies(room, Sides(room)) if room.mirrored else None
 
     def look(self) -> None:
         world = self.room.world
@@ -104,8 +101,7 @@ class Site:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.home = cluster.home
-        settable = hasattr(VmOptions, "shutdown_ms")  # PRODUCT may name a checkout without the setting
-        options = f"shutdown-timeout={SHUTDOWN_MS}ms" if settable else ""
+        options = f"shutdown-timeout={SHUTDOWN_MS}ms"
         self.room = Room(cluster.room, TIMERS, partial(Recorder, cluster), TIMING, options)
         self.world = self.room.world
         self.vms = self.world.vm_world
