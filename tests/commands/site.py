@@ -106,8 +106,7 @@ class Site:
         self.world = self.room.world
         self.vms = self.world.vm_world
         self.record = self.room.referee.record
-        if settable:
-            self.record.shutdown_ms = SHUTDOWN_MS
+        self.record.shutdown_ms = SHUTDOWN_MS
         self.hypervisor = self.vms.nodes[self.home].hypervisor
         self.repairs = []
         self.busy_until = 0
