@@ -44,6 +44,7 @@ STORIES = {
     ],
     "database": ["database_hook the_primary_moves_in_order_and_loses_nothing"],
     "upgrade": ["upgrade an_old_node_dies_in_the_middle_of_an_upgrade a_cold_upgrade_keeps_everything"],
+    "a daemon that is too old": ["too_old a_downgraded_node_is_named_and_joins_after_its_upgrade"],
     "the lab's witness": ["hypervisor the_witness_catches_a_vm_that_runs_twice"],
 }
 PURE = (

@@ -204,7 +204,9 @@ def nodes(status: Status) -> Iterator[str]:
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:
         why = "; ".join(render.obstacle(node, code) for code in node["why"])
-        if node.get("held"):
+        if "refused_protocol" in node:
+            why = "its release is too old"
+        elif node.get("held"):
             why = f"it {hold_text.HELD}"
         version = "-" if node["config_version"] is None else str(node["config_version"])
         names = (str(node["id"]), node["name"] or "-", node["ip"], node["status"], node["role"])

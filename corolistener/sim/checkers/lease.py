@@ -5,6 +5,7 @@ heartbeat. So the node's lease must expire at most one lease duration after such
 """
 
 from corolistener.core.ledger import sync
+from corolistener.core.membership import old_daemons
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.allowances import Allowance
@@ -14,6 +15,11 @@ from corolistener.sim.world import accounts
 SLACK_MS = 50
 RENEWED_MS = 1500
 """The longest delay of a heartbeat, and the time until sim/checkers/health notices a fault."""
+
+
+def _counts_as_lost(s: State, node: NodeId) -> bool:
+    """Return whether this member lets the timeouts about a node run. It does not while an old daemon may have a lease."""
+    return not s.group.includes(node) and not old_daemons.may_have_lease(s, node)
 
 
 class LeaseChecker(Rule):
@@ -78,7 +84,7 @@ class LeaseChecker(Rule):
             each.ring.id == there[0].group.ring and totem.arbiter.votes_for(each.ring) for each in totem.nodes.values()
         )
         for node in self.world.machines:
-            missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)
+            missing = tuple(s.me for s in there if _counts_as_lost(s, node))
             if self._excludes(missing, device, node):
                 self.without.setdefault(node, (self.world.heap.now, self._counted(node, there)))
             else:

@@ -83,8 +83,10 @@ def test_the_upgrade_mends_a_cluster_that_serves_without_its_database(make_clust
     for node in (third, second):
         node.cli("prepare-restart")
         node.stop_daemon()
+    for node in (third, second):
         node.release = None
         node.start_daemon()
+    for node in (third, second):
         wait_for(lambda node=node: status(node).get("quorate"), f"{node.name} is back", LIMIT_S)
     master_is(first.cluster, third, limit=LIMIT_S)
     assert debian.primary(third)

@@ -7,13 +7,14 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from released.trees import tree
+from released.trees import last_release, tree
 
 from lab import debian_postgres as debian
 from lab.agents import PASSWORD, Power, agent
 from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
 from lab.debian_postgres import DATA, ETC, LIMIT_S, count, kept, sql, streaming
+from lab.machine import CHECKOUT
 from lab.stories import CALM, noted, refused, settled, status
 
 FENCING = {"agent": [agent(1, 2, 3, options={"plug": "{node}", "passwd": PASSWORD}, then="off")], "start_grace_s": 5}
@@ -153,12 +154,14 @@ def test_from_a_fresh_installation_to_a_loss_that_the_operator_accepts(installed
 
 
 def test_a_cluster_of_the_last_release_is_upgraded_node_by_node(make_cluster: MakeCluster) -> None:
-    if (release := tree("8fce17c4")) is None:
+    if (release := tree(last_release())) is None:
         pytest.skip("this checkout lacks the release")
     subprocess.run(["chmod", "-R", "go-w", str(release / "vmmgr_hooks")], check=True)  # git's archives are group-writable
+    if not (release / ".venv").exists():
+        (release / ".venv").symlink_to(CHECKOUT / ".venv")  # the release's hook looks for psycopg2 there
     cluster = make_cluster(settings={"fencing": FENCING, "database": debian.DATABASE}, **CALM)
     n1, n2, n3 = cluster.nodes
-    debian.by_hand(cluster.nodes, "ssl = off\nwal_log_hints = on\nwal_keep_size = 1GB")  # that release cannot read the key
+    debian.by_hand(cluster.nodes, "ssl = off\nwal_log_hints = on\nwal_keep_size = 1GB")
     for node in cluster.nodes:
         node.release = release
 
@@ -184,7 +187,7 @@ def test_a_cluster_of_the_last_release_is_upgraded_node_by_node(make_cluster: Ma
         upgrade(n2)
         fail_over(n1, n2, 1)  # to this release
         wait_for(lambda: states(n2) == ["streaming", "primary", "streaming"], "the new master sees the old standbys", LIMIT_S)
-        fail_over(n2, n1, 2)  # and back to the old one, which writes no record
+        fail_over(n2, n1, 2)  # and back to the old one
         since = sql(n1, "select pg_postmaster_start_time()")
         upgrade(n1)
         upgrade(n3)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from released.trees import tree
+from released.trees import last_release, tree
 
 from lab.fencing.test_hold import FENCING, holds, keepers, lose_daemons, whole
 from lab.install.test_everyday import shell
@@ -124,14 +124,15 @@ def test_an_older_keeper_holds_beside_newer_ones_and_its_vms_wait() -> None:
     with cluster("db", release=release) as made:
         n1, _, n3 = made.on
         older = keepers(n3)
-        for node in made.on:
-            node.cli("prepare-restart")
-            node.stop_daemon()
-            if node is not n3:
-                os.kill(*keepers(node), signal.SIGKILL)
-            node.release = None
-            node.start_daemon()
-            whole(made)
+        for next_release in (tree(last_release()), None):
+            for node in made.on:
+                node.cli("prepare-restart")
+                node.stop_daemon()
+                if node is not n3 and next_release is None:
+                    os.kill(*keepers(node), signal.SIGKILL)
+                node.release = next_release
+                node.start_daemon()
+                whole(made)
         wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
         lose_daemons(n3)
         await_tie(n1, "db")

@@ -190,17 +190,19 @@ def test_the_shared_setting_limits_the_hold() -> None:
 
 
 def test_a_daemon_without_holds_ends_the_hold_of_another_node() -> None:
-    """That daemon is the master, and would start the VM without waiting for the hold."""
+    """Such daemons are the majority, and would start the VM without waiting for the hold."""
     release = tree(WITHOUT_HOLDS) or pytest.skip("this checkout lacks the release")
     with cluster() as made:
         n1, n2, n3 = made.cluster.nodes
         n1.cli("settings", "set", "fencing.hold_s=3600")
         lose_daemons(n3)
         n3.harmed = True
-        n1.cli("prepare-restart")
-        n1.stop_daemon()
-        n1.release = release
-        n1.start_daemon()
+        for node in (n1, n2):
+            node.cli("prepare-restart")
+            node.stop_daemon()
+        for node in (n1, n2):
+            node.release = release
+            node.start_daemon()
         made.runs_on("db", n1, n2)
         assert n3.dog.bitten
         assert not n1.path("/run/corolistener/hold/permit").exists()

@@ -154,8 +154,8 @@ class NolockRecipe(Recipe):
 
 
 class MixedRecipe(Recipe):
-    """The checkout makes the cluster, and a host with 0.3.0 joins it."""
+    """The checkout makes the cluster, and a host with the last release joins it."""
 
     def _boot(self) -> None:
-        copy_product(trees.tree("9b847e69"), self.lab.directory / "product-n2")
+        copy_product(trees.tree(trees.last_release()), self.lab.directory / "product-n2")
         super()._boot()

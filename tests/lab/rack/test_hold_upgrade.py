@@ -1,15 +1,16 @@
-"""The README's pair goes from 0.4.1, which has no holds, to this package and back."""
+"""The README's pair goes from the last release to this package and back."""
 
 import shutil
 import time
 
+from released.trees import last_release
+
+from corolistener.core.model.levels import OLDEST_RELEASE
 from lab import packages
 from lab.rack.rack import on_all
 from lab.rack.recipe import Recipe
 from lab.rack.test_hold import PAST_SHORT_WATCHDOG_S, lose_daemon, regain_daemon
 from lab.rack.updates import Watched, await_new_keepers, install, offer
-
-WITHOUT_HOLDS = "6189e54a"
 
 
 def in_turn(rack, name):
@@ -31,7 +32,7 @@ def holds(rack):
 
 
 def back_from_a_broken_package(rack):
-    """Nothing holds the VM, so it may pause. The other daemon must work, or the watchdog keeps its short timeout."""
+    """The other daemon must work, or the watchdog keeps its short timeout."""
     before = Watched(rack)
     install(before.holder, "broken")
     install(before.holder, "former")
@@ -40,8 +41,8 @@ def back_from_a_broken_package(rack):
     print(before.pauses())
 
 
-def test_an_upgrade_brings_the_hold_and_the_way_back_stays_open(package, tmp_path):
-    former = packages.build(tmp_path, WITHOUT_HOLDS)
+def test_an_upgrade_keeps_the_hold_and_the_way_back_stays_open(package, tmp_path):
+    former = packages.build(tmp_path, last_release())
     with Recipe(former) as rack:
         offer(rack, package)
         shutil.copy(former, rack.lab.directory / "former.deb")
@@ -50,6 +51,6 @@ def test_an_upgrade_brings_the_hold_and_the_way_back_stays_open(package, tmp_pat
         in_turn(rack, "good")
         holds(rack)
         in_turn(rack, "former")
-        assert rack.ask("status")["version"] == "0.4.1"
+        assert rack.ask("status")["version"] == OLDEST_RELEASE
         back_from_a_broken_package(rack)
         rack.witness.assert_no_step_back()

@@ -1,8 +1,12 @@
-"""A mirrored pair goes from 0.6.0 to this package under writing guests. It then survives what loses writes with 0.6.0."""
+"""A mirrored pair goes from 0.6.0 over the last release to this package under writing guests.
+
+It then survives what loses writes with 0.6.0.
+"""
 
 import shutil
 
 import pytest
+from released.trees import last_release
 
 from lab import packages
 from lab.rack.computer import RING, STORAGE
@@ -17,14 +21,18 @@ PERMITS = "find /run/corolistener-mirror -name '*.permit'"
 
 @pytest.fixture(scope="module")
 def upgraded(package, tmp_path_factory):
+    last = packages.build(tmp_path_factory.mktemp("last"), last_release())
     with MirrorRecipe(packages.build(tmp_path_factory.mktemp("former"), FIRST_WITH_MIRRORS)) as rack:
         rack.found()
         story = Story(rack)
         shutil.copy(package, rack.lab.directory / "good.deb")
+        shutil.copy(last, rack.lab.directory / "last.deb")
         for node in rack.nodes:
             node.sh("cd /run/corolistener-mirror; printf 0123456789abcdef | tee mirror-web.permit mirror-gone.permit")
-            install(node, "good")
-            await_new_keepers(rack)
+        for name in ("last", "good"):
+            for node in rack.nodes:
+                install(node, name)
+                await_new_keepers(rack)
         story.end()
         yield rack
 

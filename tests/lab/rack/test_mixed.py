@@ -1,4 +1,4 @@
-"""The README's cluster with a host that runs 0.3.0."""
+"""The README's cluster with a host that runs the last release."""
 
 import subprocess
 import time
@@ -10,12 +10,8 @@ from lab.rack.test_isolation import Before, cable_returns
 
 
 def takes_over(rack):
-    def ready():
-        status = rack.ask("status")
-        timeouts = [node["watchdog_ms"] for node in status["nodes"]]
-        return timeouts == [10_000, 120_000] and status["arbiter"]["state"] == "ready"
-
-    rack.wait_for(ready, "only the newer host has the short watchdog")
+    rack.await_short_watchdogs()
+    rack.wait_for(lambda: rack.ask("status")["arbiter"]["state"] == "ready", "the arbiter is ready")
     before = Before(rack)
     before.holder.cut(RING)
     before.await_log("isolated", before.holder)

@@ -3,15 +3,13 @@
 import contextlib
 import re
 import subprocess
-from functools import partial
 from pathlib import Path
 
 import pytest
-from released.trees import tree
 
 from corolistener.effects.vm.jobs import OWN
 from lab.fencing import test_drift as drift
-from lab.fencing.test_hold import FENCING, holds, lose_daemons, whole
+from lab.fencing.test_hold import FENCING, holds, lose_daemons
 from lab.hypervisor import domain_xml
 from lab.install.test_everyday import shell
 from lab.stories import noted
@@ -24,7 +22,6 @@ from lab.vms.test_user_migrations import COCKPIT, MEMORY, SLOW, TIMERS, VIRT_MAN
 from lab.waiting import wait_for
 
 pytestmark = [pytest.mark.usefixtures("machine_can"), pytest.mark.long]
-WITHOUT_MARKS = "bd1d9186"
 
 
 def outsider(made, furnish=lambda node: None):
@@ -142,23 +139,6 @@ def test_the_migration_fails():
         wait_for(lambda: shown(n1, "web")["why"] == "may-have-left", "web waits", 60, 0.5)
         n1.cli("vm", "start", "web", "--force", timeout=120)
         wait_for(lambda: "web" in n1.hypervisor.processes() | n3.hypervisor.processes(), "web has failed over")
-
-
-def test_an_older_master_does_not_boot_it_when_the_source_dies_at_once():
-    release = tree(WITHOUT_MARKS) or pytest.skip("this checkout lacks the release")
-    with vms(timers=TIMERS, disk_faults=False, release=release) as made:
-        n1, n2, _ = made.on
-        n2.stop_daemon()
-        n2.release = None
-        n2.start_daemon()
-        whole(made)
-        start(made, "web")
-        migrate(n2, outsider(made), "--p2p")
-        n2.power_off()
-        wait_for(lambda: " left node=2" in n1.log_text(), "n2 is lost")
-        start_web = partial(n1.cli, "vm", "start", "web", check=False)
-        wait_for(lambda: "migrated out of the cluster" in start_web().stderr, "the older master refuses", 30)
-        assert made.witness.starts("web") == 1
 
 
 def test_variables_and_tpm_come_back():
