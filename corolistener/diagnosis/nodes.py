@@ -41,7 +41,10 @@ def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("node-too-old", ERROR, local=True)
 def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
-    """Name each daemon that is refused. The package skips a release only on a host whose daemon is stopped."""
+    """Name each daemon that is refused.
+
+    The package skips no release under a running daemon. An old daemon with a watchdog waits for a commit before it stops.
+    """
     for node in answers["nodes"]:
         if "refused_protocol" not in node:
             continue
@@ -49,10 +52,7 @@ def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
         name = names(node["id"])
         remedy = f"on {name}, install this release"
         if level < OLDEST_MEMBER:
-            remedy = (
-                f"on {name}, install {OLDEST_RELEASE}, and then this release; or, if no VM runs there: "
-                "`systemctl stop corolistener corosync`, install this release, `systemctl start corosync corolistener`"
-            )
+            remedy = f"on {name}, install {OLDEST_RELEASE}, and then this release; do not stop its daemon, which can hang"
         yield Fault(f"{name} {why_text.too_old(level)}", remedy, node["id"])
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from released.trees import tree
+from released.trees import last_release, tree
 
 from lab import disk as lab_disk
 from lab import pairs
@@ -72,12 +72,11 @@ def boot_beside(made: Vms, old: list[Node], members: list[Node], home: Node) -> 
     assert (len(made.power.switches), made.witness.starts("web")) == (switches, starts)
 
 
-def upgrade_as_status_says(node: Node) -> None:
-    node.stop_daemon()
-    node.stop_corosync()
-    node.release = None
-    node.start_corosync(restart="always", pull=True)
-    node.start_daemon(supervised=True)
+def upgrade_as_status_says(made: Vms, node: Node) -> None:
+    """Restart the daemon as the last release, and then as this version. Each must join."""
+    for release in (built(last_release()), None):
+        restart_as(release, node)
+        await_members(*made.cluster.nodes)
 
 
 def test_a_downgraded_node_is_named_and_joins_after_its_upgrade(machine_can: None) -> None:
@@ -120,8 +119,7 @@ def test_an_old_master_boots_with_an_old_ledger(machine_can: None, commit: str) 
         n1.corosync_conf = n2.corosync_conf  # the first release cannot pull it, and its corosync would exit
         boot_beside(made, [n1], [n2, n3], home)
         assert not noted(n1, "lease-gained")[1:]
-        upgrade_as_status_says(n1)
-        await_members(n1, n2, n3)
+        upgrade_as_status_says(made, n1)
         assert made.witness.running_on("web") == [home.name]
 
 
@@ -134,8 +132,7 @@ def old_half_boots(made: Vms) -> None:
     await_members(n1)
     made.runs_on("web", n1)
     boot_beside(made, [n2], [n1], n1)
-    upgrade_as_status_says(n2)
-    await_members(n1, n2)
+    upgrade_as_status_says(made, n2)
     assert made.witness.running_on("web") == [n1.name]
 
 
