@@ -5,7 +5,7 @@ import subprocess
 from typing import Any
 
 import pytest
-from released.trees import tree
+from released.trees import last_release, tree
 
 from lab import debian_postgres as debian
 from lab.cluster import Node, wait_for
@@ -72,22 +72,23 @@ def test_the_upgrade_mends_a_cluster_that_serves_without_its_database(make_clust
     if (release := tree("bd7c233d")) is None:
         pytest.skip("this checkout lacks the release")
     subprocess.run(["chmod", "-R", "go-w", str(release / "vmmgr_hooks")], check=True)  # git's archives are group-writable
-    if not (release / ".venv").exists():
-        (release / ".venv").symlink_to(CHECKOUT / ".venv")  # the release's hook looks for psycopg2 there
+    last = tree(last_release())
+    for each in (release, last):
+        if not (each / ".venv").exists():
+            (each / ".venv").symlink_to(CHECKOUT / ".venv")  # the release's hook looks for psycopg2 there
     first, second, third = nodes = fresh(make_cluster, 3)
     for node in nodes:
         node.release = release
     by_the_manual(nodes)
     lose(first, second)
     wait_for(second.service_running, "that release serves without the database", LIMIT_S)
-    for node in (third, second):
-        node.cli("prepare-restart")
-        node.stop_daemon()
-    for node in (third, second):
-        node.release = None
-        node.start_daemon()
-    for node in (third, second):
-        wait_for(lambda node=node: status(node).get("quorate"), f"{node.name} is back", LIMIT_S)
+    for next_release in (last, None):
+        for node in (third, second):
+            node.cli("prepare-restart")
+            node.stop_daemon()
+            node.release = next_release
+            node.start_daemon()
+            wait_for(lambda node=node: status(node).get("quorate"), f"{node.name} is back", LIMIT_S)
     master_is(first.cluster, third, limit=LIMIT_S)
     assert debian.primary(third)
     assert count(third) == "1"

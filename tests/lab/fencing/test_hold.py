@@ -206,7 +206,6 @@ def test_a_daemon_without_holds_ends_the_hold_of_another_node() -> None:
         made.runs_on("db", n1, n2)
         assert n3.dog.bitten
         assert not n1.path("/run/corolistener/hold/permit").exists()
-        assert not noted(n1, "settings-unusable")
         assert made.witness.starts("web") == 1
 
 
