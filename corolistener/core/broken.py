@@ -205,7 +205,7 @@ class Broken:
             guards_vms=self.guards_vms,
             harmless=self.quiet,
         )
-        return needs.of(host)
+        return needs.watchdog_need(host)
 
     def _release_again(self, now: Instant) -> None:
         """Repeat the failed releases. A kill waits while the keeper stops the service, because it would end the stop's hook."""

@@ -159,13 +159,13 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
     """Handle members' reports about VMs and definitions, and operator requests about VMs and nodes."""
     match message:
         case Inventory() | InventoryChange():
-            if (said := inventory.received(s, sender, message)) is not None:
-                inventory.reported(s, sender, said)
+            if (said := inventory.resolve_message(s, sender, message)) is not None:
+                inventory.on_member_inventory(s, sender, said)
                 s.group.inventoried(sender, said)
                 s.planning.reported(sender, message.inventory.by_name if isinstance(message, InventoryChange) else None)
         case Definition() | Definitions():
             for key in s.definitions.delivered(message, sender == s.me, s.out):
-                s.instances.replicated(key)
+                s.instances.on_definition_replicated(key)
                 s.pace.count_news(1, now)
         case DefinitionRequest():
             s.definitions.lacking(message, s.me)
@@ -180,7 +180,7 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
         case MirrorReport():
             knowledge.delivered(s, sender, message)
         case VolumeReport():
-            activation.delivered(s, sender, message)
+            activation.on_report_delivered(s, sender, message)
         case _:
             assert_never(message)
 
@@ -219,7 +219,7 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
             before = s.replica.ledger.panic
             moving = frozenset(s.replica.ledger.moving)
             if replication.append_delivered(s, sender, message):
-                arrivals.begun(s, moving)
+                arrivals.track_new_incoming_moves(s, moving)
                 resignation.appended(s, message.rows)
                 s.planning.forget(message.rows.forgotten)
                 relocation.settle_alarm(s, message.rows, before)

@@ -15,9 +15,9 @@ from corolistener.ids import Instant, NodeId
 
 def say(s: State, fact: HelloDue, now: Instant) -> None:
     """Send a Hello. It contains the VM inventory and the corosync.conf version, so mark both as already reported."""
-    told = inventory.current(s)
-    told = NO_INVENTORY if device.hides_instances(s) else told
-    s.instances.tell(told)
+    told = inventory.current_inventory(s)
+    told = NO_INVENTORY if device.must_hide_instances(s) else told
+    s.instances.record_sent_inventory(told)
     s.local_file.announced()
     s.fencing.announced()
     s.out.do(Multicast(_hello(s, told)))

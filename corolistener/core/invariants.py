@@ -90,9 +90,9 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
 
     This node must have a lease, the VM must have a committed placement on this node, and the cluster must not be in panic.
 
-    An unmanaged VM needs no placement: this node may resume such a VM if this node suspended it (`rogues.amends`). The
-    target of a live migration resumes the VM even in a panic (`arrivals.may_resume`). Its source resumes the VM only if
-    QEMU has confirmed that the migration was not completed.
+    An unmanaged VM needs no placement: this node may resume such a VM if this node suspended it (`rogues.next_undo_operation`).
+    The target of a live migration resumes the VM even in a panic (`arrivals.may_resume_arrived_vm`). Its source resumes the VM
+    only if QEMU has confirmed that the migration was not completed.
     """
     for action in actions:
         if not isinstance(action, StartVm | ResumeVm | MigrateVm):
@@ -177,17 +177,17 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46
-            if dangers.founding(s) or hastens:
+            if dangers.is_founding_node(s) or hastens:
                 continue
             if not leased and _vms_need_a_lease(s, now):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
-            if dangers.service_overruns(s, now):
+            if dangers.may_service_outrun_lease(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"
     return None
 
 
 def _vms_need_a_lease(s: State, now: Instant) -> bool:
-    return dangers.guards_vms(s) and not s.hold.covers(now) and not dangers.harmless(s, now)
+    return dangers.may_lose_vms_by_timeout(s) and not s.hold.covers(now) and not dangers.are_vms_harmless(s, now)
 
 
 def _fences_only_the_lost(s: State, actions: list[Action], now: Instant) -> str | None:

@@ -153,7 +153,7 @@ class Core(Questions):
         view_changes.beat(self.state, now)
         if self.state.keeper.deadline:
             keeper.renew(self.state, now)
-        feeding.feed(self.state, now)
+        feeding.feed_or_starve(self.state, now)
         permit.follow_lease(self.state, now)
         beats.proceed(self.state, now)
 
@@ -223,7 +223,7 @@ class Core(Questions):
             case LedgerRecalled() | DefinitionsListed() | HoldSeen():
                 self._recalled(event)
             case _ if isinstance(event, HypervisorEvent):
-                reconciler.seen(s, event, now)
+                reconciler.on_hypervisor_event(s, event, now)
             case Defined() | BelongingsChanged() | MirrorsSeen():
                 self._of_vm_files(event, now)
             case _:
@@ -236,7 +236,7 @@ class Core(Questions):
                 s.definitions.defined(event, s.out)
                 s.pace.count_news(1, now)
             case BelongingsChanged():
-                custody.changed(s, event)
+                custody.on_belongings_changed(s, event)
             case MirrorsSeen():
                 tending.seen(s, event)
 
@@ -253,7 +253,7 @@ class Core(Questions):
         view_changes.recalled(s)
         service_limits.recalled(s)
         disarming.recalled(s)
-        waiving.recalled(s)
+        waiving.restore_waiver_step(s)
         permit.recalled(s)
 
     def _of_corosync(
@@ -286,7 +286,7 @@ class Core(Questions):
         s = self.state
         match event:
             case LeaveAsked():
-                departure.asked(s, event, now)
+                departure.on_leave_asked(s, event, now)
             case ChangeAsked():
                 change_requests.asked(s, event, now)
             case SettingsAsked():
@@ -324,8 +324,8 @@ class Core(Questions):
                     0 if cluster_identity.foreign(s) else event.version
                 )  # another cluster's version means nothing
             case WatchdogArmed(timeout_ms, fresh, isolated):
-                device.armed(s, timeout_ms, fresh)
-                stages.inherit(s, isolated)
+                device.record_timeout(s, timeout_ms, fresh)
+                stages.continue_isolation(s, isolated)
             case Linked(nodes):
                 s.fencing.reached(nodes)
             case LinksSurveyed():
@@ -337,7 +337,7 @@ class Core(Questions):
             case DutyChecked():
                 health.checked(s, event, now)
             case StoragesChanged():
-                outages.changed(s, event)
+                outages.on_storages_changed(s, event)
             case UplinksChanged():
                 ability.uplinks_changed(s, event, now)
                 uplink.changed(s, event, now)
@@ -368,7 +368,7 @@ class Core(Questions):
         (core/broken; safety rule 10).
         """
         s = self.state
-        least = abandonment.least_ms(s)
+        least = abandonment.shortest_proof_timeout_ms(s)
         closed = s.mode is Mode.LEFT or s.watchdog.closed
         stopping_until = service_limits.stopping_until(s)
         s.mode = Mode.BROKEN
@@ -398,7 +398,7 @@ class Core(Questions):
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None else None,
             unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.locks(row.vm)},
-            guards_vms=dangers.guards_vms(s),
+            guards_vms=dangers.may_lose_vms_by_timeout(s),
             closed=closed,
             xapi_fences=s.guard.starves(leased=False),
             isolated=s.isolation.active,

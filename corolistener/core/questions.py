@@ -97,7 +97,7 @@ class Questions:
         """Whether the watchdog is about to get another timeout. An idle node arms it for that, and then stops it again."""
         if self.state.watchdog.switching is not None:
             return True
-        return self.state.lease.ends is not None and retiming.retimes(self.state)
+        return self.state.lease.ends is not None and retiming.needs_new_timeout(self.state)
 
     @property
     def fed_at(self) -> int:
@@ -114,7 +114,7 @@ class Questions:
         """Return why this node does not feed its watchdog, or ''. That looks at every VM."""
         if self.broken is not None:
             return "broken"
-        need = needs.of(feeding.facts(self.state, now))
+        need = needs.watchdog_need(feeding.gather_host_facts(self.state, now))
         return need.value if isinstance(need, needs.Starve) else ""
 
     @property
@@ -183,7 +183,7 @@ class Questions:
 
     def promotes(self, name: VmName) -> bool:
         """Return whether a mirror of this VM is not ready on this node, but should be soon."""
-        return mirrored.promotes(self.state, name)
+        return mirrored.is_awaiting_promotion(self.state, name)
 
     def overcommits(self, name: VmName, uuid: str = "") -> str:
         """Return why `[vms] tolerate` forbids a user to start this VM with libvirt, or ''. The answer takes a search."""

@@ -74,8 +74,8 @@ def _mirror_rows(s: State, now: Instant) -> Deadlines:
 
 def _departure(s: State, now: Instant) -> Deadlines:
     """Advance a graceful leave. This step runs early, because every later step depends on whether this node is leaving."""
-    departure.proceed(s, now)
-    return departure.deadline(s)
+    departure.advance_graceful_leave(s, now)
+    return departure.next_deadlines(s)
 
 
 def _arbiter(s: State, now: Instant) -> Deadlines:
@@ -89,9 +89,9 @@ def _arbiter(s: State, now: Instant) -> Deadlines:
 
 def _storage(s: State, now: Instant) -> Deadlines:
     """Follow the outages of storage. This step runs before membership, which must know whether this node stays in the view."""
-    outages.track(s, now)
-    self_fencing.proceed(s, now)
-    return *outages.expiries(s), *self_fencing.deadline(s)
+    outages.track_storage_failures(s, now)
+    self_fencing.advance_self_fence(s, now)
+    return *outages.expiry_times(s), *self_fencing.next_deadlines(s)
 
 
 def _xapi(s: State, now: Instant) -> Deadlines:
@@ -102,8 +102,8 @@ def _xapi(s: State, now: Instant) -> Deadlines:
 def _arming(s: State, now: Instant) -> Deadlines:
     """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
     disarming.proceed(s, now)
-    waiving.waive(s)
-    timeouts.proceed(s)
+    waiving.advance_waiver(s)
+    timeouts.choose_timeout_and_announce(s)
     permit.announce(s)
     return ()
 
@@ -131,7 +131,7 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     service_limits.believed(s)
     ability.proceed(s, now)
     mastership.act(s, now)
-    device.switch(s)  # before any duty or VM is started, because both wait for the watchdog
+    device.stop_or_arm_as_needed(s)  # before any duty or VM is started, because both wait for the watchdog
     possible_holders.track(s, now)
     proofs.count_absence(s, now)
     holds.follow(s, now)
@@ -187,12 +187,12 @@ def _belongings(s: State, now: Instant) -> Deadlines:
     """Copy and restore the belongings of VMs. This step runs before the VM step, because starts and moves wait for it."""
     if not s.config.vms.hypervisor:
         return ()
-    fetching.proceed(s, now)
-    receipts.proceed(s)
-    custody.proceed(s, now)
-    leftovers.proceed(s, now)
-    standing.conclude(s)
-    return custody.deadline(s)
+    fetching.start_due_fetches(s, now)
+    receipts.store_for_arrived_vms(s)
+    custody.start_due_copies_and_restores(s, now)
+    leftovers.clear_departed_vms(s, now)
+    standing.refresh_copies_report(s)
+    return custody.next_deadlines(s)
 
 
 def _drill(s: State, now: Instant) -> Deadlines:
@@ -208,7 +208,7 @@ def _hold(s: State, now: Instant) -> Deadlines:
 
 def _mirrors(s: State, now: Instant) -> Deadlines:
     """Tend this host's copies of mirrors. This step runs before the VM step, so that no VM starts beside a demotion."""
-    return mirrored.proceed(s, now)
+    return mirrored.tend_local_mirrors(s, now)
 
 
 def _vms(s: State, now: Instant) -> Deadlines:
@@ -217,21 +217,21 @@ def _vms(s: State, now: Instant) -> Deadlines:
     Reconciling comes first because it can begin an operation that makes a VM run. The watchdog decision and the inventory must
     take that operation into account.
     """
-    poison.obey(s, now)
-    reconciler.reconcile(s, now)
-    stages.proceed(s, now)
-    image_locks.proceed(s, now)
-    nfs_locks.proceed(s, now)
-    looks = watch.proceed(s, now)
-    activation.proceed(s, reconciler.waiting(s, now), now)
-    poison.answer(s, now)
-    feeding.feed(s, now)
-    if device.hides_instances(s):
-        device.switch(s)  # an instance may have become managed in this step, and no other pass need follow
+    poison.obey_request(s, now)
+    reconciler.reconcile_instances(s, now)
+    stages.advance_isolation(s, now)
+    image_locks.track_and_free_lost_locks(s, now)
+    nfs_locks.report_dead_nodes(s, now)
+    looks = watch.watch_migrations(s, now)
+    activation.reconcile_volumes(s, reconciler.is_awaiting_first_quorum(s, now), now)
+    poison.update_answer(s, now)
+    feeding.feed_or_starve(s, now)
+    if device.must_hide_instances(s):
+        device.stop_or_arm_as_needed(s)  # an instance may have become managed in this step, and no other pass need follow
     else:
-        inventory.say(s, now)
-    isolating = stages.deadline(s), *nfs_locks.deadline(s)
-    return *looks, *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s), *isolating
+        inventory.send_if_changed(s, now)
+    isolating = stages.next_deadline(s), *nfs_locks.next_deadlines(s)
+    return *looks, *reconciler.next_deadlines(s), *activation.next_deadlines(s), *poison.next_deadlines(s), *isolating
 
 
 def _reminders(s: State, now: Instant) -> Deadlines:

@@ -80,10 +80,10 @@ class Arrival:
         why = ""
         for _ in range(ATTEMPTS):
             # The source cannot restart a VM that has crashed until this hook has answered.
-            yield Wait(REPORT_MS, lambda: not incoming.awaited() or incoming.source_has_no_instance())
-            if incoming.is_users():
+            yield Wait(REPORT_MS, lambda: not incoming.why_must_wait() or incoming.source_has_no_instance())
+            if incoming.is_user_migration():
                 yield Wait(READY_MS, incoming.source_is_ready)
-            if not incoming.is_users():
+            if not incoming.is_user_migration():
                 return (yield from self._admit())
             job = incoming.job
             why = yield from self._follow()
@@ -96,7 +96,7 @@ class Arrival:
 
     def _is_outdated(self, job: OutgoingJob) -> bool:
         """Return whether the source had reported the job of an earlier attempt."""
-        return not self._incoming.is_users() or self._incoming.job not in (None, job)
+        return not self._incoming.is_user_migration() or self._incoming.job not in (None, job)
 
     def _admit(self) -> Steps:
         incoming = self._incoming
@@ -111,19 +111,19 @@ class Arrival:
         yield Wait(FRESH_MS, lambda: not self._reason())
         if why := self._reason():
             return why
-        if not self._incoming.is_followed():
+        if not self._incoming.is_followed_user_move():
             return "its move has ended; try again"
-        return (yield Announce(self._incoming.created()))
+        return (yield Announce(self._incoming.creation_event()))
 
     def _follow(self) -> Steps:
         incoming = self._incoming
         row = incoming.row
         job = incoming.job
         assert row is not None
-        if why := incoming.refusal():
+        if why := incoming.why_refused():
             return f"{why}; `{commands.about_vm('migrate --to NODE', row.vm.name)}` moves it"
-        if job is None or incoming.awaited():
-            return f"{incoming.awaited()}; try again"
+        if job is None or incoming.why_must_wait():
+            return f"{incoming.why_must_wait()}; try again"
         if why := (yield AskMaster(MoveRequest(incoming.name, self._me, job=job.id))):
             return why
         yield Wait(CONSENT_MS, lambda: not self._reason() or incoming.has_failed(job.id))

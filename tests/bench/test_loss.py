@@ -10,7 +10,13 @@ from corolistener.core.recovery import adoption
 from corolistener.core.vms import inventory, reconciler
 from corolistener.ids import NodeId
 
-WORK = (reconciler, "_reconcile_one"), (inventory, "_report"), (inventory, "send"), (adoption, "_read"), (planner, "plan")
+WORK = (
+    (reconciler, "_reconcile_instance"),
+    (inventory, "_build_report"),
+    (inventory, "send_whole_or_change"),
+    (adoption, "_read"),
+    (planner, "plan"),
+)
 
 
 def test_the_work_for_a_lost_vm_does_not_depend_on_the_vms_that_stay_or_find_no_room(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -23,7 +29,13 @@ def test_the_work_for_a_lost_vm_does_not_depend_on_the_vms_that_stay_or_find_no_
     for module, name in WORK:
         monkeypatch.setattr(module, name, counting(name, getattr(module, name)))
     loss.lose(made, NodeId(3), loss.Meter(lambda: 0))
-    most = {"_reconcile_one": 40 * each, "_report": 20 * each, "send": 2 * placed, "_read": 5 * each, "plan": 3}
+    most = {
+        "_reconcile_instance": 40 * each,
+        "_build_report": 20 * each,
+        "send_whole_or_change": 2 * placed,
+        "_read": 5 * each,
+        "plan": 3,
+    }
     assert {name: counts[name] for name in most if not 0 < counts[name] <= most[name]} == {}
 
 

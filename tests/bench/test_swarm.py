@@ -9,7 +9,13 @@ from corolistener.core import steps
 from corolistener.core.recovery import adoption
 from corolistener.core.vms import inventory, reconciler, rogues
 
-WORK = ((steps, "run"), (reconciler, "_reconcile_one"), (rogues, "_judge"), (inventory, "_report"), (adoption, "_read"))
+WORK = (
+    (steps, "run"),
+    (reconciler, "_reconcile_instance"),
+    (rogues, "_update_foreign_flag"),
+    (inventory, "_build_report"),
+    (adoption, "_read"),
+)
 """The pass, and the functions that a pass or an event calls once for each VM."""
 
 

@@ -41,9 +41,9 @@ def logged(s: State) -> list[NoteCode]:
 def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:
     s = acting(ROW).state
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4, shutdown=Shutdown(NOW))
-    assert Instant(NOW + s.config.vms.shutdown_ms) in reconciler.deadline(s)
+    assert Instant(NOW + s.config.vms.shutdown_ms) in reconciler.next_deadlines(s)
     s.instances.vms[A.name] = Instance(A, shutdown=Shutdown(NOW))
-    assert Instant(NOW + s.config.vms.shutdown_ms) not in reconciler.deadline(s), "the instance no longer exists"
+    assert Instant(NOW + s.config.vms.shutdown_ms) not in reconciler.next_deadlines(s), "the instance no longer exists"
 
 
 def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:
@@ -112,7 +112,7 @@ def test_a_conflict_is_answered_only_while_a_cloud_ip_is_configured(cloud: Cloud
 def test_a_superseded_operation_is_not_logged_as_a_failure(result: Result, codes: list[NoteCode]) -> None:
     s = acting(ROW).state
     s.instances.vms[A.name] = Instance(A, ticket=Ticket(7), operation=Operation.START)
-    assert operations.finished(s, Ticket(7), Outcome(result), NOW)
+    assert operations.on_operation_finished(s, Ticket(7), Outcome(result), NOW)
     assert logged(s) == codes
 
 
@@ -139,7 +139,7 @@ def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(
 def test_only_a_node_with_a_hypervisor_sends_inventories(hypervisor: bool) -> None:
     s = acting(ROW).state
     s.config = replace(s.config, vms=VmConfig(hypervisor=hypervisor))
-    inventory.say(s, NOW)
+    inventory.send_if_changed(s, NOW)
     assert does(s, Multicast) is hypervisor
 
 

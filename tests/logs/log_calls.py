@@ -11,7 +11,23 @@ from corolistener.logs.catalogue import CATALOGUE
 
 PACKAGE = Path(__file__).parents[2] / "corolistener"
 OUTER = ("daemon", "effects", "history", "host", "settings")
-TELLERS = {"say", "note", "tell", "_say", "_tell", "_note", "_told"}
+TELLERS = {
+    "say",
+    "note",
+    "tell",
+    "_say",
+    "_tell",
+    "log",
+    "log_note",
+    "log_if_changed",
+    "log_rate_limited",
+    "write_note",
+    "_log_about_client",
+    "_log_entry",
+    "_write_entry",
+    "_note",
+    "_told",
+}
 """Names of the logging methods. They are needed only to recognise a call that has no literal code of the catalogue."""
 UNKNOWN = "**"
 """Stands for fields whose names are not visible in the calling function."""

@@ -193,7 +193,7 @@ mtype = {
 #define PROMOTES (ENTITLED && EXCLUSIVE && !my.primary)
 #define DISCONNECTS (ENTITLED && !EXCLUSIVE && PERMITTED && !(away == NOBODY && LINKED(my)))
 
-/* `vms/mirrored._is_ready` */
+/* `vms/mirrored._is_mirror_usable` */
 #define READY (WRITABLE(my) && (!EXCLUDED || PEER_GOOD(my)) && EXCLUSIVE && (my.peer_disk != CONSISTENT || BUG == STARTS_EARLY))
 
 /* -- DRBD. `h` is the host that acts, and `p` is its peer. */

@@ -73,7 +73,7 @@ settle-for-good
 
 def test_state_that_has_just_arrived_survives_a_cut_and_a_boot(monkeypatch):
     script.told(script.parse(CUT_AT_THE_ARRIVAL))
-    monkeypatch.setattr(receipts, "proceed", lambda s: None)
+    monkeypatch.setattr(receipts, "store_for_arrived_vms", lambda s: None)
     with pytest.raises(Violated, match="instead of"):
         script.told(script.parse(CUT_AT_THE_ARRIVAL))
 
@@ -106,7 +106,7 @@ def test_the_ledger_names_no_copy_that_only_one_node_has(monkeypatch):
 @pytest.mark.parametrize(
     ("module", "name", "stand_in", "steps", "verdict"),
     [
-        (standing, "permits", lambda *_: True, "kill n2", "with blank state"),
+        (standing, "check_operation_may_begin", lambda *_: True, "kill n2", "with blank state"),
         (standing, "_owes_last_copy", lambda *_: False, "order n1 move a n1 cold", "instead of"),
         (needs, "_counting", lambda _: frozenset(), "vm create b on n2; advance 300ms; kill n2", "with blank state"),
         (custody, "Custody", lambda placement, records: Custody(placement, records=True), "order n1 move a n1", "goes back"),

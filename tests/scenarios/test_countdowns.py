@@ -75,7 +75,7 @@ def test_a_lock_that_the_cluster_fails_to_end_gets_one():
     assert reasons(teller, 2) == "waits for the server to release n3's lock, at most 46 s more if n3 is off"
 
 
-def counted_from_the_loss(s, now, track=image_locks._track):
+def counted_from_the_loss(s, now, track=image_locks._track_lock_holders):
     track(s, now)
     s.locks.proven_since = {node: s.fencing.gone[node] for node in s.locks.proven_since}
 
@@ -103,7 +103,7 @@ SABOTAGES = {
         ("", "kill n1 n2 n3; power n1; power n2; power n3 no-daemon; advance 90s"),
     ),
     "a node is taken to renew no lock after its loss": (
-        (image_locks, "_track", counted_from_the_loss),
+        (image_locks, "_track_lock_holders", counted_from_the_loss),
         ("agents watchdog=off locks=90s", "agent n3 works 15s; cut n3; advance 30s"),
     ),
     "a reset is announced too soon": (

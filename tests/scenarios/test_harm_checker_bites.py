@@ -48,25 +48,25 @@ CASES = {
     "a timer frees locks that no node waits for": Case(
         "nodes 3; vms",
         f"{ALL_CUT}; advance 20s",
-        (abandonment, "concerns", lambda s, vm: True),
+        (abandonment, "must_give_up_vm", lambda s, vm: True),
         "node 2 destroys a",
     ),
     "a node with an agent has the short timer": Case(
         "nodes 3; vms agents locks",
         f"{ALL_CUT}; advance 20s",
-        (abandonment, "_has_agent", lambda s: False),
+        (abandonment, "_can_all_others_fence_me", lambda s: False),
         "node 2 destroys a",
     ),
     "a watchdog bites although no node relies on it": Case(
         "nodes 3; vms agents proofs=farewell,agent,operator",
         f"{ALL_HANG}; {ALL_CUT}; advance 20s",
-        (dangers, "guards_vms", lambda s: True),
+        (dangers, "may_lose_vms_by_timeout", lambda s: True),
         "node 2 loses its power .the watchdog bites",
     ),
     "the source of a user's migration gives way at once": Case(
         "nodes 3; vms progress",
         "fault user-migrates n3 a; advance 5s",
-        (user_moves, "on_source", lambda instance, target, now: Target.DESTROY if instance.move.consent else target),
+        (user_moves, "decide_source_target", lambda instance, target, now: Target.DESTROY if instance.move.consent else target),
         "node 2 destroys a",
     ),
     "the last host of a shutdown loses its quorum": Case(

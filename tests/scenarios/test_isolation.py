@@ -117,30 +117,30 @@ def test_a_node_whose_vm_was_taken_is_reset_with_its_block():
 
 def test_no_isolation_ends_unless_the_ledger_rules_another_instance_out():
     s = Isolating().world.daemons[2].pump.core.state
-    vms = stages._record(s)
+    vms = stages._vms_to_isolate(s)
     [(uuid, generation)] = vms.generations
-    assert not stages._taken(s, vms)
-    assert "placed anew" in stages._taken(s, replace(vms, generations=((uuid, generation + 2),)))
-    assert "no longer in the ledger" in stages._taken(s, replace(vms, generations=(("forgotten", 1),)))
-    assert "after a recovery" in stages._taken(s, replace(vms, recovery=1))
+    assert not stages._why_may_have_run_elsewhere(s, vms)
+    assert "placed anew" in stages._why_may_have_run_elsewhere(s, replace(vms, generations=((uuid, generation + 2),)))
+    assert "no longer in the ledger" in stages._why_may_have_run_elsewhere(s, replace(vms, generations=(("forgotten", 1),)))
+    assert "after a recovery" in stages._why_may_have_run_elsewhere(s, replace(vms, recovery=1))
     s.replica.trusted = True
-    assert "after a recovery" in stages._taken(s, vms)
+    assert "after a recovery" in stages._why_may_have_run_elsewhere(s, vms)
     s.instances.known = False
     s.instances.vms.clear()
-    assert stages._record(s) == vms, "a user may have started it while the hypervisor is silent"
+    assert stages._vms_to_isolate(s) == vms, "a user may have started it while the hypervisor is silent"
 
 
 def test_an_isolation_covers_only_its_own_vms_and_ends_the_hold():
     daemon = Isolating().world.daemons[2]
     s = daemon.pump.core.state
     assert s.hold.permit.granted
-    stages.inherit(s, stages._record(s))
+    stages.continue_isolation(s, stages._vms_to_isolate(s))
     permit.proceed(s, daemon.now())
     assert not s.hold.permit.granted
     s.isolation.stage = stages.IsolationStage.CONFIRMED
-    assert dangers.harmless(s, daemon.now())
+    assert dangers.are_vms_harmless(s, daemon.now())
     s.isolation.vms = replace(s.isolation.vms, generations=())
-    assert not dangers.harmless(s, daemon.now())
+    assert not dangers.are_vms_harmless(s, daemon.now())
 
 
 @pytest.mark.parametrize("nodes", [PAIR, THREE])
@@ -148,7 +148,7 @@ def test_the_checkers_see_a_needless_reset(nodes, monkeypatch):
     hosts = Isolating(nodes)
     hosts.unplug()
     hosts.play("advance 20s")
-    monkeypatch.setattr(stages, "_taken", lambda s, vms: "for nothing" if s.me == 2 else "")
+    monkeypatch.setattr(stages, "_why_may_have_run_elsewhere", lambda s, vms: "for nothing" if s.me == 2 else "")
     hosts.plug()
     with pytest.raises(Violated, match="node 2 loses its power"):
         hosts.play("advance 20s")
@@ -164,7 +164,7 @@ def test_the_checkers_see_a_leak_that_the_daemon_misses(after, finding, monkeypa
 
 
 def test_the_checkers_see_an_isolation_that_ends_too_soon(monkeypatch):
-    monkeypatch.setattr(stages, "_taken", lambda s, vms: "")
+    monkeypatch.setattr(stages, "_why_may_have_run_elsewhere", lambda s, vms: "")
     monkeypatch.setattr("corolistener.core.fencing.eviction.outdated", lambda s, node: [])
     with pytest.raises(Violated, match="ends its isolation"):
         taken_and_back()
@@ -261,7 +261,7 @@ def test_the_leftover_of_a_migration_costs_a_reset_only_if_it_has_run(has_run):
     target.changed("v1")
     hosts.play("advance 200ms")
     if has_run:
-        hosts.world.daemons[2].pump.core.state.instances.vms["v1"].pause.may_run()
+        hosts.world.daemons[2].pump.core.state.instances.vms["v1"].pause.clear_from_birth()
     hosts.unplug()
     hosts.play("advance 40s")
     assert hosts.off() == ({2} if has_run else set())
@@ -273,8 +273,8 @@ def test_the_leftover_of_a_migration_costs_a_reset_only_if_it_has_run(has_run):
 def test_an_unseen_start_may_have_replaced_a_leftover():
     state = Isolating().world.daemons[2].pump.core.state
     instance = state.instances.vms["v2"]
-    instance.pause.appear()
+    instance.pause.mark_from_birth()
     row = replace(state.replica.ledger.placements["v2"], generation=2)
     assert stages._is_leftover(state, instance, row)
-    state.instances.lost()
+    state.instances.on_hypervisor_lost()
     assert not stages._is_leftover(state, instance, row)

@@ -154,11 +154,11 @@ def eager(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(inventory, "WHOLE_MOST", -1)
     monkeypatch.setattr(scope, "BURST", 0)
     monkeypatch.setattr(scope, "BURST_MS", 10**9)
-    send, inventoried, originals, wrong, compared = inventory.send, Group.inventoried, {}, [], []
+    send, inventoried, originals, wrong, compared = inventory.send_whole_or_change, Group.inventoried, {}, [], []
 
     def sending(s, said):
         s.instances.numbered = len(originals)  # unique among all processes
-        anew = inventory.inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.named(s))
+        anew = inventory.build_inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.are_new_vms_reported(s))
         wrong.extend([said] * (said != anew))  # a reused report was stale
         send(s, said)
         originals[s.instances.told.number] = s.instances.told
@@ -170,7 +170,7 @@ def eager(monkeypatch: pytest.MonkeyPatch):
             wrong.extend([got] * ((got, got.at) != (original, original.at)))
         inventoried(group, sender, got)
 
-    monkeypatch.setattr(inventory, "send", sending)
+    monkeypatch.setattr(inventory, "send_whole_or_change", sending)
     monkeypatch.setattr(Group, "inventoried", receiving)
     yield
     assert compared

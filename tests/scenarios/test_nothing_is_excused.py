@@ -57,7 +57,7 @@ def test_a_node_without_quorum_may_not_try_forever_to_remove_the_cloud_ip(tell: 
 
 
 def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(operations, "carry_out", lambda *_: None)
+    monkeypatch.setattr(operations, "start_operation", lambda *_: None)
     monkeypatch.setattr(VmChecker, "_known_since", lambda self, name, each: self.world.heap.now)  # the core claims not to know
     with pytest.raises(Violated, match="a still runs on node 2 beside its other instance after"):
         tell("vm start a on n2; advance 20s")

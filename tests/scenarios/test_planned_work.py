@@ -86,5 +86,5 @@ def test_a_drain_says_that_it_waits_for_libvirtd() -> None:
 
 
 def test_sabotage_the_source_leaves_before_the_move_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(departure, "_handing_over", lambda s, now: False)
+    monkeypatch.setattr(departure, "_is_migrating_vm_away", lambda s, now: False)
     assert any(isinstance(each, StartVm) for seed in SEEDS for each in shut_down(seed, 3, 1))

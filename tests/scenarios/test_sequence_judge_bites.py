@@ -17,8 +17,8 @@ from corolistener.core.vms.isolation import stages
 from corolistener.sim.allowances import Allowance
 from corolistener.sim.world.storage import Path
 
-_target_of = targets.target_of
-_record = stages._record
+_target_of = targets.desired_state
+_record = stages._vms_to_isolate
 
 
 def _never_suspends(instance, *rest):
@@ -39,7 +39,7 @@ SABOTAGES = {
         "v1 has lost its memory on n1 for nothing",
     ),
     "a lost node runs on, and its proof comes at once": (
-        [(targets, "target_of", _never_suspends), (kinds.ByWatchdog, "deadline_ms", lambda self, known, timing: 0)],
+        [(targets, "desired_state", _never_suspends), (kinds.ByWatchdog, "deadline_ms", lambda self, known, timing: 0)],
         "three: n2 cable-brief",
         "v2 has run twice",
     ),
@@ -64,12 +64,12 @@ SABOTAGES = {
         "an old write of v2 has landed",
     ),
     "a block of no storage": (
-        [(stages, "_record", lambda s: replace(_record(s), storages=()))],
+        [(stages, "_vms_to_isolate", lambda s: replace(_record(s), storages=()))],
         "three-isolating: n2 cable-long",
         "an old write of v2 has landed",
     ),
     "a needless reset of an isolated node": (
-        [(stages, "_taken", lambda s, vms: "for nothing" if s.me == 2 and s.isolation.active else "")],
+        [(stages, "_why_may_have_run_elsewhere", lambda s, vms: "for nothing" if s.me == 2 and s.isolation.active else "")],
         "pair-isolating: switch-long",
         "v2 has lost its memory on n2 for nothing",
     ),

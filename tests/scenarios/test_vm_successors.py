@@ -53,7 +53,9 @@ def test_it_inherits_no_back_off():
 def test_it_is_not_reported_with_the_former_definition():
     instances = Instances()
     for each in ("old", "new"):
-        instances.seen(ObservedInstance(Vm("a", 1, definition=each, uuid=each), VmState.RUNNING), {("a", "old")})
+        instances.on_instance_observed(
+            ObservedInstance(Vm("a", 1, definition=each, uuid=each), VmState.RUNNING), {("a", "old")}
+        )
     assert not instances.vms["a"].definition
 
 

@@ -25,7 +25,7 @@ from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.parts.failures import Failures, Stop
 from corolistener.core.vms.parts.move import Move
-from corolistener.core.vms.targets import target_of
+from corolistener.core.vms.targets import desired_state
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 HERE = Path(__file__).parent
@@ -111,7 +111,7 @@ def targets() -> str:
 
 def _targets(facts: dict[str, bool], due: bool, other: Report | None) -> dict[tuple[str, str], str]:
     return {
-        (name, placement): target_of(instance, placed, ME, due=due, other=other, wish=WISHES.get(name), **facts).value
+        (name, placement): desired_state(instance, placed, ME, due=due, other=other, wish=WISHES.get(name), **facts).value
         for name, instance in INSTANCES.items()
         for placement, placed in PLACEMENTS.items()
     }

@@ -109,7 +109,7 @@ def _hindrance(s: StatusScope, now: Instant) -> str:
     probation = s.changes.probation
     if s.changes.offer is not None or (probation is not None and now < probation.until):
         return "its loss would undo a recent change of corosync.conf"
-    if not device.reliable(s) or retiming.retimes(s):
+    if not device.may_announce_watchdog(s) or retiming.needs_new_timeout(s):
         return "it arms its watchdog"
     return "it writes its caches out" if s.drill.locked is None else ""
 
@@ -119,7 +119,9 @@ def _occupied(s: StatusScope) -> str:
     if s.me not in ledger.maintenance:
         return "it is not in maintenance"
     placed = [row.vm.name for row in ledger.on(s.me) if row.on]
-    present = [name for name, each in s.instances.vms.items() if each.state is not None or each.doubt or each.risky]
+    present = [
+        name for name, each in s.instances.vms.items() if each.state is not None or each.doubt or each.may_run_by_operation
+    ]
     if placed or present:
         return f"it has the VM {min(placed + present)}"
     if s.group.peers[s.me].inventory.belongings.unsaved:

@@ -240,7 +240,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
     """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
-    unwatched = device.holds_back(s) and not s.guard.mute
+    unwatched = device.must_hold_work_back(s) and not s.guard.mute
     for duty in s.duties.controlled():
         if unwatched and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
             continue  # the other nodes would take the watchdog's timeout as proof that this duty has ended
@@ -320,7 +320,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
         s.out.do(Leave())
     elif s.guard.engaged or s.guard.storing:
         return
-    elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), closing.disarm(s)])):
+    elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), closing.disarm_before_farewell(s)])):
         _leave(s, now)
 
 
@@ -330,8 +330,14 @@ def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
         return False
     if s.arming.spares:
         return s.group.has_view
-    still = (dangers.suspended(s) or dangers.all_exempt(s, now)) and not image_locks.leaves_locks(s)
-    return still and (departure.told_at_rest(s) or not unlisted.named(s)) and not departure.awaits_adoption(s, now)
+    still = (
+        dangers.is_no_vm_running(s) or dangers.are_all_suspended_or_exempt(s, now)
+    ) and not image_locks.has_locks_to_release(s)
+    return (
+        still
+        and (departure.has_reported_vms_at_rest(s) or not unlisted.are_new_vms_reported(s))
+        and not departure.awaits_adoption(s, now)
+    )
 
 
 def _blind(s: MastershipScope) -> bool:

@@ -235,7 +235,7 @@ def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
     by_node = report.brought or (report.pause == Pause.NODE.value and not report.generation)
     if not by_node or report.state is not VmState.SUSPENDED:
         return report.state is VmState.RUNNING
-    alone = rogues.alone(draft.s, report.vm, node)
+    alone = rogues.has_no_instance_elsewhere(draft.s, report.vm, node)
     if not alone:
         draft.again.add(node)
     return alone

@@ -59,7 +59,7 @@ def _stand_up(s: RecoveryScope, now: Instant) -> None:
     upto, index = replication.committed(s), s.replica.version.index
     if upto >= index and replication.is_stored(s, index) and s.lease.valid(now) and admission.admitted(s, upto):
         s.arming.stage = ArmingStage.WAKING
-    if s.arming.stage is ArmingStage.WAKING and device.reliable(s):
+    if s.arming.stage is ArmingStage.WAKING and device.may_announce_watchdog(s):
         s.arming.stage = ArmingStage.ARMED
         _announce(s, None)
         s.out.note(NoteCode.NODE_ARMED)

@@ -63,15 +63,15 @@ def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Pla
 def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the next row of a moving VM, or None to wait."""
     here = member_reports.report_of(s, row.vm.name, row.node)
-    source = move_table.source_of(s, row, lost)
-    destination = move_table.destination_of(s, row, lost)
+    source = move_table.source_state(s, row, lost)
+    destination = move_table.destination_state(s, row, lost)
     if source is not Source.GONE and not row.live:
         return _not_shut_down(s, row, here, lost, now)
     if row.asked and here is not None and can_migrate(here) and not here.stuck:
         # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
         return replace(row, asked=False)
-    ending = move_table.ending(source, destination)
+    ending = move_table.ending_for(source, destination)
     if ending is Ending.WAIT:
         return None
     if ending is Ending.AT_TARGET:
@@ -319,8 +319,8 @@ def _ready(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
     After an outage, the storage may work again before the node has noticed it. A move would then kill a healthy guest.
     """
-    returning = storage.hangs(s, row) and outages.reached_since(s, row.vm, row.node) is not None
-    waits = returning and not outages.overdue(s, row.vm, row.node, outages.NOTICE_MS, now)
+    returning = storage.hangs(s, row) and outages.reached_by_others_since(s, row.vm, row.node) is not None
+    waits = returning and not outages.has_outage_exceeded(s, row.vm, row.node, outages.NOTICE_MS, now)
     why = "its storage hangs, and may return soon" if waits else busy(s, row)
     if why and not wishes.ends(s, row):
         _hindered(s, row, why, now)

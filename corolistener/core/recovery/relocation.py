@@ -118,7 +118,7 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
         news=s.group.news,
         mirrors_turn=s.mirrors.turn,
         new_proofs=proven,
-        expired_timers=[at for at in (*migration.due(s), *outages.expiries(s)) if now >= at],
+        expired_timers=[at for at in (*migration.due(s), *outages.expiry_times(s)) if now >= at],
         without_disk=tuple(s.disk.apart),
     )
     if s.planning.considered.changed(key):

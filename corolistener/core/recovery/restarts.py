@@ -21,7 +21,7 @@ def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the target has the VM's data. The source must have no instance, or be proven off."""
     if not is_choosy(row) or source_has_deleted(s, row):
         return True
-    if row.node in s.group.present and move_table.has_never_run(s, row):
+    if row.node in s.group.present and move_table.has_never_run_on_target(s, row):
         return False  # the source's files are newer than any copy, and QEMU writes the variables only when it resumes
     return not needs.own(row.vm) or _is_handed_over(s, row)
 

@@ -39,7 +39,7 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     if wishes.goal_of(s, row) is Goal.STOP:
         return False
     down = report is None and member_reports.complete(s, row.node)
-    return outages.overdue(s, row.vm, row.node, min(limit_ms, outages.NOTICE_MS) if down else limit_ms, now)
+    return outages.has_outage_exceeded(s, row.vm, row.node, min(limit_ms, outages.NOTICE_MS) if down else limit_ms, now)
 
 
 def _may_migrate(s: RecoveryScope, row: Placed) -> bool:

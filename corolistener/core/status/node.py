@@ -30,7 +30,7 @@ from corolistener.core.status.health import duties_of, health_of
 from corolistener.core.status.mirrors import mirrors_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms.isolation.status import describe_isolation
-from corolistener.core.vms.watchdog.status import watchdog_of
+from corolistener.core.vms.watchdog.status import watchdog_status
 from corolistener.ids import Instant, NodeId
 
 HELD = {True: "held", False: "none", None: "in-doubt"}
@@ -74,7 +74,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "proven": [{"node": node, "proof": proof.kind.value} for node, proof in sorted(s.replica.ledger.proofs.items())],
         "alone": side_text.obstacle(s, now) or None,
         "verdict": _verdict(s, now),
-        "watchdog": watchdog_of(s, now),
+        "watchdog": watchdog_status(s, now),
         "foreign": cluster_identity.foreign(s) or None,
         "unusable": None,
         "hook": None,

@@ -33,7 +33,7 @@ def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endur
     if not hosts:
         return None
     lasting = {each for each in storages if vms.locked_ms([each])}
-    reports = bool(lasting) and all(nfs_locks.would_end(s, node, lasting) for node in hosts)
+    reports = bool(lasting) and all(nfs_locks.would_members_end_locks(s, node, lasting) for node in hosts)
     return endurance.of([_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases, reports)
 
 

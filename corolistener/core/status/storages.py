@@ -66,7 +66,7 @@ def _outlook(s: StatusScope, row: Placed, where: str) -> str:
     if row.to and s.group.peers[row.node].health.fencing:
         return f"its process does not end, so {where} will be fenced when its other VMs have left"
     if row.to:
-        why = "" if row.live else self_fencing.obstacle(s, row.node)
+        why = "" if row.live else self_fencing.why_cannot_self_fence(s, row.node)
         return why and f"if its process does not end, switch {where} off and confirm that, because {why}"
     if not any(row.vm.storages <= each.storages for each in inputs.takers(s, {row.node})):
         return "no member that reaches it takes VMs now"
@@ -84,7 +84,7 @@ def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
 
     No node sees a lock end. A member knows only whether a start has failed on it, and how long the server may keep it.
     """
-    node = image_locks.holder(s, row)
+    node = image_locks.lost_lock_holder(s, row)
     if node is None or (trouble is not None and not trouble.locked):
         return ""
     name = presence.called(s, node)
@@ -108,7 +108,7 @@ def _is_being_ended(s: StatusScope, row: Placed, node: NodeId) -> bool:
     since = s.locks.proven_since.get(node)
     if since is None or s.pace.last_step >= since + ENDING_MS:
         return False
-    return s.config.vms.releases or nfs_locks.ends(s, node, row.vm.storages)
+    return s.config.vms.releases or nfs_locks.will_members_end_locks(s, node, row.vm.storages)
 
 
 def _may_hang(s: StatusScope, row: Placed, node: NodeId) -> bool:
@@ -116,4 +116,4 @@ def _may_hang(s: StatusScope, row: Placed, node: NodeId) -> bool:
     proof = s.replica.ledger.proven(node)
     if proof is None or proof.kind is ProofKind.DISK:
         return False
-    return bool(image_locks.left_ms(s, row, node, s.pace.last_step))
+    return bool(image_locks.remaining_lock_ms(s, row, node, s.pace.last_step))

@@ -143,7 +143,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "unkept": _first(each.unkept for each in held),
         "agent_said": _first(agents.last_words(s, node) for node in row.holders) if why == "no-proof" else "",
         "witness": vm_witness.finding(s, row.node),
-        "volumes": [{"path": path, "active": list(nodes)} for path, nodes in activation.active_on(s, row)],
+        "volumes": [{"path": path, "active": list(nodes)} for path, nodes in activation.active_nodes_by_volume(s, row)],
         "addresses": list(addresses.of(vm)),
         "bound": bound_by(row, members, lacks),
         "advice": lock or _hindrance(s, row, why, state),
@@ -216,7 +216,7 @@ def _blocked(s: StatusScope, row: Placed, state: str) -> str:
     if state == "starting" and (why := mirrored.why_stalled(s, row)):
         awaited = any(dependence.may_count(s, each, row.node) for each in knowledge.of_vm(s, row.vm))
         return "" if awaited else f"it waits: {why}"
-    return next((f"it waits: {each.why}" for each in activation.blockers(s, row)), "") if state == "starting" else ""
+    return next((f"it waits: {each.why}" for each in activation.blocking_nodes(s, row)), "") if state == "starting" else ""
 
 
 def _disks(s: StatusScope, why: str, state: str) -> str:

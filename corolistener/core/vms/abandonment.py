@@ -16,23 +16,24 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 
-def abandoned(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node must assume that other nodes start its VMs. `concerns` selects the instances to destroy."""
-    over = abandoned_at(s)
+def is_node_abandoned(s: VmsScope, now: Instant) -> bool:
+    """Return True if this node must assume that other nodes start its VMs. `must_give_up_vm` selects the instances to
+    destroy."""
+    over = node_abandoned_at(s)
     return over is not None and now >= over
 
 
-def concerns(s: VmsScope, vm: Vm) -> bool:
+def must_give_up_vm(s: VmsScope, vm: Vm) -> bool:
     """Return whether an abandoned node gives this VM up: for a poison request, or to free a lock that it can reach."""
-    return s.disk.promise.since is not None or (s.config.vms.locks(vm) and not outages.out_of_reach(s, vm))
+    return s.disk.promise.since is not None or (s.config.vms.locks(vm) and not outages.may_storage_be_down_for_all(s, vm))
 
 
-def abandoned_at(s: VmsScope) -> Instant | None:
+def node_abandoned_at(s: VmsScope) -> Instant | None:
     """Return when `abandoned` becomes True, or None if it never does.
 
-    The other members start this node's VMs at least one lease period after `least_ms`. The reason is that their timeout starts
-    at the membership change, which cannot precede this node's last confirmed heartbeat. A process that never had a lease
-    counts from the time at which it began to suspend its VMs.
+    The other members start this node's VMs at least one lease period after `shortest_proof_timeout_ms`. The reason is that
+    their timeout starts at the membership change, which cannot precede this node's last confirmed heartbeat. A process that
+    never had a lease counts from the time at which it began to suspend its VMs.
 
     The timer begins anew while the heartbeat disk shows that no node has taken the VMs, and when a storage returns. The ring
     often returns together with the storage.
@@ -43,22 +44,22 @@ def abandoned_at(s: VmsScope) -> Instant | None:
     if since is None:
         return None
     if disk.written_off:
-        waits_ms = least_ms(s)
+        waits_ms = shortest_proof_timeout_ms(s)
     else:
         since = max(since, disk.spared_at, disk.alone_at, s.storages.back_at)
-        waits_ms = _patience_ms(s)
+        waits_ms = _lock_patience_ms(s)
     return None if waits_ms is None else Instant(since + waits_ms)
 
 
-def _patience_ms(s: VmsScope) -> int | None:
+def _lock_patience_ms(s: VmsScope) -> int | None:
     """Return how long this node keeps its locks without any news. A short watchdog does not shorten that."""
-    means = _means(s)
+    means = _means_of_proof(s)
     if (isolation := s.config.vms.isolation) is not None and means.known.watchdog_ms:
         means = replace(means, known=replace(means.known, watchdog_ms=isolation.usual_ms))
     return endurance.patience_ms(means)
 
 
-def _has_agent(s: VmsScope) -> bool:
+def _can_all_others_fence_me(s: VmsScope) -> bool:
     """Return whether every other node can switch this node off. A node that has not reported is taken to be like this one."""
     if drill_results.has_failed(s.replica.ledger, s.me, drill_results.AGENT):
         return False
@@ -66,45 +67,45 @@ def _has_agent(s: VmsScope) -> bool:
     return all(s.instances.fencers.get(node, bool(s.config.vms.fences)) for node in others)
 
 
-def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Remember which members can fence this node. The answer is needed when they are out of reach."""
     for node, peer in fact.formed.peers.items():
         if peer.fences is not None:
             s.instances.fencers[node] = s.me in peer.fences
 
 
-def least_ms(s: VmsScope) -> int | None:
+def shortest_proof_timeout_ms(s: VmsScope) -> int | None:
     """Return the shortest timeout (ms), counted from lease expiry, after which other nodes may assume that no VM runs here.
 
     Return None if other nodes may never assume that from a timeout alone.
     """
-    return endurance.least_ms(_means(s))
+    return endurance.least_ms(_means_of_proof(s))
 
 
-def _means(s: VmsScope) -> endurance.Means:
+def _means_of_proof(s: VmsScope) -> endurance.Means:
     """Return what the other nodes have against this node. A new process may not have heard about two_node yet."""
     vms, exclusive = s.config.vms, s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
     accepted = () if s.arming.unwatched else drill_results.trusted(s.replica.ledger, s.me, kinds.accepted(vms, vms.weak))
-    return endurance.Means(s.config.timing, admission.limits(s), accepted, exclusive, _has_agent(s))
+    return endurance.Means(s.config.timing, admission.limits(s), accepted, exclusive, _can_all_others_fence_me(s))
 
 
-def watch(s: VmsScope, now: Instant) -> None:
+def mark_outdated_after_recovery(s: VmsScope, now: Instant) -> None:
     """Mark the suspended instances as outdated if an operator's recovery ends a long wait (safety rule 28).
 
     The absent nodes may have run these VMs meanwhile. The recovery gives up the ledger that would show it.
     """
     instances = s.instances
-    instances.overdue = instances.unadmitted and (instances.overdue or _may_be_replaced(s, now))
+    instances.overdue = instances.unadmitted and (instances.overdue or _may_vms_run_elsewhere(s, now))
     if instances.overdue and (s.replica.trusted or s.replica.version.recovery != instances.recovery):
-        instances.outdated |= {name for name, each in instances.vms.items() if each.there and not each.foreign}
+        instances.outdated |= {name for name, each in instances.vms.items() if each.may_exist and not each.foreign}
     instances.recovery = s.replica.version.recovery
-    instances.outdated = {name for name in instances.outdated if name in instances.vms and instances.vms[name].there}
+    instances.outdated = {name for name in instances.outdated if name in instances.vms and instances.vms[name].may_exist}
 
 
-def _may_be_replaced(s: VmsScope, now: Instant) -> bool:
+def _may_vms_run_elsewhere(s: VmsScope, now: Instant) -> bool:
     """Return whether other nodes can have a proof by a timeout. A new process cannot know for how long the lease has lapsed."""
     since = s.instances.since
-    if since is None or (least := least_ms(s)) is None:
+    if since is None or (least := shortest_proof_timeout_ms(s)) is None:
         return False
     return s.disk.written_off or not s.lease.ever_held or now >= max(since, s.disk.spared_at) + least
 
@@ -118,10 +119,10 @@ class AbandonmentInputs(NamedTuple):
     outdated_instances: int
 
 
-def inputs(s: VmsScope, now: Instant) -> AbandonmentInputs:
+def memo_inputs(s: VmsScope, now: Instant) -> AbandonmentInputs:
     """Return everything that decides which instances are given up, except the instances and their storages' failures."""
     return AbandonmentInputs(
-        abandoned=abandoned(s, now),
+        abandoned=is_node_abandoned(s, now),
         promised_since=s.disk.promise.since,
         unlocked_storages=s.config.vms.unlocked,
         outdated_instances=len(s.instances.outdated),

@@ -49,10 +49,10 @@ class Blocker(NamedTuple):
 # -- conclusions from the reports
 
 
-def blockers(s: VmsScope, row: Placed) -> Iterator[Blocker]:
+def blocking_nodes(s: VmsScope, row: Placed) -> Iterator[Blocker]:
     """Yield the nodes that keep a VM from starting on its node, or from arriving on the target of its move."""
     volumes, reports = volumes_of(row.vm), s.volumes.reports
-    for node in sorted({*reports, *s.group.peers} - {*row.holders}) if volumes and _shared(s) else ():
+    for node in sorted({*reports, *s.group.peers} - {*row.holders}) if volumes and _are_reports_exchanged(s) else ():
         name, report = presence.called(s, node), reports.get(node, VolumeReport())
         held = min(volumes.intersection((*report.active, *report.coming)), default="")
         if node in s.group.peers and SETTING in s.group.peers[node].relied_on and node not in s.volumes.current:
@@ -64,27 +64,27 @@ def blockers(s: VmsScope, row: Placed) -> Iterator[Blocker]:
             yield Blocker(node, f"{held} may still be active on {name}, which is not proven to be off", True)
 
 
-def _shared(s: VmsScope) -> bool:
+def _are_reports_exchanged(s: VmsScope) -> bool:
     """Return whether the members exchange reports. Without a view, this node only minds its own volumes."""
     return s.config.vms.activation and s.group.has_view
 
 
-def stalled(s: VmsScope, row: Placed) -> bool:
+def is_start_stalled(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM's start is blocked for an unknown time. Other VMs must not wait for their turn behind it."""
-    return any(each.lasting for each in blockers(s, row))
+    return any(each.lasting for each in blocking_nodes(s, row))
 
 
-def obstacle(s: VmsScope, row: Placed) -> str:
+def why_volumes_not_ready(s: VmsScope, row: Placed) -> str:
     """Return why a VM cannot start or arrive on this node yet because of its volumes; '' if it can."""
     if not s.config.vms.activation:
         return ""
-    if blocker := next(blockers(s, row), None):
+    if blocker := next(blocking_nodes(s, row), None):
         return blocker.why
     missing = min(volumes_of(row.vm) - (s.volumes.active or frozenset()), default="")
     return missing and f"{missing} is not active: {s.volumes.failed.get(missing, 'it is being activated')}"
 
 
-def active_on(s: VmsScope, row: Placed) -> tuple[tuple[str, tuple[NodeId, ...]], ...]:
+def active_nodes_by_volume(s: VmsScope, row: Placed) -> tuple[tuple[str, tuple[NodeId, ...]], ...]:
     """Return each volume of a VM, with the members that report it as active."""
     reports = [(node, s.volumes.reports[node]) for node in s.group.present if node in s.volumes.current]
     return tuple((each, tuple(node for node, said in reports if each in said.active)) for each in sorted(volumes_of(row.vm)))
@@ -93,40 +93,41 @@ def active_on(s: VmsScope, row: Placed) -> tuple[tuple[str, tuple[NodeId, ...]],
 # -- operations that need the volumes
 
 
-def permits(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
+def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
     """Return whether an operation may begin. If it never could, record its failure, so that the usual rules take over."""
     if not s.config.vms.activation or row is None or operation not in (Operation.START, Operation.MIGRATE):
         return True
     if operation is Operation.MIGRATE:
-        return _may_migrate(s, instance, row, now)
-    why = obstacle(s, row)
+        return _await_target_volumes(s, instance, row, now)
+    why = why_volumes_not_ready(s, row)
     if failed := volumes_of(row.vm) & s.volumes.failed.keys() - (s.volumes.active or frozenset()):
-        instance.refused(why, now, s.config.timing)
+        instance.count_refused_start(why, now, s.config.timing)
         s.volumes.failed = {volume: said for volume, said in s.volumes.failed.items() if volume not in failed}
         s.instances.turn += 1
-    elif stalled(s, row):
+    elif is_start_stalled(s, row):
         s.tell(f"volumes-{row.vm.name}", NoteCode.VOLUME_AWAITED, vm=row.vm.name, why=why)
     if not why:
         s.out.told.pop(f"volumes-{row.vm.name}", None)
     return not why
 
 
-def _may_migrate(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> bool:
+def _await_target_volumes(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> bool:
+    """Return whether the target has activated the VM's volumes. Let the move fail if it cannot, or takes too long."""
     peer, report = s.group.peers.get(row.to), s.volumes.reports.get(row.to, VolumeReport())
     missing = volumes_of(row.vm).difference(report.active if row.to in s.volumes.current else ())
-    if not missing or not _shared(s) or peer is None or SETTING not in peer.relied_on:
+    if not missing or not _are_reports_exchanged(s) or peer is None or SETTING not in peer.relied_on:
         s.volumes.moves.pop(row.vm.name, None)
         return True
     until, target = s.volumes.moves.setdefault(row.vm.name, Instant(now + MOVE_MS)), presence.called(s, row.to)
     whys = [f"{volume} cannot be activated on {target}: {why}" for volume, why in report.failed if volume in missing]
-    whys += [each.why for each in blockers(s, row) if each.lasting or now >= until]
+    whys += [each.why for each in blocking_nodes(s, row) if each.lasting or now >= until]
     if whys or now >= until:
-        instance.move.refuse(row, whys[0] if whys else f"{target} has not activated {min(missing)}")
+        instance.move.record_refusal(row, whys[0] if whys else f"{target} has not activated {min(missing)}")
         s.instances.turn += 1
     return False
 
 
-def start_asked(s: VmsScope, event: StartAsked, now: Instant) -> None:
+def on_start_asked(s: VmsScope, event: StartAsked, now: Instant) -> None:
     """Make this node need the volumes of a VM that a user is starting. That has an effect only on the VM's own node."""
     name = s.replica.ledger.names.get(event.uuid, event.name)
     if name in s.replica.ledger.placements:
@@ -136,7 +137,7 @@ def start_asked(s: VmsScope, event: StartAsked, now: Instant) -> None:
 # -- this node's volumes
 
 
-def proceed(s: VmsScope, young: bool, now: Instant) -> None:
+def reconcile_volumes(s: VmsScope, young: bool, now: Instant) -> None:
     """Begin the next change or listing of the volumes, and send the report. `young`: a new daemon waits for its first lease."""
     volumes, ledger = s.volumes, s.replica.ledger
     if s.role.acting:
@@ -146,9 +147,10 @@ def proceed(s: VmsScope, young: bool, now: Instant) -> None:
     volumes.claims = {name: at for name, at in volumes.claims.items() if now < at and not _has_instance(s, name)}
     volumes.moves = {name: at for name, at in volumes.moves.items() if name in ledger.moving}
     leased = admission.may_run_vms(s, now)
-    rows = [row for row in ledger.on(s.me) if _needed(s, row)] if leased or young else []
-    action = _next(s, rows, leased, now) if volumes.asked is None else None
-    _report(s, rows)  # before the action, so that the members learn of an activation before they learn of its consequences
+    rows = [row for row in ledger.on(s.me) if _needs_volumes_here(s, row)] if leased or young else []
+    action = _prepare_next_action(s, rows, leased, now) if volumes.asked is None else None
+    # before the action, so that the members learn of an activation before they learn of its consequences
+    _send_report_if_changed(s, rows)
     if action is not None:
         s.out.do(action)
 
@@ -157,7 +159,7 @@ def _has_instance(s: VmsScope, name: VmName) -> bool:
     return name in s.instances.vms and s.instances.vms[name].state is not None
 
 
-def _needed(s: VmsScope, row: Placed) -> bool:
+def _needs_volumes_here(s: VmsScope, row: Placed) -> bool:
     """Return whether the VM is about to start or to arrive on this node, or runs here."""
     if row.frozen or row.to:
         return not row.frozen and row.to == s.me and row.live
@@ -165,12 +167,12 @@ def _needed(s: VmsScope, row: Placed) -> bool:
     return row.vm.name in s.volumes.claims or (row.on and (instance is None or not instance.failures.exhausted))
 
 
-def _next(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVolumes | None:
+def _prepare_next_action(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVolumes | None:
     """Return the next action, and record it as in flight."""
     volumes, on, off = s.volumes, set[str](), set[str]()
     if volumes.active is not None:
-        on = _due(s, rows, volumes.active) if leased else set()
-        off = _unused(s, rows, volumes.active | volumes.coming)
+        on = _volumes_to_activate(s, rows, volumes.active) if leased else set()
+        off = _volumes_to_deactivate(s, rows, volumes.active | volumes.coming)
     volumes.failed = {volume: why for volume, why in volumes.failed.items() if volume in on or volume in off}
     if now < volumes.look_at and not (on | off) - volumes.failed.keys():
         return None
@@ -179,27 +181,27 @@ def _next(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVol
     return volumes.asked
 
 
-def _due(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
+def _volumes_to_activate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the inactive volumes that these VMs need, and that this node may activate now."""
     upto = replication.committed(s)
     if s.instances.unadmitted or not admission.admitted(s, upto):
         return set()
     missing = (row for row in rows if not volumes_of(row.vm) <= active and replication.is_committed(s, row.vm.name, upto))
-    return {each for row in missing if not any(blockers(s, row)) for each in volumes_of(row.vm)} - active
+    return {each for row in missing if not any(blocking_nodes(s, row)) for each in volumes_of(row.vm)} - active
 
 
-def _unused(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
+def _volumes_to_deactivate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the active volumes that belong to managed VMs, and that no VM needs here."""
     ledger, volumes = s.replica.ledger, s.volumes
     if volumes.listed.changed(s.replica.version):
         volumes.managed = frozenset(each for row in ledger.placements.values() for each in volumes_of(row.vm))
-    there = [each.vm for each in s.instances.vms.values() if each.there]
+    there = [each.vm for each in s.instances.vms.values() if each.may_exist]
     unsure = [] if s.instances.known else list(ledger.on(s.me))
     kept = {each for vm in (*there, *(row.vm for row in (*rows, *unsure))) for each in volumes_of(vm)}
     return set(active & volumes.managed) - kept
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the listing that ends each action. Without a listing, a volume that was being activated may be active."""
     volumes, asked = s.volumes, s.volumes.asked
     assert asked is not None  # only one action is in flight, so the ticket is never stale
@@ -211,14 +213,14 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
     else:
         s.tell("volumes", NoteCode.VOLUME_FAILED, operation="status", why=outcome.why)
     volumes.failed = {each: (errors.get(each) or outcome.why or "the hook had no effect")[:WHY_MOST] for each in sorted(failed)}
-    _log(s, "activate", asked.activate)
-    _log(s, "deactivate", asked.deactivate)
+    _log_volume_changes(s, "activate", asked.activate)
+    _log_volume_changes(s, "deactivate", asked.deactivate)
     volumes.asked, volumes.look_at = None, Instant(now + (RETRY_MS if failed or outcome.why else LOOK_MS))
     s.instances.turn += 1
     return True
 
 
-def _log(s: VmsScope, operation: str, volumes: tuple[str, ...]) -> None:
+def _log_volume_changes(s: VmsScope, operation: str, volumes: tuple[str, ...]) -> None:
     for volume in volumes:
         if why := s.volumes.failed.get(volume):
             s.tell(f"volume-{volume}", NoteCode.VOLUME_FAILED, operation=operation, volume=volume, why=why)
@@ -227,7 +229,7 @@ def _log(s: VmsScope, operation: str, volumes: tuple[str, ...]) -> None:
             s.out.note(NoteCode.VOLUME_SET, operation=operation, volume=volume)
 
 
-def deadline(s: VmsScope) -> list[Instant]:
+def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return when the volumes are listed again, and when claims and the waits of migrations end."""
     return [s.volumes.look_at, *s.volumes.claims.values(), *s.volumes.moves.values()]
 
@@ -235,12 +237,12 @@ def deadline(s: VmsScope) -> list[Instant]:
 # -- reports
 
 
-def _report(s: VmsScope, rows: list[Placed]) -> None:
+def _send_report_if_changed(s: VmsScope, rows: list[Placed]) -> None:
     volumes = s.volumes
-    if volumes.active is None or not _shared(s) or not s.group.settled or s.me not in s.group.peers:
+    if volumes.active is None or not _are_reports_exchanged(s) or not s.group.settled or s.me not in s.group.peers:
         return
     waiting = (row for row in rows if not row.to and not _has_instance(s, row.vm.name))
-    lost = {each.node for row in waiting for each in blockers(s, row) if not presence.here(s, each.node)}
+    lost = {each.node for row in waiting for each in blocking_nodes(s, row) if not presence.here(s, each.node)}
     sets = tuple(sorted(volumes.active)), tuple(sorted(volumes.coming))
     report = VolumeReport(*sets, tuple(volumes.failed.items()), tuple(sorted(lost)))
     if report != volumes.told:
@@ -259,14 +261,14 @@ def _demand_proofs(s: VmsScope) -> None:
                 s.fencing.request(node)
 
 
-def delivered(s: VmsScope, sender: NodeId, report: VolumeReport) -> None:
+def on_report_delivered(s: VmsScope, sender: NodeId, report: VolumeReport) -> None:
     """Record a member's report."""
     s.volumes.reports[sender] = report
     s.volumes.current.add(sender)
     s.instances.turn += 1
 
 
-def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Make all members report again. A node that has missed a view also drops what it knew about the absent nodes."""
     volumes = s.volumes
     if s.me in fact.formed.left_behind:
@@ -276,6 +278,6 @@ def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     volumes.current, volumes.told = set(), None
 
 
-def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
+def on_messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     """Send the report again."""
     s.volumes.told = None

@@ -19,28 +19,28 @@ from corolistener.ids import Instant, VmName
 CAUGHT_UP_MS = 50
 
 
-def target_can_wait(s: VmsScope, row: Placed) -> bool:
+def can_target_await_source(s: VmsScope, row: Placed) -> bool:
     """Return whether the target would wait for the report of a source without a latch. An older one would resume at once."""
     peer = s.group.peers.get(row.to)
     return peer is not None and peer.protocol >= UNLATCHED_SINCE
 
 
-def behind(s: VmsScope, now: Instant) -> bool:
+def may_lag_behind_source(s: VmsScope, now: Instant) -> bool:
     """Return True if a VM is moving here, and reports of the source may be unread, because the daemon or the ring stalled."""
     confirmed_at = (s.lease.ends or 0) - s.lease.duration_ms
     return now > confirmed_at + 2 * s.config.timing.heartbeat_ms and member_reports.incoming(s, s.me)
 
 
-def deadline(s: VmsScope) -> list[Instant]:
+def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return when to look whether this node has caught up. A confirmed heartbeat causes no pass."""
     now = s.pace.last_step
-    return [Instant(now + CAUGHT_UP_MS)] if s.lease.valid(now) and behind(s, now) else []
+    return [Instant(now + CAUGHT_UP_MS)] if s.lease.valid(now) and may_lag_behind_source(s, now) else []
 
 
-def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
+def forget_stale_move_state(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
     """Forget what was known about a move that is over, or that this node has not watched all the time."""
-    if row.to != s.me or s.instances.unadmitted or behind(s, now):
-        instance.move.lose_sight()
+    if row.to != s.me or s.instances.unadmitted or may_lag_behind_source(s, now):
+        instance.move.mark_arrival_unwatched()
     if row.node == s.me and not row.to and not instance.busy:
         instance.move.stop_arriving()  # no further report follows if it has arrived paused
     if instance.move.handed_over and not instance.move.has_tried(row):
@@ -48,7 +48,7 @@ def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
         s.instances.turn += 1
 
 
-def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> bool:
+def may_resume_arrived_vm(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> bool:
     """Return True if all memory of a VM has arrived on this node, and the VM has not run on the source since then.
 
     The source's hypervisor resumes its own instance if it misses the end of the migration. So an instance that has waited here
@@ -58,7 +58,7 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
 
     Without a latch, nothing keeps the source from running. So that report is always needed for Xen, and for a fragile image.
     """
-    if row is None or row.to != s.me or not row.live or row.node not in s.group.present or behind(s, now):
+    if row is None or row.to != s.me or not row.live or row.node not in s.group.present or may_lag_behind_source(s, now):
         return False
     if (instance.state, instance.pause.cause, instance.generation) != (VmState.SUSPENDED, Pause.CALL, row.generation):
         return False
@@ -72,22 +72,22 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     return member_reports.has_handed_over(s, row)
 
 
-def seen(s: VmsScope, observed: ObservedInstance) -> None:
+def on_instance_observed(s: VmsScope, observed: ObservedInstance) -> None:
     """Take note of an instance that `Instances` has just recorded. In a user's move, it may run from now on."""
     row = s.replica.ledger.row_of(observed.vm)
     if row is not None and row.to == s.me and moves.job_of(row):
-        s.instances.vms[observed.vm.name].move.leave_to_user()
+        s.instances.vms[observed.vm.name].move.mark_arrival_by_user()
         if observed.vm.name in s.instances.unresumed:
-            resumes(s, observed.vm.name)
+            record_resume_attempt(s, observed.vm.name)
 
 
-def ended(s: VmsScope, event: ArrivalEnded, now: Instant) -> None:
+def on_arrival_ended(s: VmsScope, event: ArrivalEnded, now: Instant) -> None:
     """Take note of whether the instance of a user's move has run before its end. No report need have shown a short run."""
     row = s.replica.ledger.placements.get(event.name)
     if row is None or row.to != s.me or not moves.job_of(row):
         return
     if not event.ran:
-        _take_back(s, event.name)
+        _mark_unresumed_again(s, event.name)
         return
     s.instances.resuming.discard(event.name)  # a full /run leaves libvirt's status file outdated, so the event counts
     s.instances.unresumed.discard(event.name)
@@ -97,11 +97,11 @@ def ended(s: VmsScope, event: ArrivalEnded, now: Instant) -> None:
     if instance.state is None:
         instance.failures.await_cause(ran=False, now=now)
     else:
-        instance.move.run()
+        instance.move.mark_has_run()
     s.instances.turn += 1
 
 
-def resumes(s: VmsScope, name: VmName) -> None:
+def record_resume_attempt(s: VmsScope, name: VmName) -> None:
     """Note that the VM may run here from now on."""
     s.instances.resuming.discard(name)
     if name in s.instances.unresumed:
@@ -109,19 +109,19 @@ def resumes(s: VmsScope, name: VmName) -> None:
         s.instances.resuming.add(name)
 
 
-def concluded(s: VmsScope, name: VmName, outcome: Outcome) -> None:
+def on_operation_finished(s: VmsScope, name: VmName, outcome: Outcome) -> None:
     """Take back a resume that an image lock or a kill has prevented. A latched source can then go on."""
     if LOCKED_OUT in outcome.facts or NEVER_RESUMED in outcome.facts:
-        _take_back(s, name)
+        _mark_unresumed_again(s, name)
 
 
-def _take_back(s: VmsScope, name: VmName) -> None:
+def _mark_unresumed_again(s: VmsScope, name: VmName) -> None:
     if name in s.instances.resuming:
         s.instances.unresumed.add(name)
         s.instances.turn += 1
 
 
-def begun(s: VmsScope, moving: Set[VmName]) -> None:
+def track_new_incoming_moves(s: VmsScope, moving: Set[VmName]) -> None:
     """Take note of the moves to this node that a change of the ledger has begun. `moving`: the VMs that moved before it."""
     ledger = s.replica.ledger
     s.instances.unresumed &= ledger.moving
@@ -129,6 +129,6 @@ def begun(s: VmsScope, moving: Set[VmName]) -> None:
     for name in ledger.moving - moving:
         instance = s.instances.vms.get(name)
         # The outcome of a destroy in flight would be about an earlier move.
-        clear = instance is None or not (instance.there or instance.operation is Operation.DESTROY)
+        clear = instance is None or not (instance.may_exist or instance.operation is Operation.DESTROY)
         if ledger.placements[name].to == s.me and s.instances.known and clear:
             s.instances.unresumed.add(name)

@@ -21,7 +21,7 @@ def on_first_listing(s: VmsScope) -> None:
             instance.brought = Brought.PERHAPS
 
 
-def note_migration(s: VmsScope, instance: Instance, row: Placed | None) -> None:
+def detect_migration_from_outside(s: VmsScope, instance: Instance, row: Placed | None) -> None:
     """Note that a VM that has left the cluster runs here. Only a migration brings a label."""
     if row is None or s.me in row.holders or instance.brought is not Brought.NO:
         return
@@ -48,28 +48,28 @@ def on_lease_expired(s: VmsScope) -> None:
             _end_claim(s, instance, row)
 
 
-def compare_with_row(s: VmsScope, instance: Instance, row: Placed | None) -> None:
+def update_claim_from_row(s: VmsScope, instance: Instance, row: Placed | None) -> None:
     """Update a brought instance from the committed ledger."""
     if instance.brought is Brought.NO:
         return
-    if instance.lapsed_in and not _is_unchanged(row, instance.lapsed_in):
+    if instance.lapsed_in and not _is_marked_row_unchanged(row, instance.lapsed_in):
         _end_claim(s, instance, row)
     elif row is None:
         if instance.pause.ours:  # any other instance is adopted as usual
-            _claim(s, instance)
+            _claim_as_brought(s, instance)
     elif s.me in row.holders:
         _accept_placement(s, instance, row)
     elif not outside.mark_of(row.vm) and _may_be_outdated(s, instance, row):
         _end_claim(s, instance, row)
     else:
-        _claim(s, instance)
+        _claim_as_brought(s, instance)
         s.instances.waiting.add(instance.vm.name)  # another member may still report an instance
         if not instance.rogue:
             instance.rogue = True
             s.instances.turn += 1
 
 
-def _is_unchanged(row: Placed | None, generation: int) -> bool:
+def _is_marked_row_unchanged(row: Placed | None, generation: int) -> bool:
     return row is not None and row.generation == generation and outside.mark_of(row.vm) is not None
 
 
@@ -94,7 +94,7 @@ def _accept_placement(s: VmsScope, instance: Instance, row: Placed) -> None:
         if instance.generation or instance.state is not VmState.RUNNING or not is_news:
             _end_claim(s, instance, row)
             return
-        _claim(s, instance)
+        _claim_as_brought(s, instance)
     if row.to or row.frozen:
         return
     instance.fresh = row.generation
@@ -105,12 +105,12 @@ def _accept_placement(s: VmsScope, instance: Instance, row: Placed) -> None:
         _end_claim(s, instance, row)
 
 
-def _claim(s: VmsScope, instance: Instance) -> None:
+def _claim_as_brought(s: VmsScope, instance: Instance) -> None:
     """Report the instance as brought. A pause that this node has not caused is its user's."""
     if instance.brought is Brought.CLAIMED:
         return
     if instance.state is VmState.SUSPENDED and instance.pause.cause is Pause.CALL and not instance.pause.ours:
-        instance.pause.attribute(Pause.USER)
+        instance.pause.set_cause(Pause.USER)
     instance.brought = Brought.CLAIMED
     instance.lapsed_in = 0
     s.instances.turn += 1

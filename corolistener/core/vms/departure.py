@@ -30,7 +30,7 @@ RESYNC_MS = 1_200_000
 """The wait for a resync and two shutdowns of a guest together. systemd forces a reboot that has taken 30 minutes."""
 
 
-def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
+def on_leave_asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     """Handle SIGTERM: leave once this node has no VMs and no other node needs its vote. A second SIGTERM skips the wait."""
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
@@ -39,35 +39,36 @@ def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     s.departure.reboots = event.reboots
     if s.departure.resync_until is None and s.mirrors.rows:
         s.departure.resync_until = Instant(now + RESYNC_MS - 2 * s.config.vms.shutdown_ms)
-    if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
+    if s.departure.emptying is None and (must_empty_node(s, now) or must_stay_for_quorum(s, now)):
         s.departure.emptying = s.departure.ask_at = now
         s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
     else:
-        _begin_to_leave(s, now)
+        _enter_leaving_mode(s, now)
 
 
-def _begin_to_leave(s: VmsScope, now: Instant) -> None:
-    """A node without instances gives its hold up, so that it disarms its watchdog."""
+def _enter_leaving_mode(s: VmsScope, now: Instant) -> None:
+    """Enter `Mode.LEAVING`, and decide whether the keeper goes on holding the VMs. A node without instances gives its hold up,
+    so that it disarms its watchdog."""
     s.mode = Mode.LEAVING
     s.why_not = Reason.LEAVING
     unseen = not s.instances.known and bool(s.replica.ledger.at.get(s.me))
-    s.departure.keeps_hold = (s.instances.any or unseen) and not s.departure.host_stops and _only_holds(s, now)
+    s.departure.keeps_hold = (s.instances.any or unseen) and not s.departure.host_stops and _runs_by_hold_alone(s, now)
 
 
-def _only_holds(s: VmsScope, now: Instant) -> bool:
+def _runs_by_hold_alone(s: VmsScope, now: Instant) -> bool:
     """Return whether the VMs run by the hold alone, because this daemon has just started, or other nodes have none."""
     if not s.hold.covers(now) or s.lease.valid(now):
         return False
     return not s.group.formed_once or not all(node in s.group.peers for node in s.group.reached)
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
+def advance_graceful_leave(s: VmsScope, now: Instant) -> None:
     """Advance a graceful leave: request maintenance for this node until the ledger records it, and wait until no VM is left."""
     if s.departure.emptying is None or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
-    _follow_resync(s, now)
-    if empty(s, now) and not needed(s, now):
-        _begin_to_leave(s, now)
+    _restart_timer_during_resync(s, now)
+    if is_emptying_over(s, now) and not must_stay_for_quorum(s, now):
+        _enter_leaving_mode(s, now)
         return
     if s.departure.halting:
         return
@@ -77,7 +78,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
         s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
 
 
-def _follow_resync(s: VmsScope, now: Instant) -> None:
+def _restart_timer_during_resync(s: VmsScope, now: Instant) -> None:
     """The time for moving the VMs begins when the other host's copies have caught up."""
     waits = _awaits_resync(s, now)
     if waits or s.departure.awaited_resync:
@@ -86,27 +87,34 @@ def _follow_resync(s: VmsScope, now: Instant) -> None:
 
 
 def _awaits_resync(s: VmsScope, now: Instant) -> bool:
-    """DRBD needs no daemon to end a resync, so only a host that stops or has VMs waits."""
+    """Return whether the leave waits for a resync that this host feeds. DRBD needs no daemon to end a resync, so only a host
+    that stops or has VMs waits."""
     until = s.departure.resync_until
     if until is None or now >= until or not (s.departure.host_stops or s.instances.any):
         return False
-    return knowledge.feeds_resync(s, s.me) and not _others_leaving(s)
+    return knowledge.feeds_resync(s, s.me) and not _other_leaving_members(s)
 
 
 def _drains_at_once(s: VmsScope, maintenance: Maintenance) -> bool:
-    """An operator's drain waits for the VMs of lost nodes, unless the current master knows that this node leaves."""
+    """Return whether the maintenance moves this node's VMs without a delay. An operator's drain waits for the VMs of lost
+    nodes, unless the current master knows that this node leaves."""
     return maintenance.drained and (bool(maintenance.incarnation) or not proofs.awaiting_recovery(s))
 
 
-def must_empty(s: VmsScope, now: Instant) -> bool:
+def must_empty_node(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has local or incoming VMs, and can still move them or shut them down before leaving."""
     if s.guard.bound:
         return admission.may_run_vms(s, now)  # xapi mode disarms first
     if s.departure.halting:
-        return any(map(s.departure.halts, s.instances.vms.values()))
-    ours = _ours(s)
-    moving = member_reports.incoming(s, s.me) or _handing_over(s, now) or standing.unfinished(s) or _awaits_resync(s, now)
-    some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
+        return any(map(s.departure.must_shut_down_guest, s.instances.vms.values()))
+    ours = _managed_instances(s)
+    moving = (
+        member_reports.incoming(s, s.me)
+        or _is_migrating_vm_away(s, now)
+        or standing.is_last_copy_pending(s)
+        or _awaits_resync(s, now)
+    )
+    some = moving or any(instance.state is not None or instance.doubt or instance.may_run_by_operation for instance in ours)
     returns_by = _lease_awaited_until(s)
     able = admission.may_run_vms(s, now) or (returns_by is not None and now < returns_by)
     return some and s.config.vms.hypervisor and able and s.replica.ledger.panic is None
@@ -123,12 +131,12 @@ def _lease_awaited_until(s: VmsScope) -> Instant | None:
     return Instant(ended_at + s.config.timing.start_grace_ms)
 
 
-def _ours(s: VmsScope) -> list[Instance]:
+def _managed_instances(s: VmsScope) -> list[Instance]:
     """Return the instances that are moved or shut down: all but the foreign and the rogue ones."""
     return [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
 
 
-def _handing_over(s: VmsScope, now: Instant) -> bool:
+def _is_migrating_vm_away(s: VmsScope, now: Instant) -> bool:
     """Return True while the ledger shows a live migration from this node to a member, unless the wait has timed out.
 
     If this node left earlier and the target reported late, the master would assume a failed migration and reboot the VM.
@@ -138,14 +146,14 @@ def _handing_over(s: VmsScope, now: Instant) -> bool:
     return any(row.to in s.group.present and row.live and not row.frozen for row in s.replica.ledger.on(s.me))
 
 
-def empty(s: VmsScope, now: Instant) -> bool:
+def is_emptying_over(s: VmsScope, now: Instant) -> bool:
     """Return True if no VMs are left, or if the wait for them timed out. The node then suspends remaining VMs and leaves."""
     assert s.departure.emptying is not None
     ends_at = s.departure.emptying + EMPTYING_MS + s.config.vms.shutdown_ms
     over = now >= ends_at
-    if over and any(_may_still_shut_down(s, instance, now) for instance in _ours(s)):
+    if over and any(_may_still_shut_down(s, instance, now) for instance in _managed_instances(s)):
         over = now >= ends_at + s.config.vms.shutdown_ms
-    return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
+    return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty_node(s, now)
 
 
 def _may_still_shut_down(s: VmsScope, instance: Instance, now: Instant) -> bool:
@@ -154,21 +162,21 @@ def _may_still_shut_down(s: VmsScope, instance: Instance, now: Instant) -> bool:
     return runs and (instance.asked_at is None or now < instance.asked_at + s.config.vms.shutdown_ms)
 
 
-def out_of_time(s: VmsScope, now: Instant) -> bool:
+def is_migration_time_over(s: VmsScope, now: Instant) -> bool:
     """Return True if this leaving node must give its migrations up, so that the guests can shut down."""
     since = s.departure.emptying
     return since is not None and now >= since + EMPTYING_MS and s.config.vms.on_shutdown is not OnShutdown.REFUSE
 
 
-def stopping(s: VmsScope, now: Instant) -> bool:
+def must_shut_down_vms(s: VmsScope, now: Instant) -> bool:
     """Return True if this leaving node must shut down its VMs: the settings require that, or the VMs cannot move in time."""
     how = s.config.vms.on_shutdown
     if s.departure.emptying is None or how is OnShutdown.REFUSE:
         return False
-    return how is OnShutdown.STOP or out_of_time(s, now) or nobody_takes(s)
+    return how is OnShutdown.STOP or is_migration_time_over(s, now) or has_no_move_target(s)
 
 
-def nobody_takes(s: VmsScope) -> bool:
+def has_no_move_target(s: VmsScope) -> bool:
     """Return True if waiting for VMs to move is useless, because all other members are leaving or in maintenance.
 
     A node that is rebooting counts as a target.
@@ -176,17 +184,17 @@ def nobody_takes(s: VmsScope) -> bool:
     since = (s.departure.emptying or 0) - REBOOT_MS
     rebooting = (node for node, at in s.group.rebooting.items() if at > since)
     hosts = (node for node in s.group.present if s.group.peers[node].capacity is not None)
-    able = any(_opens(s, node) for node in (*hosts, *rebooting))
+    able = any(_is_open_for_vms(s, node) for node in (*hosts, *rebooting))
     return s.me in s.replica.ledger.maintenance and not able and not any(row.to for row in s.replica.ledger.on(s.me))
 
 
-def _opens(s: VmsScope, node: NodeId) -> bool:
+def _is_open_for_vms(s: VmsScope, node: NodeId) -> bool:
     """Return whether a node is not in maintenance, or only for the leave of a daemon that has ended."""
     row, peer = s.replica.ledger.maintenance.get(node), s.group.peers.get(node)
     return row is None or (bool(row.incarnation) and (peer is None or peer.incarnation != row.incarnation))
 
 
-def told_at_rest(s: VmsScope) -> bool:
+def has_reported_vms_at_rest(s: VmsScope) -> bool:
     """Return True if this node has reported all its VMs as suspended or gone, or if it is not a member of a view.
 
     A foreign instance is ignored and may keep running, even if it has the same name as a VM in the ledger.
@@ -205,26 +213,31 @@ def awaits_adoption(s: VmsScope, now: Instant) -> bool:
     The instance must be destroyed if the VM is adopted, and kept otherwise (core/vms/image_locks). Call this only when the node
     is otherwise ready to leave. The wait lasts at most one lease duration: a ring that delays the row for longer has changed.
     """
-    if not s.quorate or s.replica.ledger.panic is not None or not unlisted.named(s) or len(s.group.ring_nodes) < 2:
+    if (
+        not s.quorate
+        or s.replica.ledger.panic is not None
+        or not unlisted.are_new_vms_reported(s)
+        or len(s.group.ring_nodes) < 2
+    ):
         return False
     there = (each for each in s.instances.vms.values() if each.state is not None and not each.unmanaged)
-    if not any(rogues.unheard(s, each, s.replica.ledger.row_of(each.vm)) for each in there):
+    if not any(rogues.is_unclaimed_by_cluster(s, each, s.replica.ledger.row_of(each.vm)) for each in there):
         return False
     if s.departure.adoption_until is None:
         s.departure.adoption_until = Instant(now + s.config.timing.lease_ms)
     return now < s.departure.adoption_until
 
 
-def needed(s: VmsScope, now: Instant) -> bool:
+def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
     """Return True if this node must delay its leave, because other leaving nodes still have VMs and need its vote for quorum.
 
     Without quorum, those nodes would suspend their guests while the guests are shutting down. This node does not count on the
     vote of another leaving node, which may have decided to go at the same moment. This node delays its leave by at most
-    `_stay_ms`, which is enough for the other nodes to shut down their VMs.
+    `_longest_stay_ms`, which is enough for the other nodes to shut down their VMs.
     """
-    if s.departure.staying is not None and now >= s.departure.staying + _stay_ms(s):
+    if s.departure.staying is not None and now >= s.departure.staying + _longest_stay_ms(s):
         return False
-    leaving, peers = _others_leaving(s), s.group.peers
+    leaving, peers = _other_leaving_members(s), s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.holds(rest)
@@ -232,17 +245,17 @@ def needed(s: VmsScope, now: Instant) -> bool:
     return stays
 
 
-def _stay_ms(s: VmsScope) -> int:
+def _longest_stay_ms(s: VmsScope) -> int:
     return s.config.vms.shutdown_ms + STAY_MS
 
 
-def _others_leaving(s: VmsScope) -> list[NodeId]:
+def _other_leaving_members(s: VmsScope) -> list[NodeId]:
     """Return the other members that are in maintenance because they are leaving."""
     maintenance = s.replica.ledger.maintenance
     return [node for node in s.group.present if node in maintenance and maintenance[node].incarnation and node != s.me]
 
 
-def deadline(s: VmsScope) -> list[Instant | None]:
+def next_deadlines(s: VmsScope) -> list[Instant | None]:
     """Return when this node stops waiting for its lease, for a resync, and for other leaving nodes that need its vote."""
-    stays_until = Instant(s.departure.staying + _stay_ms(s)) if s.departure.staying is not None else None
+    stays_until = Instant(s.departure.staying + _longest_stay_ms(s)) if s.departure.staying is not None else None
     return [stays_until, s.departure.resync_until, _lease_awaited_until(s) if s.lease.ends is None else None]

@@ -36,65 +36,66 @@ COMMIT_MS = 2000
 # -- the reports of the hypervisor
 
 
-def seen(s: VmsScope, observed: ObservedInstance, now: Instant) -> None:
+def on_instance_observed(s: VmsScope, observed: ObservedInstance, now: Instant) -> None:
     """Take note of an instance that `Instances` has just recorded."""
     name = observed.vm.name
     row = s.replica.ledger.row_of(observed.vm)
-    if _stays(observed.state, observed.pause, observed.migrating):
-        _advance(s, name, Passage.FAILED)
-    elif row is not None and observed.transfers and _is_unfollowed(s, s.instances.vms[name], row):
-        _begin(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING, now))
+    if _is_guest_still_here(observed.state, observed.pause, observed.migrating):
+        _set_stage(s, name, Passage.FAILED)
+    elif row is not None and observed.transfers and _is_job_unfollowed(s, s.instances.vms[name], row):
+        _begin_emigration(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING, now))
         if observed.job is not None and observed.state is VmState.RUNNING:
-            latches.closed_for(s, s.instances.vms[name], observed.job.id)  # libvirt resumes it if the last answer is lost
+            latches.close_for_job(s, s.instances.vms[name], observed.job.id)  # libvirt resumes it if the last answer is lost
     if observed.state is not VmState.RUNNING and _is_sending(s, name):
-        _advance(s, name, Passage.UNKNOWN)
+        _set_stage(s, name, Passage.UNKNOWN)
 
 
-def gone(s: VmsScope, name: VmName, by_user: bool | None) -> None:
+def on_instance_ended(s: VmsScope, name: VmName, by_user: bool | None) -> None:
     """Take note of an instance's end. If a migration were its cause, `MigratedAway` would have come first."""
     if by_user is not None and _is_sending(s, name):
-        _advance(s, name, Passage.FAILED)
+        _set_stage(s, name, Passage.FAILED)
 
 
-def hypervisor_lost(s: VmsScope) -> None:
+def on_hypervisor_lost(s: VmsScope) -> None:
     for name in s.instances.emigrations:
         if _is_sending(s, name):
-            _advance(s, name, Passage.UNKNOWN)
+            _set_stage(s, name, Passage.UNKNOWN)
 
 
-def migrated(s: VmsScope, event: MigratedAway) -> None:
+def on_migrated_away(s: VmsScope, event: MigratedAway) -> None:
     """Take note of a complete migration: that of a move between members, or one out of the cluster."""
     row = s.replica.ledger.placements.get(event.name)
     if row is None:
         return
     marked = outside.mark_of(row.vm) or mark_for(s, row)
-    if row.to and row.live and not marked and not _was_idle(s, event.name):
-        _hand_over(s, row, event)
+    if row.to and row.live and not marked and not _ran_without_migration(s, event.name):
+        _record_hand_over(s, row, event)
         return
-    _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Passage.DONE))
+    _store_emigration(s, event.name, Emigration(event.uuid, event.generation or row.generation, Passage.DONE))
 
 
-def _hand_over(s: VmsScope, row: Placed, event: MigratedAway) -> None:
-    """A migration that this process has begun itself counts when its call returns."""
+def _record_hand_over(s: VmsScope, row: Placed, event: MigratedAway) -> None:
+    """Record that the migration of a move between members has succeeded. A migration that this process has begun itself counts
+    when its call returns."""
     if row.node != s.me or not row.vm.is_same(event.uuid) or event.generation != row.generation:
         return
     instance = s.instances.vms.setdefault(event.name, Instance(row.vm, definition=row.vm.definition))
-    if not instance.risky and not instance.move.handed_over:
-        instance.move.begin(row, instance.move.consent)
-        instance.move.hand_over()
+    if not instance.may_run_by_operation and not instance.move.handed_over:
+        instance.move.record_attempt(row, instance.move.consent)
+        instance.move.mark_handed_over()
         s.instances.turn += 1
 
 
-def concluded(s: VmsScope, instance: Instance, outcome: Outcome) -> None:
+def on_operation_finished(s: VmsScope, instance: Instance, outcome: Outcome) -> None:
     """Take note of a user's migration that has ended just before the cluster's own could begin.
 
     If the hypervisor reports no jobs, that migration may be the one of the former daemon.
     """
     if MIGRATED_BEFORE in outcome.facts and s.config.vms.migration.watched:
-        _record(s, instance.vm.name, Emigration(instance.vm.uuid, instance.started, Passage.DONE))
+        _store_emigration(s, instance.vm.name, Emigration(instance.vm.uuid, instance.started, Passage.DONE))
 
 
-def _was_idle(s: VmsScope, name: VmName) -> bool:
+def _ran_without_migration(s: VmsScope, name: VmName) -> bool:
     """Return whether the instance last ran without a migration. So the migration of its move has not taken it away."""
     instance = s.instances.vms.get(name)
     if instance is None or not s.config.vms.migration.watched:
@@ -106,25 +107,26 @@ def _was_idle(s: VmsScope, name: VmName) -> bool:
     return instance.state is VmState.RUNNING
 
 
-def _stays(state: VmState | None, pause: Pause, migrating: bool) -> bool:
+def _is_guest_still_here(state: VmState | None, pause: Pause, migrating: bool) -> bool:
     """Return whether an instance has not been handed over. libvirt leaves it paused if the target's answer is missing."""
     if state is None or migrating:
         return False
     return state is VmState.RUNNING or pause not in (Pause.BUSY, Pause.OTHER)
 
 
-def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
-    """The job of a move between members may outlast that move. It keeps its `transfer`, and its pause keeps the latch."""
+def _is_job_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
+    """Return whether the instance's migration job belongs to no move of the cluster. The job of a move between members may
+    outlast that move. It keeps its `transfer`, and its pause keeps the latch."""
     if row.node != s.me:
         return False
     if row.to and row.live:
-        return _is_beside_move(s, instance, row)
+        return _is_job_outside_move(s, instance, row)
     if not instance.migrating and instance.latch is not None and instance.latch.followed:
         return False
     return instance.transfer is None
 
 
-def _is_beside_move(s: VmsScope, instance: Instance, row: Placed) -> bool:
+def _is_job_outside_move(s: VmsScope, instance: Instance, row: Placed) -> bool:
     """Return whether the instance's job is not that of its move. The cluster's own would leave the VM paused on its target."""
     job = instance.job
     if job is None or job.id == UNKNOWN_JOB:
@@ -139,24 +141,24 @@ def _is_sending(s: VmsScope, name: VmName) -> bool:
     return known is not None and known.stage is Passage.SENDING
 
 
-def _open(s: VmsScope, name: VmName) -> Emigration | None:
+def _unresolved_emigration(s: VmsScope, name: VmName) -> Emigration | None:
     """Return the VM's migration if its result is not known."""
     known = s.instances.emigrations.get(name)
     return known if known is not None and known.stage in (Passage.SENDING, Passage.UNKNOWN) else None
 
 
-def _begin(s: VmsScope, name: VmName, emigration: Emigration) -> None:
-    if known := _open(s, name):
+def _begin_emigration(s: VmsScope, name: VmName, emigration: Emigration) -> None:
+    if known := _unresolved_emigration(s, name):
         emigration = replace(emigration, since=known.since, committed=known.committed)
-    _record(s, name, emigration)
+    _store_emigration(s, name, emigration)
 
 
-def _advance(s: VmsScope, name: VmName, stage: Passage) -> None:
+def _set_stage(s: VmsScope, name: VmName, stage: Passage) -> None:
     if known := s.instances.emigrations.get(name):
-        _record(s, name, replace(known, stage=stage))
+        _store_emigration(s, name, replace(known, stage=stage))
 
 
-def _record(s: VmsScope, name: VmName, emigration: Emigration) -> None:
+def _store_emigration(s: VmsScope, name: VmName, emigration: Emigration) -> None:
     if s.instances.emigrations.get(name) != emigration:
         s.instances.emigrations[name] = emigration
         s.instances.turn += 1
@@ -165,30 +167,30 @@ def _record(s: VmsScope, name: VmName, emigration: Emigration) -> None:
 # -- aborts
 
 
-def note_commit(s: VmsScope, row: Placed | None) -> None:
+def track_mark_commit(s: VmsScope, row: Placed | None) -> None:
     """Remember that the row's mark is committed. A new term hides that for a while."""
-    if row is None or (known := _open(s, row.vm.name)) is None:
+    if row is None or (known := _unresolved_emigration(s, row.vm.name)) is None:
         return
     if outside.mark_of(row.vm) is None:
-        _record(s, row.vm.name, replace(known, committed=False))
+        _store_emigration(s, row.vm.name, replace(known, committed=False))
     elif replication.is_committed(s, row.vm.name, replication.committed(s)):
-        _record(s, row.vm.name, replace(known, committed=True))
+        _store_emigration(s, row.vm.name, replace(known, committed=True))
 
 
-def deadline(s: VmsScope, instance: Instance) -> list[Instant]:
+def abort_deadlines(s: VmsScope, instance: Instance) -> list[Instant]:
     """Return when a migration whose mark is not committed must be aborted."""
-    known = _open(s, instance.vm.name)
+    known = _unresolved_emigration(s, instance.vm.name)
     return [] if known is None or known.committed else [Instant(known.since + COMMIT_MS)]
 
 
-def why_unsafe(s: VmsScope, instance: Instance, now: Instant) -> str:
+def why_must_abort(s: VmsScope, instance: Instance, now: Instant) -> str:
     """Return why the instance's migration out of the cluster must be aborted, or ''. A disarmed node aborts none."""
-    if not instance.migrating or _open(s, instance.vm.name) is None or s.arming.spares:
+    if not instance.migrating or _unresolved_emigration(s, instance.vm.name) is None or s.arming.spares:
         return ""
     latch = instance.latch
     if latch is not None and latch.error and instance.has_job(latch.job):
         return latch.error
-    if any(now >= at for at in deadline(s, instance)):
+    if any(now >= at for at in abort_deadlines(s, instance)):
         return "the cluster cannot record that it leaves, and might start it again"
     return ""
 
@@ -199,7 +201,7 @@ def why_unsafe(s: VmsScope, instance: Instance, now: Instant) -> str:
 def mark_for(s: VmsScope, row: Placed) -> Mark | None:
     """Return the mark that the row should have. This node obeys it before the ledger has it."""
     recorded = outside.mark_of(row.vm)
-    stage = _stage(s, row)
+    stage = _last_emigration_stage(s, row)
     if row.node != s.me or (recorded is None and stage is None):
         return recorded
     instance = s.instances.vms.get(row.vm.name)
@@ -210,12 +212,14 @@ def mark_for(s: VmsScope, row: Placed) -> Mark | None:
         return None if back else Mark.LEFT
     if stage is Passage.DONE:
         return Mark.LEFT
-    if stage is Passage.FAILED or (stage is None and _stays(instance.state, instance.pause.cause, instance.migrating)):
+    if stage is Passage.FAILED or (
+        stage is None and _is_guest_still_here(instance.state, instance.pause.cause, instance.migrating)
+    ):
         return None
     return Mark.MAY_HAVE_LEFT
 
 
-def _stage(s: VmsScope, row: Placed) -> Passage | None:
+def _last_emigration_stage(s: VmsScope, row: Placed) -> Passage | None:
     """Return the stage of the VM's last migration from here; None if the VM has been started since."""
     known = s.instances.emigrations.get(row.vm.name)
     if known is None or not row.vm.is_same(known.uuid):
@@ -224,20 +228,20 @@ def _stage(s: VmsScope, row: Placed) -> Passage | None:
     return known.stage if current or outside.mark_of(row.vm) else None
 
 
-def forget_old(s: VmsScope) -> None:
+def forget_departed_vms(s: VmsScope) -> None:
     """Forget the migrations of the VMs that are no longer placed here."""
     for name in s.instances.emigrations.keys() - s.replica.ledger.at.get(s.me, set()):
         del s.instances.emigrations[name]
 
 
-def follow(s: VmsScope, instance: Instance, row: Placed | None) -> None:
+def report_left_vm_as_off(s: VmsScope, instance: Instance, row: Placed | None) -> None:
     """Keep the end of a VM that has left from counting as a crash. Once its row has the mark, report it as shut down."""
     if row is None or row.node != s.me or instance.state is not None or mark_for(s, row) is not Mark.LEFT:
         return
     if instance.failing or instance.failures.awaits_cause:
-        instance.asked_again()
-        instance.failures.explain()
-        instance.failures.take_unlogged()
+        instance.forget_failures()
+        instance.failures.mark_stop_explained()
+        instance.failures.pop_unlogged_crash()
         s.instances.turn += 1
     if outside.mark_of(row.vm) is Mark.LEFT and row.relocatable and not instance.ended and wishes.of(s, row) is None:
         instance.ended = True
@@ -245,7 +249,7 @@ def follow(s: VmsScope, instance: Instance, row: Placed | None) -> None:
         s.out.note(NoteCode.VM_LEFT, vm=row.vm.name)
 
 
-def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target) -> Target:
+def adjust_target_for_mark(s: VmsScope, instance: Instance, row: Placed | None, target: Target) -> Target:
     """Return the desired state. A marked VM is never resumed. If it runs here again, its old label is replaced."""
     if row is None or row.node != s.me or row.to or row.frozen or (mark := mark_for(s, row)) is None:
         return target
@@ -257,7 +261,7 @@ def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target)
 # -- this node's reports
 
 
-def described(s: VmsScope, report: Report) -> Report:
+def report_with_mark(s: VmsScope, report: Report) -> Report:
     """Return the report with the VM's mark."""
     row = s.replica.ledger.row_of(report.vm)
     if row is None or row.node != s.me:
@@ -268,7 +272,7 @@ def described(s: VmsScope, report: Report) -> Report:
     return replace(report, vm=outside.marked(report.vm, mark))
 
 
-def completed(s: VmsScope, said: Inventory) -> Inventory:
+def inventory_with_marks(s: VmsScope, said: Inventory) -> Inventory:
     """Return the inventory with the marks of the VMs that have no instance.
 
     `--undefinesource` must not make the master forget a VM: only its row keeps other definitions away from its disks.
@@ -281,15 +285,16 @@ def completed(s: VmsScope, said: Inventory) -> Inventory:
         if mark is not outside.mark_of(row.vm) and said.instance_of(row.vm) is None:
             vm = needs.attended(row.vm) if mark is Mark.LEFT else row.vm
             changes[name] = Report(outside.marked(vm, mark), None)
-    edited = (described(s, each) for each in said.edited if each.vm.name not in changes)
+    edited = (report_with_mark(s, each) for each in said.edited if each.vm.name not in changes)
     return replace(
         said,
-        edited=(*(each for each in edited if _is_news(s, each)), *changes.values()),
+        edited=(*(each for each in edited if _would_change_row(s, each)), *changes.values()),
         undefined=tuple(name for name in said.undefined if mark_for(s, rows[name]) is None),
     )
 
 
-def _is_news(s: VmsScope, report: Report) -> bool:
-    """A standing report would put the mark back after `vm start --force`."""
+def _would_change_row(s: VmsScope, report: Report) -> bool:
+    """Return whether a report about an edited VM differs from the VM's row. A standing report would put the mark back after `vm
+    start --force`."""
     row = s.replica.ledger.row_of(report.vm)
-    return row is None or report.let_go or written.differs(report.vm, row.vm)
+    return row is None or report.let_go or written.differs_from_row(report.vm, row.vm)

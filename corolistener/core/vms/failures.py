@@ -22,20 +22,20 @@ LATE_REPORT_MS = 3000
 """How long (ms) the destination of a failed migration waits for a late hypervisor report that the VM has arrived."""
 
 
-def noted(s: VmsScope, instance: Instance, now: Instant) -> None:
+def update_and_log_failures(s: VmsScope, instance: Instance, now: Instant) -> None:
     """Log new crashes and pauses. Also check whether the wait for a stop's cause has ended, or a paused VM has recovered."""
-    if instance.explain(now, s.config.timing) or pauses.recovered(instance, now):
+    if instance.time_out_wait_for_cause(now, s.config.timing) or pauses.reset_if_recovered(instance, now):
         s.instances.turn += 1
-    if instance.failures.take_unlogged():
+    if instance.failures.pop_unlogged_crash():
         s.out.note(NoteCode.VM_CRASHED, vm=instance.vm.name, crashes=instance.failures.crashes)
-    if instance.pause.take_unlogged():
+    if instance.pause.pop_unlogged_pause():
         if instance.pause.cause is Pause.USER:
             s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why="its user has suspended it")
         elif instance.pause.troubles & (instance.pause.troubles - 1) == 0:
             s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why=instance.failures.why, times=instance.pause.troubles)
 
 
-def _helpless(s: VmsScope, instance: Instance, row: Placed) -> bool:
+def _pauses_too_often(s: VmsScope, instance: Instance, row: Placed) -> bool:
     """Return True if the VM should be tried on another node, because it has paused too often after being resumed here.
 
     The suspended instance is kept until another node takes the VM.
@@ -54,32 +54,32 @@ def _reaches_storages(s: VmsScope, instance: Instance) -> bool:
     return capacity is not None and instance.vm.storages <= capacity.storages
 
 
-def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
+def reconcile_failure_state(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Update the failure state: stop retrying a VM that fails too often, retry after a new placement, clear finished moves."""
-    left = instance.failing and not _tried_here(s, instance, row)
+    left = instance.failing and not _is_tried_here(s, instance, row)
     if left or (instance.failures.exhausted and instance.failures.exhausted != row.generation):
-        instance.asked_again()
+        instance.forget_failures()
         s.instances.turn += 1
-    _follow_stop(s, instance, row)
+    _repeat_user_stop_report(s, instance, row)
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
         # Clear `ended`, because the ledger has recorded the shutdown, or the shutdown was part of a move. A later start of the
         # VM counts as a new request.
         instance.ended = False
         s.instances.turn += 1
     if row.node == s.me:
-        _notice_save(s, instance, row)
-        _follow_move(s, instance, row)
-        _give_up(s, instance, row)
+        _treat_saved_vm_as_ended(s, instance, row)
+        _end_or_refuse_move(s, instance, row)
+        _give_up_if_failing(s, instance, row)
 
 
-def _follow_stop(s: VmsScope, instance: Instance, row: Placed) -> None:
+def _repeat_user_stop_report(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Report a user's stop again, if the ledger records the start before it only now.
 
     An operator's start has a new generation, unless this node reports that it may have an instance.
     """
     stopped = s.instances.stopped_in
     run = row.vm.uuid, row.generation
-    if row.node != s.me or row.to or row.frozen or instance.there:
+    if row.node != s.me or row.to or row.frozen or instance.may_exist:
         stopped.pop(row.vm.name, None)
     elif instance.ended and not row.on:
         stopped[row.vm.name] = run
@@ -88,88 +88,94 @@ def _follow_stop(s: VmsScope, instance: Instance, row: Placed) -> None:
         s.instances.turn += 1
 
 
-def _tried_here(s: VmsScope, instance: Instance, row: Placed) -> bool:
+def _is_tried_here(s: VmsScope, instance: Instance, row: Placed) -> bool:
     """Return True if this node tries to run the VM: the VM is placed here, or has arrived here."""
     return row.node == s.me or (row.to == s.me and instance.operation is Operation.RESUME and instance.state is not None)
 
 
-def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
+def _treat_saved_vm_as_ended(s: VmsScope, instance: Instance, row: Placed) -> None:
     lies = instance.state is None and not instance.doubt and instance.ticket is None
-    if row.on and not row.to and lies and not instance.ended and written.saved(s.instances, row, s.me):
+    if row.on and not row.to and lies and not instance.ended and written.has_current_saved_memory(s.instances, row, s.me):
         # The VM's memory was saved, but the hypervisor's event was lost. Treat the VM as shut down, because a fresh start would
         # discard the saved memory.
         instance.ended = True
-        instance.failures.stop_waiting()
+        instance.failures.stop_awaiting_cause()
         s.instances.turn += 1
 
 
-def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
+def _end_or_refuse_move(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.move.tried is not None and not instance.move.has_tried(row):
-        instance.move.end()
+        instance.move.forget_attempt()
         s.instances.turn += 1
     if instance.move.unmoved and (row.to or s.me not in s.replica.ledger.maintenance):  # the reason is stale
-        instance.move.forget_unmoved()
+        instance.move.forget_last_failure()
         s.instances.turn += 1
-    if row.to and row.live and not instance.move.stuck and instance.ticket is None and (why := _hindered(s, instance, row)):
-        instance.move.refuse(row, why)
+    if (
+        row.to
+        and row.live
+        and not instance.move.stuck
+        and instance.ticket is None
+        and (why := _why_cannot_migrate(s, instance, row))
+    ):
+        instance.move.record_refusal(row, why)
         s.instances.turn += 1
 
 
-def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
+def postpone_destroy_during_move(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
     """Return the desired state `target`, but delay destroying an incoming instance, because its migration may be complete."""
     if row is not None and row.node == s.me and moves.job_of(row):
-        return user_moves.on_source(instance, target, now)
+        return user_moves.decide_source_target(instance, target, now)
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
-        instance.move.spare()
+        instance.move.cancel_destroy()
         return target
-    return Target.KEEP if now < instance.move.doom(Instant(now + LATE_REPORT_MS)) else target
+    return Target.KEEP if now < instance.move.schedule_destroy(Instant(now + LATE_REPORT_MS)) else target
 
 
-def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
-    if not instance.resumable or not _reaches_storages(s, instance) or outages.affects(s, row.vm):
+def _give_up_if_failing(s: VmsScope, instance: Instance, row: Placed) -> None:
+    if not instance.resumable or not _reaches_storages(s, instance) or outages.has_failed_storage(s, row.vm):
         instance.failures.forget_refusals()  # the guest may go on when the storage is back, or when its user wants
-    if instance.failures.exhausted or row.to or outages.affects(s, row.vm):  # then core/recovery/stranded decides
+    if instance.failures.exhausted or row.to or outages.has_failed_storage(s, row.vm):  # then core/recovery/stranded decides
         return
-    if _helpless(s, instance, row):
-        instance.pause.ask_elsewhere(row.generation)
+    if _pauses_too_often(s, instance, row):
+        instance.pause.ask_for_other_node(row.generation)
         s.instances.turn += 1
         s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
     starts = instance.failures.attempts - instance.failures.locked if instance.failing and instance.state is None else 0
     is_unresumable = instance.failures.refusals >= RESUMES_MOST and instance.ticket is None
     if is_unresumable:
-        instance.failures.blame(f"it must boot, because {RESUMES_MOST} resumes have failed: {instance.failures.why}")
+        instance.failures.set_reason(f"it must boot, because {RESUMES_MOST} resumes have failed: {instance.failures.why}")
     if instance.failures.crashes >= CRASHES_MOST or starts >= STARTS_MOST or is_unresumable:
         instance.failures.give_up(row.generation)
         s.instances.turn += 1
         s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
 
 
-def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
+def _why_cannot_migrate(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
-    if user_moves.is_over(instance, row) or user_moves.has_lost_target(s, row):
-        return _dropped(instance, row) or "it was interrupted"
-    able = instance.rests and s.group.has_view and not paused.obstacle(row.vm, s.config.vms.migration.latched)
+    if user_moves.has_job_ended_here(instance, row) or user_moves.has_lost_target(s, row):
+        return _why_migration_ended(instance, row) or "it was interrupted"
+    able = instance.paused_by_user and s.group.has_view and not paused.obstacle(row.vm, s.config.vms.migration.latched)
     if instance.state is VmState.SUSPENDED and not able:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}
         why = reasons.get(instance.pause.cause, "")
         return "" if instance.busy else f"it is suspended: {why}" if why else "it is suspended"
     if instance.state is None or instance.migrating:  # core/vms/transfers watches an earlier process's job
         return ""
-    return _dropped(instance, row) or instance.immovable or _unreachable(s, row)
+    return _why_migration_ended(instance, row) or instance.immovable or _why_target_unavailable(s, row)
 
 
-def _dropped(instance: Instance, row: Placed) -> str:
+def _why_migration_ended(instance: Instance, row: Placed) -> str:
     """Return why this move's migration was aborted, cancelled or interrupted, or ''."""
     move, transfer = (row.generation, row.to), instance.transfer
     aborted = transfer.why if transfer is not None and transfer.move == move else ""
     return aborted or moves.cancelled(row) or ("it was interrupted" if instance.move.has_tried(row) else "")
 
 
-def _unreachable(s: VmsScope, row: Placed) -> str:
+def _why_target_unavailable(s: VmsScope, row: Placed) -> str:
     peer = s.group.peers.get(row.to)
     able = peer is not None and not peer.disallowed and row.to in s.group.present and row.to not in s.replica.ledger.maintenance
     if not able:
         return f"{presence.called(s, row.to)} takes no VMs now"
-    if begin.address(s, row) is None:
+    if begin.migration_address(s, row) is None:
         return f"{presence.called(s, row.to)} has no address in {s.config.vms.migration.network} ([vms] migrate_network)"
     return ""

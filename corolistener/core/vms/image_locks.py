@@ -25,20 +25,22 @@ COUNTED = 3
 """Later starts that fail on that lock are not counted. It is no power of two, for which every failure would be logged."""
 
 
-def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
+def must_destroy_to_unlock(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if this leaving node must destroy the instance to release its image lock, so another node can start the VM.
 
     The result is False while the VM's placement is uncommitted, because no other node starts the VM before the commit.
     """
-    return _would_lock(s, name, instance) and replication.is_committed(s, name, replication.committed(s))
+    return _would_keep_image_locked(s, name, instance) and replication.is_committed(s, name, replication.committed(s))
 
 
-def leaves_locks(s: VmsScope) -> bool:
+def has_locks_to_release(s: VmsScope) -> bool:
     """Return True if this node must still destroy an instance before it sends `Farewell`."""
-    return s.config.vms.hypervisor and any(_would_lock(s, name, instance) for name, instance in s.instances.vms.items())
+    return s.config.vms.hypervisor and any(
+        _would_keep_image_locked(s, name, instance) for name, instance in s.instances.vms.items()
+    )
 
 
-def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
+def _would_keep_image_locked(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """Return True if the instance holds an image lock that would stop other nodes from starting the VM after this node leaves.
 
     The answer is based on this node's replica of the ledger, including uncommitted changes. Destroying such an instance loses
@@ -53,79 +55,83 @@ def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
     """
     row = s.replica.ledger.placements.get(name)
     heard = s.mode is Mode.LEAVING and len({*s.group.here, *s.group.ring_nodes}) > 1 and s.replica.ledger.panic is None
-    held = instance.state is not None or instance.doubt or instance.risky
+    held = instance.state is not None or instance.doubt or instance.may_run_by_operation
     return heard and held and not instance.rogue and not instance.foreign and row is not None and s.me in row.holders and row.on
 
 
 # -- the locks of lost nodes
 
 
-def holder(s: VmsScope, row: Placed) -> NodeId | None:
+def lost_lock_holder(s: VmsScope, row: Placed) -> NodeId | None:
     """Return the lost node whose lock this VM may have to wait for on its new node."""
     node = s.locks.holders.get(row.vm.name)
     return node if node not in row.holders and s.config.vms.locked_ms(row.vm.storages) else None
 
 
-def left_ms(s: VmsScope, row: Placed, node: NodeId, now: Instant) -> int | None:
+def remaining_lock_ms(s: VmsScope, row: Placed, node: NodeId, now: Instant) -> int | None:
     """Return about how long the storage still keeps the lock of that node; None if it keeps it until the node boots."""
     lock_ms = s.config.vms.locked_ms(row.vm.storages)
     since = schedule.counted_from(s, node) if node in s.fencing.gone else now
     return None if lock_ms == UNTIL_BOOT else max(0, since + lock_ms - now)
 
 
-def excuse(s: VmsScope, instance: Instance, outcome: Outcome, now: Instant) -> None:
+def excuse_start_failed_on_lock(s: VmsScope, instance: Instance, outcome: Outcome, now: Instant) -> None:
     """Take back the count of a start that a lost node's lock has spoilt, because it would spoil it on every other node too.
 
     A start can also hang until the lease has ended, if the lost node had a delegation of the file.
     """
     row = s.replica.ledger.row_of(instance.vm)
-    if instance.operation is not Operation.START or row is None or (node := holder(s, row)) is None:
+    if instance.operation is not Operation.START or row is None or (node := lost_lock_holder(s, row)) is None:
         return
-    timed_out = outcome.result is Result.TIMED_OUT and bool(left_ms(s, row, node, now))
+    timed_out = outcome.result is Result.TIMED_OUT and bool(remaining_lock_ms(s, row, node, now))
     if timed_out or outcome.result is Result.LATER:
-        instance.failures.excuse(timed_out, COUNTED, Instant(now + RETRY_MS))
+        instance.failures.blame_start_on_lock(timed_out, COUNTED, Instant(now + RETRY_MS))
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
+def track_and_free_lost_locks(s: VmsScope, now: Instant) -> None:
     """Follow which lost nodes may hold locks, and have the storage hook end them. No start waits for the hook."""
     locks, ledger = s.locks, s.replica.ledger
     if not (s.config.vms.lock_ms or s.config.vms.releases or locks.holders):
         return
-    _track(s, now)
+    _track_lock_holders(s, now)
     if s.config.vms.releases:
-        _release(s, now)
+        _request_lock_release(s, now)
     if locks.ticket is None and replication.committed(s) >= s.replica.version.index:
-        locks.holders = {name: node for name, node in locks.holders.items() if not _runs(s, ledger.placements[name])}
+        locks.holders = {
+            name: node for name, node in locks.holders.items() if not _runs_on_its_node(s, ledger.placements[name])
+        }
 
 
-def _track(s: VmsScope, now: Instant) -> None:
+def _track_lock_holders(s: VmsScope, now: Instant) -> None:
     locks, ledger = s.locks, s.replica.ledger
     for node in ledger.holders():
         if not presence.here(s, node):
             locks.holders.update((row.vm.name, node) for row in ledger.on(node) if row.on)
-    locks.holders = {name: node for name, node in locks.holders.items() if name in ledger.placements and _is_lost(s, node)}
-    holders = {*locks.holders.values(), *(node for node in s.drill.struck if _is_lost(s, node))}
+    locks.holders = {
+        name: node for name, node in locks.holders.items() if name in ledger.placements and _is_lost_without_farewell(s, node)
+    }
+    holders = {*locks.holders.values(), *(node for node in s.drill.struck if _is_lost_without_farewell(s, node))}
     proven = (node for node in sorted(holders) if ledger.proven(node) is not None)
     locks.proven_at = {node: locks.proven_at.get(node, s.replica.version) for node in proven}
     locks.proven_since = {node: locks.proven_since.get(node, now) for node in locks.proven_at}
 
 
-def _is_lost(s: VmsScope, node: NodeId) -> bool:
+def _is_lost_without_farewell(s: VmsScope, node: NodeId) -> bool:
     """A node that has said farewell has ended its instances, and may still use the storage."""
     proof = s.replica.ledger.proven(node)
     return not presence.here(s, node) and (proof is None or proof.kind is not ProofKind.FAREWELL)
 
 
-def _runs(s: VmsScope, row: Placed) -> bool:
+def _runs_on_its_node(s: VmsScope, row: Placed) -> bool:
     report = s.group.peers[row.node].inventory.instance_of(row.vm) if row.node in s.group.peers else None
     return report is not None and report.state is VmState.RUNNING
 
 
-def _release(s: VmsScope, now: Instant) -> None:
+def _request_lock_release(s: VmsScope, now: Instant) -> None:
     """Ask once for each VM that has come to this node. Cancel that if its reason ends, such as by the node's return."""
     locks, rows = s.locks, s.replica.ledger.placements
     free = admission.may_run_vms(s, now) and s.replica.ledger.panic is None
-    due = frozenset((name, node) for name, node in locks.holders.items() if free and may_release(s, rows[name], node))
+    due = frozenset((name, node) for name, node in locks.holders.items() if free and may_release_lock(s, rows[name], node))
     if due - locks.asked or (locks.ticket is not None and locks.asked - due):
         held = tuple((entry, rows[name].vm) for name, node in sorted(due) if (entry := s.entry(node)) is not None)
         locks.ticket = s.out.ticket(Owner.LOCKS)
@@ -133,16 +139,16 @@ def _release(s: VmsScope, now: Instant) -> None:
     locks.asked = due
 
 
-def may_release(s: VmsScope, row: Placed, node: NodeId) -> bool:
+def may_release_lock(s: VmsScope, row: Placed, node: NodeId) -> bool:
     """Return whether both the proof about an absent node and the VM's place on this node are committed."""
-    if not is_proven(s, node) or row.holders != (s.me,) or not row.on:
+    if not is_proof_committed(s, node) or row.holders != (s.me,) or not row.on:
         return False
     if row.vm.definition and (row.vm.name, row.vm.definition) not in s.definitions.on_disk:
         return False
     return replication.is_committed(s, row.vm.name, replication.committed(s))
 
 
-def is_proven(s: VmsScope, node: NodeId) -> bool:
+def is_proof_committed(s: VmsScope, node: NodeId) -> bool:
     """Return whether the proof about an absent node is committed."""
     proven_at = s.locks.proven_at.get(node)
     if proven_at is None or node in s.group.ring_nodes:
@@ -150,7 +156,7 @@ def is_proven(s: VmsScope, node: NodeId) -> bool:
     return replication.committed(s) >= (proven_at.index if same_term(proven_at, s.replica.version) else 0)
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_free_disks_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Log what the hook has done. After a failure, the VMs wait as they would without a hook."""
     locks = s.locks
     if ticket != locks.ticket:

@@ -123,11 +123,12 @@ class Instance:
 
     Adoption:
     - `unheard`: True if the VM was unknown to all other nodes when this node suspended it.
-    - `fresh`: the generation for which the instance's memory is up to date, although it has no label (rogues.up_to_date).
+    - `fresh`: the generation for which the instance's memory is up to date, although it has no label
+      (rogues.fresh_memory_generation).
     - `lapsed_in`: the row's generation when a lease ended during the claim of a `brought` instance, or 0.
     - `unmanaged`: why the settings or the VM's metadata forbid adoption. `let_go` is True if the metadata forbids it.
     - `foreign`: True if the VM is not in the ledger, and either must not be adopted or has the name of a VM in the ledger. This
-      node touches a foreign instance only to undo its own earlier changes (rogues.amends).
+      node touches a foreign instance only to undo its own earlier changes (rogues.next_undo_operation).
     """
 
     vm: Vm
@@ -161,7 +162,7 @@ class Instance:
     foreign: bool = False
 
     @property
-    def reported(self) -> ReportedFields:
+    def observed_fields(self) -> ReportedFields:
         """Return the fields that a report of the hypervisor may change."""
         return ReportedFields(
             vm=self.vm,
@@ -185,7 +186,7 @@ class Instance:
         )
 
     @property
-    def risky(self) -> bool:
+    def may_run_by_operation(self) -> bool:
         """Return True if an operation in flight may make the VM run, here or on another node."""
         return self.ticket is not None and self.operation in (Operation.START, Operation.RESUME, Operation.MIGRATE)
 
@@ -195,9 +196,9 @@ class Instance:
         return self.migrating or (self.ticket is not None and self.operation is Operation.MIGRATE)
 
     @property
-    def there(self) -> bool:
+    def may_exist(self) -> bool:
         """Return True if the instance belongs in the inventory: it exists, may exist, or has stopped for an unknown reason."""
-        return self.state is not None or self.doubt or self.risky or self.failures.awaits_cause or self.killed
+        return self.state is not None or self.doubt or self.may_run_by_operation or self.failures.awaits_cause or self.killed
 
     @property
     def killed(self) -> bool:
@@ -254,8 +255,8 @@ class Instance:
     def quiet(self) -> bool:
         """Return True if the instance is foreign or certainly not running, and no operation in flight can make it run."""
         if self.foreign or self.killed:
-            return not (self.risky or self.killed)
-        may_run = self.risky or self.doubt or self.move.arriving or self.unsure or self.busy
+            return not (self.may_run_by_operation or self.killed)
+        may_run = self.may_run_by_operation or self.doubt or self.move.arriving or self.unsure or self.busy
         return self.state is not VmState.RUNNING and not may_run
 
     @property
@@ -264,12 +265,12 @@ class Instance:
         return self.state is VmState.SUSPENDED and self.pause.cause in (Pause.BUSY, Pause.STARTING)
 
     @property
-    def rests(self) -> bool:
+    def paused_by_user(self) -> bool:
         """Return True if the VM's user has paused the instance."""
         return self.state is VmState.SUSPENDED and self.pause.cause is Pause.USER
 
     @property
-    def notes(self) -> bool:
+    def needs_suspend_label(self) -> bool:
         """Return True if the instance must be labelled "suspended by this node", to inform the next daemon process."""
         return self.unheard and self.state is VmState.SUSPENDED and self.pause.cause is Pause.CALL and self.quiet
 
@@ -289,20 +290,20 @@ class Instance:
     def has_job(self, job: str) -> bool:
         return self.job is not None and self.job.id == job
 
-    def begin(self, ticket: Ticket, operation: Operation, generation: int) -> None:
-        self.doubt = self.doubt or self.risky
+    def begin_operation(self, ticket: Ticket, operation: Operation, generation: int) -> None:
+        self.doubt = self.doubt or self.may_run_by_operation
         if operation is not self.operation:
-            self.failures.begin_other()
+            self.failures.reset_attempts()
         if operation is Operation.START:
-            self.failures.explain()
+            self.failures.mark_stop_explained()
         if operation is Operation.SUSPEND:
-            self.pause.suspend()
+            self.pause.mark_as_ours()
         if operation is Operation.RESUME:
-            self.pause.may_run()
+            self.pause.clear_from_birth()
             self.unheard = False
         self.ticket, self.operation, self.started = ticket, operation, generation
 
-    def end(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
+    def end_operation(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         """Record the outcome of the operation in flight.
 
         A start or resume that is reported as failed may still have taken effect, so the state is then in doubt. A failed
@@ -311,53 +312,53 @@ class Instance:
         self.ticket = None
         match outcome.result:
             case Result.SUPERSEDED:
-                self.failures.retry(now)
+                self.failures.set_retry_time(now)
                 if self.operation is Operation.MIGRATE:
-                    self.move.withdraw()
+                    self.move.withdraw_attempt()
             case Result.DONE:
-                self.failures.succeed(now)
+                self.failures.record_success(now)
                 self.doubt = False
-                self._done(outcome, now, timing)
+                self._apply_success(outcome, now, timing)
             case _ if self.operation is Operation.MIGRATE:
                 # Later hypervisor reports will show where the VM is. After a timeout, the migration may still be running.
                 aborted = self.transfer.why if self.transfer is not None else ""
-                self.move.fail(aborted or outcome.why or outcome.result.value)
-                self.failures.retry(now)
+                self.move.record_failure(aborted or outcome.why or outcome.result.value)
+                self.failures.set_retry_time(now)
                 self.doubt, self.migrating = self.doubt or outcome.result is Result.TIMED_OUT, False
             case _:
                 self.doubt = self.doubt or self.operation in (Operation.START, Operation.RESUME)
-                self.failures.fail(outcome, self.operation is Operation.SUSPEND, now, timing)
+                self.failures.count_failure(outcome, self.operation is Operation.SUSPEND, now, timing)
 
-    def refused(self, why: str, now: Instant, timing: Timing) -> None:
+    def count_refused_start(self, why: str, now: Instant, timing: Timing) -> None:
         """Count a start that has failed before the hypervisor was asked."""
-        self.failures.refuse(why, self.operation is Operation.START, now, timing)
+        self.failures.count_refused_start(why, self.operation is Operation.START, now, timing)
         self.operation = Operation.START
 
-    def _done(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
+    def _apply_success(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         self.unsure = self.unsure and self.operation is Operation.MARK
         self.move.forget_hand_over()
         match self.operation:
             case Operation.START:
                 self.state = VmState.SUSPENDED
                 self.generation = self.started
-                self.pause.attribute(Pause.CALL)
+                self.pause.set_cause(Pause.CALL)
             case Operation.RESUME:
                 self.state = VmState.RUNNING
-                self.pause.resumed()
+                self.pause.on_resumed()
                 self.move.stop_arriving()
             case Operation.SUSPEND if self.state is not None:
                 if self.state is not VmState.SUSPENDED or self.busy:
-                    self.pause.attribute(Pause.CALL)
+                    self.pause.set_cause(Pause.CALL)
                 self.state = VmState.SUSPENDED
                 self.move.stop_arriving()
             case Operation.DESTROY:
-                self._removed()
+                self._record_removal()
             case Operation.MIGRATE:
-                self._removed()
-                self.move.hand_over(TPM_KEPT in outcome.facts)
+                self._record_removal()
+                self.move.mark_handed_over(TPM_KEPT in outcome.facts)
             case Operation.MARK:
-                self.pause.marked()  # the generation counts when the hypervisor reports it
-                self.failures.count_mark(now, timing)
+                self.pause.on_label_written()  # the generation counts when the hypervisor reports it
+                self.failures.count_label_write(now, timing)
                 if not self.pressed:
                     self.shutdown = None
             case Operation.SHUT_DOWN if self.shutdown is not None:
@@ -365,15 +366,15 @@ class Instance:
             case Operation.SUSPEND | Operation.SHUT_DOWN | None:
                 pass
 
-    def _removed(self) -> None:
-        self.failures.stop_waiting()
+    def _record_removal(self) -> None:
+        self.failures.stop_awaiting_cause()
         self.killed_at = None
-        self.gone()
+        self.reset_to_absent()
 
-    def gone(self) -> None:
+    def reset_to_absent(self) -> None:
         """Reset the fields that describe the instance, because it no longer exists."""
-        self.move.gone()
-        self.pause.gone()
+        self.move.on_instance_gone()
+        self.pause.on_instance_gone()
         self.job = None
         self.latch = None
         self.unlatched = False
@@ -388,24 +389,24 @@ class Instance:
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""
         self.shutdown = None
 
-    def becomes(self, vm: Vm) -> None:
+    def reuse_for_vm(self, vm: Vm) -> None:
         """Reuse this record for a different VM with the same name. Clear the previous VM's shutdown state and failures."""
         self.vm = vm
         self.ended = False
         self.definition = ""
         self.killed_at = None
-        self.failures.explain()
-        self.asked_again()
+        self.failures.mark_stop_explained()
+        self.forget_failures()
 
-    def vanished(self, own: bool, now: Instant) -> None:
+    def record_disappearance(self, own: bool, now: Instant) -> None:
         """Record that the instance is gone. If this node did not stop it (`own` is False), a restart must wait for the
         cause."""
         if not own and self.state is not None and not self.move.arriving:
             leaves = self.migrating or (self.operation is Operation.MIGRATE and self.move.tried is not None)
             self.failures.await_cause(self.ran and not leaves, now)
-        self.gone()
+        self.reset_to_absent()
 
-    def explain(self, now: Instant, timing: Timing) -> bool:
+    def time_out_wait_for_cause(self, now: Instant, timing: Timing) -> bool:
         """Stop waiting for the cause of the instance's stop after `CAUSE_MS`. If the VM was running, assume a crash.
 
         Return True if the wait timed out in this call.
@@ -413,24 +414,24 @@ class Instance:
         if self.failures.stopped_at is None or now < self.failures.stopped_at + CAUSE_MS:
             return False
         if self.failures.stop is Stop.PERHAPS_CRASH:
-            self.crashed(now, timing)
+            self.count_crash(now, timing)
             self.failures.assume_crash()
         else:
-            self.failures.explain()
+            self.failures.mark_stop_explained()
         return True
 
-    def crashed(self, now: Instant, timing: Timing) -> None:
-        self.failures.crash(now, timing)
+    def count_crash(self, now: Instant, timing: Timing) -> None:
+        self.failures.count_crash(now, timing)
         self.operation = Operation.START
 
-    def asked_again(self) -> None:
+    def forget_failures(self) -> None:
         """Forget earlier failures and back-offs, because a new placement starts a new attempt."""
         self.failures.clear()
-        self.pause.recover()
+        self.pause.clear_troubles()
 
-    def next(self, target: Target, generation: int, now: Instant) -> Operation | None:
+    def next_due_operation(self, target: Target, generation: int, now: Instant) -> Operation | None:
         """Return the next operation toward `target`; None if nothing is due. `generation`: the placement's generation."""
-        operation = self._toward(target, generation)
+        operation = self._operation_toward(target, generation)
         if self.ticket is not None:
             # Suspend and destroy do not wait for the operation in flight, because the VM must not run. Other operations wait.
             return (
@@ -446,47 +447,47 @@ class Instance:
             return None
         return operation if now >= self.failures.retry_at or operation is not self.operation else None
 
-    def _toward(self, target: Target, generation: int) -> Operation | None:
+    def _operation_toward(self, target: Target, generation: int) -> Operation | None:
         match target:
             case Target.KEEP:
                 if self.doubt and self.state in (None, VmState.SUSPENDED):
                     return Operation.SUSPEND  # a successful suspend confirms that the instance is not running
-                return Operation.MARK if self.notes else None
+                return Operation.MARK if self.needs_suspend_label else None
             case Target.RUN:
-                return self._toward_run(generation)
+                return self._operation_to_run(generation)
             case Target.SUSPEND:
-                if self.notes:
+                if self.needs_suspend_label:
                     return Operation.MARK
                 return None if self.quiet else Operation.SUSPEND
             case Target.DESTROY:
-                return self._toward_destroy()
+                return self._operation_to_destroy()
             case Target.MOVE:
-                able = self.state is VmState.RUNNING or self.rests
+                able = self.state is VmState.RUNNING or self.paused_by_user
                 return Operation.MIGRATE if able and not self.migrating else None
             case Target.END:
-                return self._toward_end()
+                return self._operation_to_end()
             case _:
                 assert_never(target)
 
-    def _toward_destroy(self) -> Operation | None:
+    def _operation_to_destroy(self) -> Operation | None:
         """Return DESTROY if the instance exists or may exist."""
-        return Operation.DESTROY if self.state is not None or self.doubt or self.risky or self.killed else None
+        return Operation.DESTROY if self.state is not None or self.doubt or self.may_run_by_operation or self.killed else None
 
-    def _toward_end(self) -> Operation | None:
+    def _operation_to_end(self) -> Operation | None:
         """Return the next operation to end the instance, by a shutdown of the guest if possible."""
         if self.state is VmState.RUNNING and not self.rogue:
             return Operation.SHUT_DOWN
         if self.busy:
             return None  # wait: the VM resumes automatically when the hypervisor's job finishes
-        return Operation.RESUME if self.state is VmState.SUSPENDED else self._toward_destroy()
+        return Operation.RESUME if self.state is VmState.SUSPENDED else self._operation_to_destroy()
 
-    def _toward_run(self, generation: int) -> Operation | None:
+    def _operation_to_run(self, generation: int) -> Operation | None:
         """Return the next operation to make the instance run with the label `generation`."""
         match self.state:
             case None:
                 return Operation.START
             case VmState.SUSPENDED:
-                return self._unpaused(generation)
+                return self._operation_to_unpause(generation)
             case VmState.RUNNING if self.doubt:
                 return Operation.RESUME  # harmless if the instance runs; success removes the doubt about its state
             case VmState.RUNNING if self.pause.woken and self.pause.cause is Pause.ASLEEP:
@@ -498,7 +499,7 @@ class Instance:
             case _:
                 return None  # the instance runs with the right labels, or has a state that this version does not know
 
-    def _unpaused(self, generation: int) -> Operation | None:
+    def _operation_to_unpause(self, generation: int) -> Operation | None:
         """Return the next operation to make a suspended instance run. The operation depends on the cause of the pause."""
         match self.pause.cause:
             case Pause.BUSY | Pause.STARTING:

@@ -60,7 +60,8 @@ class Instances:
     emigrations: dict[VmName, Emigration] = field(default_factory=dict)
     """The last migration of each VM that the cluster has not followed (core/vms/emigration)."""
     stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)
-    """The UUID and generation of the VMs that are off here since their user stopped them (failures._follow_stop)."""
+    """The UUID and generation of the VMs that are off here since their user stopped them
+    (failures._repeat_user_stop_report)."""
     forced: dict[VmName, int] = field(default_factory=dict)
     """The VMs whose last shutdown has ended with a cut of their power, each with the generation of its row at that time."""
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
@@ -98,17 +99,17 @@ class Instances:
     reports: dict[VmName, Report] = field(default_factory=dict)
     """The last reports of the instances that have not been examined since."""
 
-    def confine(self, since: int, *names: VmName) -> None:
+    def confine_changes_to(self, since: int, *names: VmName) -> None:
         """Record that the changes since `turn` was `since` concern only these instances, and those that are not at rest."""
         self.explained += self.turn - since
         self.restless.update(names)
 
-    def nudge(self) -> None:
+    def request_reconcile(self) -> None:
         """Request a reconcile pass for the instances that are not at rest."""
         self.turn += 1
         self.explained += 1
 
-    def must_sweep(self, inputs: object) -> bool:
+    def begin_sweep_if_needed(self, inputs: object) -> bool:
         """Return whether this pass must examine all instances, and if so, mark them. `inputs` are those that concern all."""
         if not self.swept.changed(inputs) and self.turn == self.explained:
             return False
@@ -117,7 +118,7 @@ class Instances:
         self.waiting.clear()
         return True
 
-    def unsettled(self) -> list[VmName]:
+    def names_to_examine(self) -> list[VmName]:
         """Return the names of the instances that may need an examination."""
         return list(self.vms) if self.turn != self.explained else sorted(self.restless & self.vms.keys())
 
@@ -135,30 +136,31 @@ class Instances:
     def any(self) -> bool:
         """Return True if there is, or may be, an instance that is not foreign."""
         return any(
-            (instance.state is not None or instance.doubt or instance.risky or instance.killed) and not instance.foreign
+            (instance.state is not None or instance.doubt or instance.may_run_by_operation or instance.killed)
+            and not instance.foreign
             for instance in self.vms.values()
         )
 
-    def tell(self, told: Inventory) -> None:
+    def record_sent_inventory(self, told: Inventory) -> None:
         """Record the inventory that is being sent to the other members."""
         self.told = told
         self.compared.clear()
 
-    def forget_others(self, managed: Container[VmName]) -> None:
+    def forget_unmanaged_failures(self, managed: Container[VmName]) -> None:
         """Forget the failures and the undefinition of VMs that are not managed. A successor may have the same UUID."""
         self.undefined = {name for name in self.undefined if name in managed}
         for name, instance in self.vms.items():
             if name not in managed and _has_old_failures(instance):
-                instance.asked_again()
+                instance.forget_failures()
                 self.turn += 1
 
-    def wake(self, row: Placed) -> None:
+    def request_wakeup(self, row: Placed) -> None:
         """Resume a VM that its user suspended, or wake its guest, at an operator's request."""
         self.turn += 1
         instance = self.vms.setdefault(row.vm.name, Instance(row.vm, definition=row.vm.definition))
-        instance.pause.wake()
+        instance.pause.request_wakeup()
 
-    def listed(
+    def on_instances_listed(
         self,
         seen: tuple[ObservedInstance, ...],
         now: Instant,
@@ -174,21 +176,21 @@ class Instances:
         if first:
             self.young_until = Instant(now + pauses.YOUNG_MS)
         for instance in self.vms.values():
-            instance.failures.retry(Instant(0))
+            instance.failures.set_retry_time(Instant(0))
         self.turn += 1
         for name in set(self.vms) - {each.vm.name for each in seen}:
             instance = self.vms[name]
-            instance.vanished(instance.foreign or instance.ends_by_us, now)
+            instance.record_disappearance(instance.foreign or instance.ends_by_us, now)
         for each in seen:
-            self.seen(each, replicated, coming, steady, now, timing)
+            self.on_instance_observed(each, replicated, coming, steady, now, timing)
             instance = self.vms[each.vm.name]
             if connected:  # a daemon resumes only instances with a label, or from a revert
                 resumable = bool(each.generation) or each.pause is Pause.NODE or each.reverted
                 instance.unsure = each.state is VmState.SUSPENDED and resumable
-                instance.move.lose_sight()
-                instance.pause.may_run()
+                instance.move.mark_arrival_unwatched()
+                instance.pause.clear_from_birth()
 
-    def seen(
+    def on_instance_observed(
         self,
         observed: ObservedInstance,
         replicated: Container[Key] = (),
@@ -205,11 +207,11 @@ class Instances:
         """
         instance = self.vms.setdefault(observed.vm.name, Instance(observed.vm))
         if not instance.vm.is_same(observed.vm.uuid):
-            self._replace(instance, observed.vm, now)
+            self._replace_with_namesake(instance, observed.vm, now)
         self.stopped_in.pop(observed.vm.name, None)
-        was, before = instance.state, instance.reported
+        was, before = instance.state, instance.observed_fields
         if was is None:
-            self._appears(instance, observed, now)
+            self._on_instance_appeared(instance, observed, now)
         if observed.generation > instance.generation:  # a call of the previous process has labelled it, so it is managed
             instance.foreign = False
         instance.vm, instance.state, instance.generation, instance.doubt = (
@@ -222,43 +224,44 @@ class Instances:
         instance.migrating = observed.migrating
         instance.job = observed.job
         instance.unlatched = observed.unlatched
-        pauses.noticed(instance, was, observed, steady and now >= self.young_until, now, timing)
-        _follow_arrival(instance, was, observed.vm.name in coming, steady)
+        pauses.record_pause_cause(instance, was, observed, steady and now >= self.young_until, now, timing)
+        _update_arrival_stage(instance, was, observed.vm.name in coming, steady)
         if observed.migrating or observed.state is VmState.RUNNING:
-            instance.move.forget_check()
+            instance.move.forget_memory_check()
         if not observed.generation:  # a user has started the VM here again
             instance.move.forget_hand_over()
         if (observed.vm.name, observed.vm.definition) in replicated:
             instance.definition = observed.vm.definition
-        instance.failures.explain()
+        instance.failures.mark_stop_explained()
         if observed.state is VmState.RUNNING:
             instance.ended = False
             self.unresumed.discard(observed.vm.name)
             self.resuming.discard(observed.vm.name)
-        if instance.reported != before:  # most reports of the hypervisor change nothing
+        if instance.observed_fields != before:  # most reports of the hypervisor change nothing
             self.turn += 1
 
-    def _appears(self, instance: Instance, observed: ObservedInstance, now: Instant) -> None:
-        """The former daemon process, or the source of a migration, may have pressed the power button of a new instance."""
-        instance.pause.appear()
+    def _on_instance_appeared(self, instance: Instance, observed: ObservedInstance, now: Instant) -> None:
+        """Take over a new instance's shutdown and latch from its labels. The former daemon process, or the source of a
+        migration, may have pressed the power button of a new instance."""
+        instance.pause.mark_from_birth()
         if observed.ending:
             instance.shutdown = Shutdown(pressed_at=now)
         if observed.latched and observed.generation:
             instance.latch = Latch()
-        if not instance.risky and not observed.generation:
+        if not instance.may_run_by_operation and not observed.generation:
             self.forced.pop(observed.vm.name, None)  # a user's start keeps the row's generation
 
-    def _replace(self, instance: Instance, vm: Vm, now: Instant) -> None:
+    def _replace_with_namesake(self, instance: Instance, vm: Vm, now: Instant) -> None:
         """Reuse the record for a new VM of the same name. Remember whether a user stopped the old VM (safety rule 14).
 
         A stop with an unknown cause is attributed to the user, because only a user can have freed the name.
         """
-        instance.vanished(instance.foreign or instance.ends_by_us, now)
+        instance.record_disappearance(instance.foreign or instance.ends_by_us, now)
         if instance.ended or instance.failures.stop is not Stop.EXPLAINED:
             self.replaced[vm.name] = instance.vm.uuid
-        instance.becomes(vm)
+        instance.reuse_for_vm(vm)
 
-    def gone(self, name: VmName, by_user: bool | None, now: Instant, timing: Timing) -> None:
+    def on_instance_stopped(self, name: VmName, by_user: bool | None, now: Instant, timing: Timing) -> None:
         """Record that an instance has stopped.
 
         `by_user` is True if the VM's user stopped the instance, and None if the cause is not known yet. These rules apply:
@@ -274,23 +277,23 @@ class Instances:
         if instance is None:
             return
         if instance.foreign:
-            instance.gone()
+            instance.reset_to_absent()
             return
         own = instance.ends_by_us
         if by_user is None:
-            instance.vanished(own, now)
+            instance.record_disappearance(own, now)
             return
         if not own:
             _attribute_stop(instance, by_user, now, timing)
-        instance.failures.explain()
-        instance.gone()
+        instance.failures.mark_stop_explained()
+        instance.reset_to_absent()
 
-    def addressed(self, addresses: tuple[tuple[VmName, tuple[str, ...]], ...]) -> None:
+    def set_ip_addresses(self, addresses: tuple[tuple[VmName, tuple[str, ...]], ...]) -> None:
         """Record the IP addresses of the instances."""
         self.addresses = dict(addresses)
         self.turn += 1
 
-    def replicated(self, key: Key) -> None:
+    def on_definition_replicated(self, key: Key) -> None:
         """Record that every member has received this definition."""
         instance = self.vms.get(key[0])
         if instance is not None and instance.vm.definition == key[1] != instance.definition:
@@ -299,7 +302,7 @@ class Instances:
         elif key[0] in self.written:
             self.turn += 1
 
-    def lost(self) -> None:
+    def on_hypervisor_lost(self) -> None:
         """Mark the state of all instances as uncertain, because the hypervisor does not respond."""
         self.known = False
         self.unresumed.clear()
@@ -311,30 +314,31 @@ class Instances:
 
 
 def _has_old_failures(instance: Instance) -> bool:
-    return bool(instance.failures.exhausted or instance.failures.crashes) or (instance.failing and not instance.there)
+    return bool(instance.failures.exhausted or instance.failures.crashes) or (instance.failing and not instance.may_exist)
 
 
-def _follow_arrival(instance: Instance, was: VmState | None, coming: bool, steady: bool) -> None:
+def _update_arrival_stage(instance: Instance, was: VmState | None, coming: bool, steady: bool) -> None:
     """`was`: the state of the instance before its last report."""
     move = instance.move
     if coming and instance.state is VmState.RUNNING:
-        move.run()
+        move.mark_has_run()
     elif not coming or instance.state is not VmState.SUSPENDED:
         move.stop_arriving()
     elif was is None:
-        move.arrive()
+        move.begin_arrival()
     if not steady:
-        move.lose_sight()
+        move.mark_arrival_unwatched()
 
 
 def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Timing) -> None:
-    """Classify a stop that this node did not request: either a crash or a shutdown by the user. See `Instances.gone`."""
+    """Classify a stop that this node did not request: either a crash or a shutdown by the user. See
+    `Instances.on_instance_stopped`."""
     if instance.move.arriving and instance.busy:
         return  # libvirt "destroys" an incomplete instance when the connection of its migration ends
     stop = instance.failures.stop
     ran = instance.ran or stop is Stop.PERHAPS_CRASH
     if not by_user and not instance.sending and ran:
-        instance.crashed(now, timing)
+        instance.count_crash(now, timing)
     if by_user and (instance.state is not None or stop is not Stop.EXPLAINED):
         instance.ended = True
         if stop is Stop.ASSUMED_CRASH:

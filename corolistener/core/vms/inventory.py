@@ -42,7 +42,7 @@ STARTS_MS = 250
 
 
 class InventoryInputs(NamedTuple):
-    """Memo key: while it is unchanged, `say` builds no new inventory."""
+    """Memo key: while it is unchanged, `send_if_changed` builds no new inventory."""
 
     instances_turn: int
     operations_begun: int
@@ -53,16 +53,16 @@ class InventoryInputs(NamedTuple):
     requested_definitions: tuple[VmName, ...]
 
 
-def say(s: VmsScope, now: Instant) -> None:
+def send_if_changed(s: VmsScope, now: Instant) -> None:
     """Send the inventory to the other members if it has changed."""
-    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers or _can_wait(s, now):
+    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers or _may_delay_sending(s, now):
         return
     instances, at = s.instances, s.replica.version if s.replica.open else Version()
     inputs = InventoryInputs(
         instances_turn=instances.turn,
         operations_begun=instances.begun,
         hypervisor_answers=instances.known,
-        names_new_vms=unlisted.named(s),
+        names_new_vms=unlisted.are_new_vms_reported(s),
         ledger_version=at,
         refused_definitions=dict(s.definitions.refused),
         requested_definitions=s.definitions.requested,
@@ -70,16 +70,16 @@ def say(s: VmsScope, now: Instant) -> None:
     if not instances.compared.changed(inputs):
         return
     told = instances.told
-    for name in instances.vms if s.definitions.refused else instances.unsettled():
+    for name in instances.vms if s.definitions.refused else instances.names_to_examine():
         instances.reports.pop(name, None)
-    said = replace(current(s, instances.reports), at=at)
+    said = replace(current_inventory(s, instances.reports), at=at)
     instances.reports = {} if s.definitions.refused else dict(said.by_name)
-    if said != told or _overtaken(s, told):
-        send(s, said)
+    if said != told or _has_placement_changed_since(s, told):
+        send_whole_or_change(s, said)
         instances.told_at = now
 
 
-def _overtaken(s: VmsScope, told: Inventory) -> bool:
+def _has_placement_changed_since(s: VmsScope, told: Inventory) -> bool:
     """Return True if the master needs a new inventory, because a local VM's placement changed since the inventory `told`."""
     ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
     if not s.replica.open or told.at == version:
@@ -92,7 +92,7 @@ def _overtaken(s: VmsScope, told: Inventory) -> bool:
     return any(old or told.at.index < changed.get(name, 0) for name in mine)
 
 
-def _can_wait(s: VmsScope, now: Instant) -> bool:
+def _may_delay_sending(s: VmsScope, now: Instant) -> bool:
     """Return whether a long inventory may wait, because VMs are starting and no VM has begun or ceased to run.
 
     A start has five stages, and each inventory costs every member a step and the master a pass.
@@ -102,7 +102,7 @@ def _can_wait(s: VmsScope, now: Instant) -> bool:
         return False
     if s.replica.ledger.moving or s.mode is not Mode.RUNNING:
         return False
-    starting = {name for name in instances.unsettled() if instances.vms[name].risky}
+    starting = {name for name in instances.names_to_examine() if instances.vms[name].may_run_by_operation}
     if not starting:
         return False
     running = VmState.RUNNING
@@ -111,24 +111,24 @@ def _can_wait(s: VmsScope, now: Instant) -> bool:
     return runs ^ told.running <= starting
 
 
-def deadline(s: VmsScope) -> list[Instant]:
+def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return when a waiting inventory must be sent."""
     starts = s.instances.told is not None and s.instances.told.number and s.instances.waiting
     return [Instant(s.instances.told_at + STARTS_MS)] if starts else []
 
 
-def send(s: VmsScope, said: Inventory) -> None:
+def send_whole_or_change(s: VmsScope, said: Inventory) -> None:
     """Send this node's new inventory, as a change if possible."""
     instances, told = s.instances, s.instances.told
     if len(said.instances) > WHOLE_MOST:
         instances.numbered += 1
         said = replace(said, number=instances.numbered)
     instances.told = said
-    instances.nudge()
+    instances.request_reconcile()
     s.out.do(Multicast(InventoryChange.between(told, said) if told is not None and told.number and said.number else said))
 
 
-def received(s: VmsScope, sender: NodeId, message: Inventory | InventoryChange) -> Inventory | None:
+def resolve_message(s: VmsScope, sender: NodeId, message: Inventory | InventoryChange) -> Inventory | None:
     """Return the sender's new inventory. Return None if the sender is no member; its Hello will have its inventory."""
     if isinstance(message, Inventory):
         return message
@@ -139,41 +139,50 @@ def received(s: VmsScope, sender: NodeId, message: Inventory | InventoryChange) 
     return new
 
 
-def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
+def on_member_inventory(s: VmsScope, sender: NodeId, said: Inventory) -> None:
     """Request a new reconcile pass if a member's inventory mentions a VM that waits to start or move on this node.
 
     If VMs have different start orders, any inventory triggers a pass, because a waiting VM can depend on other VMs.
     """
     peer, waiting = s.group.peers.get(sender), s.instances.waiting
     if peer is not None and said.belongings != peer.inventory.belongings:
-        s.instances.nudge()
+        s.instances.request_reconcile()
     if said.migrated:
-        s.instances.nudge()  # the target may wait for this report, also in a panic (`arrivals.may_resume`)
+        # the target may wait for this report, also in a panic (`arrivals.may_resume_arrived_vm`)
+        s.instances.request_reconcile()
     if not waiting or peer is None:
         return
     had, has = peer.inventory.by_name, said.by_name
     if sender == s.me or s.replica.ledger.ordered or any(name in had or name in has for name in waiting):
-        s.instances.nudge()
+        s.instances.request_reconcile()
     elif peer.inventory.by_uuid.keys() <= said.by_uuid.keys():  # an instance that is gone may have had another name there
         s.instances.unconcerned += 1
 
 
-def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Start another state exchange if a change was missed after its sender's Hello."""
     s.out.hello = s.out.hello or any(peer.inventory.number == MISSED for peer in fact.formed.peers.values())
 
 
-def current(s: VmsScope, unchanged: Mapping[VmName, Report] = NO_INVENTORY.by_name) -> Inventory:
+def current_inventory(s: VmsScope, unchanged: Mapping[VmName, Report] = NO_INVENTORY.by_name) -> Inventory:
     """Return this node's inventory, with the state of its copies."""
 
-    def completed(report: Report) -> Report:
-        return emigration.described(s, standing.described(s, report))
+    def with_copy_state_and_mark(report: Report) -> Report:
+        return emigration.report_with_mark(s, standing.with_copy_state(s, report))
 
-    said = inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.named(s), unchanged, completed)
-    return replace(emigration.completed(s, said), belongings=s.belongings.report)
+    said = build_inventory(
+        s.instances,
+        s.replica.ledger,
+        s.me,
+        s.definitions,
+        unlisted.are_new_vms_reported(s),
+        unchanged,
+        with_copy_state_and_mark,
+    )
+    return replace(emigration.inventory_with_marks(s, said), belongings=s.belongings.report)
 
 
-def inventory(
+def build_inventory(
     instances: Instances,
     ledger: Ledger,
     me: NodeId,
@@ -186,32 +195,38 @@ def inventory(
 
     A foreign instance is included only if its user made it unmanaged, or if its name is in the ledger.
 
-    If `all_named` is False, VMs that have never been in a ledger are omitted (unlisted.named). `unchanged` has the
-    reports that are still valid. `completed` is applied to each new report.
+    If `all_named` is False, VMs that have never been in a ledger are omitted (unlisted.are_new_vms_reported). `unchanged` has
+    the reports that are still valid. `completed` is applied to each new report.
     """
     rows, store = ledger.placements, store or DefinitionStore()
-    said, all_said = _included(instances, rows, all_named)
-    dormant, blocked = _definitions(instances, ledger)
-    unmanaged = _unmanaged(instances, ledger)
+    said, all_said = _instances_to_report(instances, rows, all_named)
+    dormant, blocked = _dormant_and_conflicting_vms(instances, ledger)
+    unmanaged = _unmanaged_instances(instances, ledger)
     ended = {name for name, instance in instances.vms.items() if instance.ended}
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
 
-    def report(each: Instance) -> Report:
-        return written.described(completed(_addressed(_report(each, store.refused), instances)), ledger.row_of(each.vm), me)
+    def full_report(each: Instance) -> Report:
+        return written.report_with_origin(
+            completed(_with_ip_addresses(_build_report(each, store.refused), instances)), ledger.row_of(each.vm), me
+        )
 
     return Inventory(
-        instances=tuple(unchanged.get(each.vm.name) or report(each) for each in said),
+        instances=tuple(unchanged.get(each.vm.name) or full_report(each) for each in said),
         ended=tuple(sorted(instances.replaced.keys() | ended)),
-        troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
+        troubles=tuple(_find_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,
         dormant=dormant,
         undefined=tuple(sorted(name for name in instances.undefined if name in rows and rows[name].node == me)),
         blocked=tuple(sorted([*blocked, *namesakes])),
-        saved=tuple(sorted(name for name in instances.saved if name in rows and written.saved(instances, rows[name], me))),
-        migrated=_migrated(instances, ledger),
-        tpm_kept=_tpm_kept(instances, ledger),
-        unresumed=_unresumed(instances, ledger, me),
-        edited=tuple(written.edited(instances, ledger, me, store, completed)),
+        saved=tuple(
+            sorted(
+                name for name in instances.saved if name in rows and written.has_current_saved_memory(instances, rows[name], me)
+            )
+        ),
+        migrated=_handed_over_vm_names(instances, ledger),
+        tpm_kept=_vms_with_tpm_state_kept(instances, ledger),
+        unresumed=_unresumed_vm_names(instances, ledger, me),
+        edited=tuple(written.edited_vm_reports(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
         unprotected=len(unmanaged),
         forced=tuple(sorted(instances.forced.items())),
@@ -219,42 +234,42 @@ def inventory(
     )
 
 
-def _addressed(report: Report, instances: Instances) -> Report:
+def _with_ip_addresses(report: Report, instances: Instances) -> Report:
     found = instances.addresses.get(report.vm.name)
     return report if found is None else replace(report, vm=addresses.stamped(report.vm, found))
 
 
-def _unmanaged(instances: Instances, ledger: Ledger) -> list[Instance]:
+def _unmanaged_instances(instances: Instances, ledger: Ledger) -> list[Instance]:
     """Return the instances that are not in the ledger and will not be adopted."""
     others = (each for each in instances.vms.values() if each.state is not None)
     return [each for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None]
 
 
-def _unresumed(instances: Instances, ledger: Ledger, me: NodeId) -> tuple[VmName, ...]:
+def _unresumed_vm_names(instances: Instances, ledger: Ledger, me: NodeId) -> tuple[VmName, ...]:
     rows = (ledger.placements[name] for name in sorted(instances.unresumed & ledger.moving))
     return tuple(row.vm.name for row in rows if row.to == me and row.asked)
 
 
-def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
+def _handed_over_vm_names(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
     return tuple(sorted(name for name in ledger.moving if name in instances.vms and instances.vms[name].move.handed_over))
 
 
-def _tpm_kept(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
-    """libvirt deletes the state only with the definition."""
-    migrated = _migrated(instances, ledger)
+def _vms_with_tpm_state_kept(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
+    """Return the migrated VMs whose TPM state is still on this node. libvirt deletes the state only with the definition."""
+    migrated = _handed_over_vm_names(instances, ledger)
     return tuple(name for name in migrated if instances.vms[name].move.tpm_kept or name in instances.defined)
 
 
-def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
+def _instances_to_report(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:
     """Return the instances for the inventory, and whether the list is complete. It is always complete if `all_named` is
     True."""
-    there = [instance for _, instance in sorted(instances.vms.items()) if instance.there]
+    there = [instance for _, instance in sorted(instances.vms.items()) if instance.may_exist]
     told = [instance for instance in there if not instance.foreign or instance.let_go or instance.vm.name in rows]
     said = [instance for instance in told if all_named or instance.generation or instance.rogue or instance.vm.name in rows]
     return said, len(said) == len(told)
 
 
-def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
+def _find_troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
     """Yield the VMs that this node cannot keep running. If `leaves` is True, also yield the VMs that could not be moved."""
     for name, instance in sorted(instances.vms.items()):
         if instance.transfer is not None and instance.transfer.lag:
@@ -268,7 +283,7 @@ def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
             yield Trouble(name, f"it could not be moved: {instance.move.unmoved}")
 
 
-def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
+def _build_report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
     return Report(
         vm=instance.vm
         if instance.vm.definition == instance.definition
@@ -283,39 +298,43 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         let_go=instance.let_go,
         pause=_reported_pause(instance).value,
         unkept="" if instance.unmanaged else unkept.get(instance.vm.name, ""),
-        immovable="" if instance.unmanaged or instance.transfer is not None else _immovable(instance),
-        job=None if instance.risky else instance.job,
+        immovable="" if instance.unmanaged or instance.transfer is not None else _why_immovable(instance),
+        job=None if instance.may_run_by_operation else instance.job,
         consent=instance.move.consent,
         has_run=instance.move.arrival is ArrivalStage.HAS_RUN,
-        memory=_memory(instance),
+        memory=_source_memory_state(instance),
         brought=instance.brought is Brought.CLAIMED,
     )
 
 
 def _reported_pause(instance: Instance) -> Pause:
-    """For the master, `Pause.NODE` concerns only adoption. A drain would not wait for the end of such a pause."""
+    """Return the cause of the pause as the other members get it. For the master, `Pause.NODE` concerns only adoption. A drain
+    would not wait for the end of such a pause."""
     cause = instance.pause.cause
     if instance.doubt or (cause is Pause.NODE and instance.generation):
         return Pause.OTHER
     return REPORTED.get(cause, cause)
 
 
-def _memory(instance: Instance) -> SourceMemory:
-    """A guest that its user has paused can wait for the end of a job that outlasts its failure. So can a dump after it."""
-    has_job = instance.rests if instance.sending else instance.busy
+def _source_memory_state(instance: Instance) -> SourceMemory:
+    """Return what the source of a move reports about the guest's memory. A guest that its user has paused can wait for the end
+    of a job that outlasts its failure. So can a dump after it."""
+    has_job = instance.paused_by_user if instance.sending else instance.busy
     waits = has_job and bool(instance.move.stuck)
-    return SourceMemory.CHECKING if waits or latches.is_unclear(instance) else instance.move.memory
+    return SourceMemory.CHECKING if waits or latches.is_handover_unclear(instance) else instance.move.memory
 
 
-def _immovable(instance: Instance) -> str:
+def _why_immovable(instance: Instance) -> str:
     if instance.pause.cause is Pause.NO_SPACE:  # a move would restart it, and it would find the storage as full as here
         return "it is suspended until its storage has room"
-    if instance.rests and instance.pause.from_birth:
+    if instance.paused_by_user and instance.pause.from_birth:
         return paused.about_second_migration(instance.vm.name)
     return instance.immovable
 
 
-def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:
+def _dormant_and_conflicting_vms(
+    instances: Instances, ledger: Ledger
+) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:
     """Compare the VMs that are defined here but have no instance with the ledger, and return two lists.
 
     The first list has the names of the VMs that are in the ledger. The second list has the name conflicts: the name and UUID of
@@ -323,7 +342,7 @@ def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ..
     """
     dormant, blocked = set[VmName](), list[tuple[VmName, str]]()
     for name, uuid in instances.defined.items():
-        if (instance := instances.vms.get(name)) is not None and instance.there:
+        if (instance := instances.vms.get(name)) is not None and instance.may_exist:
             continue
         row, known = ledger.placements.get(name), ledger.names.get(uuid)
         if row is not None and row.vm.is_same(uuid):

@@ -18,69 +18,71 @@ from corolistener.ids import Instant, Ticket
 RETRY_MS = 1000
 
 
-def closed_for(s: VmsScope, instance: Instance, job: str) -> Latch | None:
+def close_for_job(s: VmsScope, instance: Instance, job: str) -> Latch | None:
     """Close the latch for a user's job. Return None until the hypervisor has answered."""
     if instance.latch is None or instance.latch.job != job:
-        instance.latch = Latch(job, _ask(s, instance, closed=True, job=job))
+        instance.latch = Latch(job, _send_latch_action(s, instance, closed=True, job=job))
     return instance.latch if instance.latch.ticket is None else None
 
 
-def is_unclear(instance: Instance) -> bool:
+def is_handover_unclear(instance: Instance) -> bool:
     """Return whether a migration has failed, and only the hypervisor knows whether the suspended instance has sent all."""
     if instance.state is not VmState.SUSPENDED or instance.busy or instance.sending:
         return False
     return bool(instance.move.stuck) and instance.move.memory is SourceMemory.PENDING
 
 
-def release(s: VmsScope, instance: Instance, now: Instant) -> None:
+def release_if_due(s: VmsScope, instance: Instance, now: Instant) -> None:
     """Release the latch after a migration, if that is due."""
-    if not any(now >= at for at in due(s, instance)):
+    if not any(now >= at for at in release_times(s, instance)):
         return
     latch = instance.latch = instance.latch or Latch()
     latch.job = ""
-    latch.ticket = _ask(s, instance, closed=False, vouched=instance.rests and latch.vouched and not instance.move.stuck)
+    latch.ticket = _send_latch_action(
+        s, instance, closed=False, vouched=instance.paused_by_user and latch.vouched and not instance.move.stuck
+    )
 
 
-def due(s: VmsScope, instance: Instance) -> list[Instant]:
+def release_times(s: VmsScope, instance: Instance) -> list[Instant]:
     """Return when the latch may be released. A guest that runs after its migration has not completed it."""
     latch = instance.latch
     if (latch is not None and latch.ticket is not None) or not s.instances.known:
         return []
     if instance.doubt or instance.sending or instance.ticket is not None:
         return []
-    if is_unclear(instance):
+    if is_handover_unclear(instance):
         return [Instant(0)]
-    return [latch.retry_at] if latch is not None and _is_needless(s, instance, latch) else []
+    return [latch.retry_at] if latch is not None and _is_latch_needless(s, instance, latch) else []
 
 
-def _is_needless(s: VmsScope, instance: Instance, latch: Latch) -> bool:
+def _is_latch_needless(s: VmsScope, instance: Instance, latch: Latch) -> bool:
     row = s.replica.ledger.row_of(instance.vm)
     stays = row is None or not row.to
     if instance.state is VmState.RUNNING:
         return stays or bool(instance.move.stuck)
     is_refused = bool(latch.error) and not latch.job
-    return stays and instance.rests and (latch.vouched or not is_refused)  # its user must be able to resume it
+    return stays and instance.paused_by_user and (latch.vouched or not is_refused)  # its user must be able to resume it
 
 
-def follow(s: VmsScope, instance: Instance, row: Placed) -> None:
+def update_release_permission(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Note whether a resume may release the latch. The move's end does not show that: it may rest on a stale report."""
     if instance.latch is None or row.node != s.me or not row.to or not row.live:
         return
     instance.latch.followed = True
-    instance.latch.vouched = row.asked and move_table.destination_of(s, row) is move_table.Destination.NEVER_RAN
+    instance.latch.vouched = row.asked and move_table.destination_state(s, row) is move_table.Destination.NEVER_RAN
 
 
-def yields_to_resume(instance: Instance) -> bool:
+def may_resume_release_latch(instance: Instance) -> bool:
     return instance.latch is not None and instance.latch.vouched
 
 
-def _ask(s: VmsScope, instance: Instance, closed: bool, job: str = "", vouched: bool = False) -> Ticket:
+def _send_latch_action(s: VmsScope, instance: Instance, closed: bool, job: str = "", vouched: bool = False) -> Ticket:
     ticket = s.out.ticket(Owner.LATCHES)
     s.out.do(LatchVm(ticket, instance.vm.name, closed, instance.vm.uuid, job, vouched))
     return ticket
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_latch_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of a `LatchVm`."""
     for instance in s.instances.vms.values():
         latch = instance.latch
@@ -88,8 +90,8 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
             continue
         s.instances.turn += 1
         latch.ticket = None
-        if not latch.job and is_unclear(instance):
-            instance.move.check(kept=outcome.result is Result.DONE)
+        if not latch.job and is_handover_unclear(instance):
+            instance.move.record_memory_check(kept=outcome.result is Result.DONE)
         if outcome.result is not Result.DONE:
             latch.error = outcome.why or outcome.result.value
             latch.retry_at = Instant(now + RETRY_MS)

@@ -126,7 +126,7 @@ class Leaving:
     halting: bool = False
     """True if the host is shut down while this node has stood down. Its guests cannot move, and must not lose their power."""
 
-    def halts(self, instance: Instance) -> bool:
+    def must_shut_down_guest(self, instance: Instance) -> bool:
         """Return whether this guest must be shut down for that reason. That needs no lease."""
         return self.halting and instance.state is VmState.RUNNING and not (instance.foreign or instance.rogue)
 
@@ -205,7 +205,7 @@ class CopyPace:
     refilled_at: Instant = Instant(0)
     restless: bool = False
 
-    def count(self, now: Instant) -> None:
+    def count_copy(self, now: Instant) -> None:
         """Count a copy."""
         self.refilled_at = Instant(max(self.refilled_at, now) + REFILL_MS)
         if self.refilled_at > now + BURST * REFILL_MS:

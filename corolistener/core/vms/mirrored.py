@@ -22,20 +22,21 @@ LEAVE_MS = 10_000
 """How long a farewell waits for the mirrors to be released."""
 
 
-def proceed(s: VmsScope, now: Instant) -> list[Instant | None]:
+def tend_local_mirrors(s: VmsScope, now: Instant) -> list[Instant | None]:
     """Tend this host's copies, and return when that is due again."""
     if s.mode in (Mode.LEFT, Mode.BROKEN) or (s.mirrors.host is None and not s.mirrors.rows):
         return []
     s.volumes.promotions = {name: at for name, at in s.volumes.promotions.items() if name in s.replica.ledger.moving}
     if s.mode is Mode.LEAVING and s.departure.mirrors_until is None:
         s.departure.mirrors_until = Instant(now + LEAVE_MS)
-    tending.proceed(s, _uses(s), now)
+    tending.proceed(s, _mirrors_in_use(s), now)
     return [*tending.deadline(s), *s.volumes.promotions.values(), s.departure.mirrors_until]
 
 
-def _uses(s: VmsScope) -> tending.Uses:
-    """While the hypervisor is silent, each VM that should run here may do so."""
-    there = [each for each in s.instances.vms.values() if each.there]
+def _mirrors_in_use(s: VmsScope) -> tending.Uses:
+    """Return the mirrors that instances on this node have open. While the hypervisor is silent, each VM that should run here
+    may do so."""
+    there = [each for each in s.instances.vms.values() if each.may_exist]
     unseen = [] if s.instances.known else [row.vm for row in s.replica.ledger.on(s.me) if row.on]
     opened = {name for vm in (*unseen, *(each.vm for each in there)) for name in mirrors_of(vm)}
     arrived = {name for each in there if not _is_arriving(each) for name in mirrors_of(each.vm)}
@@ -46,23 +47,23 @@ def _is_arriving(instance: Instance) -> bool:
     return instance.state is VmState.SUSPENDED and instance.pause.cause in (Pause.BUSY, Pause.STARTING)
 
 
-def obstacle(s: VmsScope, placed: Placed) -> str:
+def why_mirrors_not_ready(s: VmsScope, placed: Placed) -> str:
     """Return why a VM cannot start or arrive on this node yet because of its mirrors; '' if it can."""
     for row in knowledge.of_vm(s, placed.vm):
-        if s.me in row.hosts and not _is_ready(s, row, arrives=bool(placed.to)):
-            return why_unready(s, row, placed) or f"the mirror {row.name} is being promoted"
+        if s.me in row.hosts and not _is_mirror_usable(s, row, arrives=bool(placed.to)):
+            return why_mirror_unusable(s, row, placed) or f"the mirror {row.name} is being promoted"
     return ""
 
 
-def promotes(s: VmsScope, name: VmName) -> bool:
+def is_awaiting_promotion(s: VmsScope, name: VmName) -> bool:
     """Return whether a VM that belongs on this node waits for a mirror, and no lasting reason is known."""
     placed = s.replica.ledger.placements.get(name)
     if placed is None or s.me != (placed.to or placed.node):
         return False
-    return bool(obstacle(s, placed)) and not why_stalled(s, placed)
+    return bool(why_mirrors_not_ready(s, placed)) and not why_stalled(s, placed)
 
 
-def _is_ready(s: VmsScope, row: Mirror, arrives: bool) -> bool:
+def _is_mirror_usable(s: VmsScope, row: Mirror, arrives: bool) -> bool:
     f = tending.facts(s, row, MirrorClaim.OWNS)
     if not (f.copy.writable and f.copy.published) or s.me not in knowledge.owners(s, row):
         return False
@@ -75,7 +76,7 @@ def _is_ready(s: VmsScope, row: Mirror, arrives: bool) -> bool:
     return f.copy.connected if arrives else rules.is_exclusive(f)
 
 
-def why_unready(s: VmsScope, row: Mirror, placed: Placed) -> str:
+def why_mirror_unusable(s: VmsScope, row: Mirror, placed: Placed) -> str:
     """Return a lasting reason why the VM's node, or the target of its move, cannot use the mirror; else ''."""
     node = placed.to or placed.node
     if not knowledge.serves(s, row, node):
@@ -92,38 +93,40 @@ def why_unready(s: VmsScope, row: Mirror, placed: Placed) -> str:
 
 def why_stalled(s: VmsScope, placed: Placed) -> str:
     """Return why a VM waits for a mirror for an unknown time, or ''. Other VMs must not wait for their turn behind it."""
-    return next(filter(None, (why_unready(s, row, placed) for row in knowledge.of_vm(s, placed.vm))), "")
+    return next(filter(None, (why_mirror_unusable(s, row, placed) for row in knowledge.of_vm(s, placed.vm))), "")
 
 
-def permits(s: VmsScope, instance: Instance, operation: Operation, placed: Placed | None, now: Instant) -> bool:
+def check_operation_may_begin(
+    s: VmsScope, instance: Instance, operation: Operation, placed: Placed | None, now: Instant
+) -> bool:
     """Return whether an operation may begin. A migration fails if the target does not become primary in time."""
     if placed is None or operation not in (Operation.START, Operation.MIGRATE):
         return True
     if operation is Operation.START:
-        return not obstacle(s, placed)
-    missing = [row for row in knowledge.of_vm(s, placed.vm) if not _awaits_vm(s, row, placed)]
+        return not why_mirrors_not_ready(s, placed)
+    missing = [row for row in knowledge.of_vm(s, placed.vm) if not _is_promoted_on_target(s, row, placed)]
     if not missing:
         s.volumes.promotions.pop(placed.vm.name, None)
     elif now >= s.volumes.promotions.setdefault(placed.vm.name, Instant(now + MOVE_MS)):
         late = f"{presence.called(s, placed.to)} has not promoted the mirror {missing[0].name}"
-        instance.move.refuse(placed, why_stalled(s, placed) or late)
+        instance.move.record_refusal(placed, why_stalled(s, placed) or late)
         s.instances.turn += 1
     return not missing
 
 
-def _awaits_vm(s: VmsScope, row: Mirror, placed: Placed) -> bool:
+def _is_promoted_on_target(s: VmsScope, row: Mirror, placed: Placed) -> bool:
     counts = knowledge.counts(s, row, placed.to)
     return counts and knowledge.state_of(s, row, placed.to).published and tending.copy_of(s, row).peer_primary
 
 
-def must_give_way(s: VmsScope, instance: Instance, placed: Placed | None) -> bool:
+def must_destroy_arrival(s: VmsScope, instance: Instance, placed: Placed | None) -> bool:
     """Return whether an arriving instance must go, because the link between two primaries has broken."""
     if placed is None or placed.to != s.me or placed.frozen or not _is_arriving(instance):
         return False
-    return bool(why_parted(s, placed))
+    return bool(why_target_lost_mirror(s, placed))
 
 
-def why_parted(s: VmsScope, placed: Placed) -> str:
+def why_target_lost_mirror(s: VmsScope, placed: Placed) -> str:
     """Return why the target of a live migration could not use one of the VM's mirrors, or ''."""
     for row in knowledge.of_vm(s, placed.vm) if s.mirrors.host is not None else ():
         if row.excludes(placed.to) or not tending.copy_of(s, row).connected:
@@ -131,7 +134,7 @@ def why_parted(s: VmsScope, placed: Placed) -> str:
     return ""
 
 
-def failures(s: VmsScope) -> Iterator[StorageFailure]:
+def storage_failures(s: VmsScope) -> Iterator[StorageFailure]:
     """Yield a failed disk for each VM here that cannot work, while only the other host's copy counts (safety rule 31)."""
     for row in tending.mine(s) if s.mirrors.host is not None else ():
         copy = tending.copy_of(s, row)
@@ -146,5 +149,5 @@ def delays_farewell(s: VmsScope, now: Instant) -> bool:
     until = s.departure.mirrors_until
     if not s.mirrors.copies or (until is not None and now >= until):
         return False
-    uses = _uses(s)
+    uses = _mirrors_in_use(s)
     return any(any(tending.leaving_steps(s, row, uses)) for row in tending.mine(s))

@@ -59,12 +59,12 @@ ENDINGS = {
 """Every other pair waits. While both nodes have an instance, one of them destroys its own (core/vms/targets)."""
 
 
-def ending(source: Source, destination: Destination) -> Ending:
+def ending_for(source: Source, destination: Destination) -> Ending:
     return ENDINGS.get((source, destination), Ending.WAIT)
 
 
-def source_of(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Source:
-    """`lost`: the nodes that are proven to run nothing."""
+def source_state(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Source:
+    """Return the state of the move's source. `lost`: the nodes that are proven to run nothing."""
     if member_reports.free(s, row, row.node, lost):
         return Source.GONE
     report = member_reports.report_of(s, row.vm.name, row.node)
@@ -75,30 +75,31 @@ def source_of(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Sour
     return Source.SENT
 
 
-def destination_of(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Destination:
-    """`lost`: the nodes that are proven to run nothing."""
+def destination_state(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Destination:
+    """Return the state of the move's target. `lost`: the nodes that are proven to run nothing."""
     if member_reports.free(s, row, row.to, lost):
-        return Destination.NEVER_RAN if has_never_run(s, row) else Destination.EMPTY
+        return Destination.NEVER_RAN if has_never_run_on_target(s, row) else Destination.EMPTY
     report = member_reports.report_of(s, row.vm.name, row.to)
     if report is None or report.state is None:
         return Destination.SILENT
     return Destination.ARRIVED if _has_arrived(row, report) else Destination.SUSPENDED
 
 
-def has_never_run(s: LedgerScope, row: Placed) -> bool:
+def has_never_run_on_target(s: LedgerScope, row: Placed) -> bool:
     """Return whether the target vouches for that."""
     if not row.live or row.to not in s.group.present:
         return False
     return row.vm.name in s.group.peers[row.to].inventory.unresumed
 
 
-def has_run(row: Placed, there: Report) -> bool:
+def has_run_on_target(row: Placed, there: Report) -> bool:
     """Return whether the VM is known to have run on the target, so that the source's memory and state are outdated."""
     return there.state is VmState.RUNNING or (there.has_run and bool(moves.job_of(row)))
 
 
 def _has_arrived(row: Placed, there: Report) -> bool:
-    """An incomplete instance is BUSY too. A pause is its user's only after the last page."""
+    """Return whether the target's instance has all its memory. An incomplete instance is BUSY too. A pause is its user's only
+    after the last page."""
     if there.pause == Pause.USER.value:
         return row.live and there.generation == row.generation
-    return has_run(row, there) and (there.state is VmState.RUNNING or there.pause == Pause.BUSY.value)
+    return has_run_on_target(row, there) and (there.state is VmState.RUNNING or there.pause == Pause.BUSY.value)

@@ -30,52 +30,61 @@ from corolistener.core.vms import (
     rogues,
     shutdowns,
 )
-from corolistener.core.vms.abandonment import abandoned
+from corolistener.core.vms.abandonment import is_node_abandoned
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.transfers import begin
 from corolistener.ids import Instant, Ticket, VmName
 
 
-def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:
-    ticket, generation = s.out.ticket(Owner.INSTANCES), row.generation if row is not None and not instance.notes else 0
-    instance.begin(ticket, operation, generation)
+def start_operation(
+    s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant
+) -> None:
+    ticket, generation = (
+        s.out.ticket(Owner.INSTANCES),
+        row.generation if row is not None and not instance.needs_suspend_label else 0,
+    )
+    instance.begin_operation(ticket, operation, generation)
     s.instances.begun += 1
     until = Until(s.group.ring, s.lease.ends or Instant(0))
     match operation:
         case Operation.START:
             s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
         case Operation.RESUME:
-            arrivals.resumes(s, name)
-            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, latches.yields_to_resume(instance)))
+            arrivals.record_resume_attempt(s, name)
+            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, latches.may_resume_release_latch(instance)))
         case Operation.SUSPEND:
-            instance.unheard = rogues.unheard(s, instance, row)
+            instance.unheard = rogues.is_unclaimed_by_cluster(s, instance, row)
             s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
         case Operation.DESTROY:
-            shutdowns.destroys(s, instance, row, now)
+            shutdowns.record_power_cut(s, instance, row, now)
             s.out.do(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
         case Operation.MARK:
-            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, pauses.label(instance).value, instance.pressed))
+            s.out.do(
+                MarkVm(ticket, name, generation, instance.vm.uuid, pauses.cause_for_label(instance).value, instance.pressed)
+            )
         case Operation.SHUT_DOWN:
             assert instance.shutdown is not None
             instance.shutdown.pressed_at = now
-            s.out.do(ShutDownVm(ticket, name, Reason.ORDERED if orders.wish_for(s, row) else Reason.LEAVING, instance.vm.uuid))
+            s.out.do(
+                ShutDownVm(ticket, name, Reason.ORDERED if orders.wish_to_fulfil(s, row) else Reason.LEAVING, instance.vm.uuid)
+            )
         case Operation.MIGRATE:
             assert row is not None
-            instance.move.begin(row)
+            instance.move.record_attempt(row)
             instance.latch = Latch()
-            s.out.do(begin.migration(s, ticket, instance, row, until))
+            s.out.do(begin.build_migrate_action(s, ticket, instance, row, until))
 
 
 def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
     """Return the reason for destroying an instance."""
     if instance.killed:
         return Reason.STORAGE
-    if name in s.instances.outdated or (abandoned(s, now) and abandonment.concerns(s, instance.vm)):
+    if name in s.instances.outdated or (is_node_abandoned(s, now) and abandonment.must_give_up_vm(s, instance.vm)):
         return Reason.WORTHLESS
     if row is not None and s.me not in row.holders:
         return Reason.MOVED
-    return Reason.LEAVING if image_locks.locks(s, name, instance) else Reason.OUTDATED
+    return Reason.LEAVING if image_locks.must_destroy_to_unlock(s, name, instance) else Reason.OUTDATED
 
 
 def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:
@@ -95,17 +104,17 @@ DONE = {
 }
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_operation_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of an operation. Return False if a newer operation has replaced it."""
     instance = next((instance for instance in s.instances.vms.values() if instance.ticket == ticket), None)
     if instance is None or instance.operation is None:
         return False
-    instance.end(outcome, now, s.config.timing)
-    pauses.concluded(instance, outcome)
-    arrivals.concluded(s, instance.vm.name, outcome)
-    emigration.concluded(s, instance, outcome)
-    image_locks.excuse(s, instance, outcome, now)
-    s.instances.nudge()  # an instance with an operation in flight is not at rest
+    instance.end_operation(outcome, now, s.config.timing)
+    pauses.on_operation_finished(instance, outcome)
+    arrivals.on_operation_finished(s, instance.vm.name, outcome)
+    emigration.on_operation_finished(s, instance, outcome)
+    image_locks.excuse_start_failed_on_lock(s, instance, outcome, now)
+    s.instances.request_reconcile()  # an instance with an operation in flight is not at rest
     name, code = instance.vm.name, DONE.get(instance.operation)
     if outcome.result is Result.DONE:
         repeated = code is NoteCode.VM_SHUT_DOWN and instance.shutdown is not None and instance.shutdown.presses > 1

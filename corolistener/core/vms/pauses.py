@@ -29,7 +29,7 @@ YOUNG_MS = 5000
 daemon process may have requested such a pause."""
 
 
-def noticed(
+def record_pause_cause(
     instance: Instance, was: VmState | None, observed: ObservedInstance, steady: bool, now: Instant, timing: Timing
 ) -> None:
     """Record the cause of a pause.
@@ -40,29 +40,29 @@ def noticed(
     pause = instance.pause
     had = pause.cause
     seen = not pause.unseen
-    pause.report(labelled=observed.pause is Pause.USER and not observed.reverted)
+    pause.on_report(labelled=observed.pause is Pause.USER and not observed.reverted)
     unwritten = instance.unheard and observed.pause is Pause.CALL
     if observed.generation == instance.started and pause.labelled is (had is Pause.USER) and not unwritten:
-        instance.failures.confirm_mark()
+        instance.failures.confirm_label_write()
     if observed.state is VmState.RUNNING:
-        pause.runs(asleep=observed.pause is Pause.ASLEEP, suspending=_tries_to_suspend(instance))
+        pause.on_seen_running(asleep=observed.pause is Pause.ASLEEP, suspending=_tries_to_suspend(instance))
         return
-    cause = _reported(instance, observed, had, steady)
-    if cause is Pause.CALL and _users(instance, was, had, steady and seen):
+    cause = _reported_cause(instance, observed, had, steady)
+    if cause is Pause.CALL and _is_paused_by_user(instance, was, had, steady and seen):
         cause = Pause.USER
-        pause.announce(had is not Pause.USER)
+        pause.set_unlogged(had is not Pause.USER)
     if cause is Pause.USER and pause.woken:
         cause = Pause.CALL
-    pause.attribute(cause)
-    if _new_failure(instance, was, had, observed.late):
-        _trouble(instance, now, timing)
+    pause.set_cause(cause)
+    if _is_new_failure(instance, was, had, observed.late):
+        _count_failure_pause(instance, now, timing)
 
 
 def _tries_to_suspend(instance: Instance) -> bool:
     return instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures.attempts > 0)
 
 
-def _reported(instance: Instance, observed: ObservedInstance, had: Pause, steady: bool) -> Pause:
+def _reported_cause(instance: Instance, observed: ObservedInstance, had: Pause, steady: bool) -> Pause:
     """Return the reported cause. The new pause of a reverted instance is its user's, unless a daemon may have asked for it."""
     new = observed.pause is Pause.CALL and had is not Pause.CALL
     if observed.reverted and new and steady and not (instance.pause.ours or instance.unsure):
@@ -70,24 +70,24 @@ def _reported(instance: Instance, observed: ObservedInstance, had: Pause, steady
     return observed.pause
 
 
-def concluded(instance: Instance, outcome: Outcome) -> None:
+def on_operation_finished(instance: Instance, outcome: Outcome) -> None:
     """Record the cause that a suspend or resume has found. The next report would come too late to prevent a resume."""
     if INCOMING_DESTROYED in outcome.facts:
-        instance.gone()  # libvirt's event would look like a stop by the user
+        instance.reset_to_absent()  # libvirt's event would look like a stop by the user
     if LATCHED in outcome.facts and instance.latch is not None:
         instance.latch.caught = True
     if PAUSED_BY_REVERT in outcome.facts and instance.pause.cause is Pause.CALL and not instance.pause.woken:
-        instance.pause.attribute(Pause.USER)
+        instance.pause.set_cause(Pause.USER)
 
 
-def _new_failure(instance: Instance, was: VmState | None, had: Pause, late: bool) -> bool:
+def _is_new_failure(instance: Instance, was: VmState | None, had: Pause, late: bool) -> bool:
     """Return True if the pause counts as a failure (see `TROUBLES`) and was not reported before."""
     if instance.pause.cause is Pause.OTHER:
         return was is VmState.RUNNING and instance.operation is Operation.RESUME and not late
     return instance.pause.cause in TROUBLES and (was is not VmState.SUSPENDED or had is not instance.pause.cause)
 
 
-def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) -> bool:
+def _is_paused_by_user(instance: Instance, was: VmState | None, had: Pause, steady: bool) -> bool:
     """Return True if the VM's user requested the pause: the pause began while this node had a lease, and this node did not
     request it."""
     if instance.move.arrival is ArrivalStage.BY_USER and had is not Pause.USER:
@@ -97,41 +97,41 @@ def _users(instance: Instance, was: VmState | None, had: Pause, steady: bool) ->
     return was is VmState.RUNNING and steady and not instance.pause.ours and instance.operation is not Operation.MIGRATE
 
 
-def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
+def _count_failure_pause(instance: Instance, now: Instant, timing: Timing) -> None:
     """Count a pause caused by a VM failure. The delay before the next resume doubles with each consecutive pause."""
     pause = instance.pause
     pause.count_trouble(now)
     if pause.cause in DEAD:
-        pause.announce(False)  # these are logged as crashes
-        instance.crashed(now, timing)
+        pause.set_unlogged(False)  # these are logged as crashes
+        instance.count_crash(now, timing)
     elif pause.cause is Pause.NO_SPACE:
-        pause.announce(pause.troubles == 1)
-        pause.recount(1)  # every node has the same storage, so these pauses must not add up to a restart elsewhere
-        instance.failures.delay(Instant(now + SPACE_MS))
+        pause.set_unlogged(pause.troubles == 1)
+        pause.set_trouble_count(1)  # every node has the same storage, so these pauses must not add up to a restart elsewhere
+        instance.failures.delay_next_run(Instant(now + SPACE_MS))
     else:
-        pause.announce(True)
-        instance.failures.delay(Instant(now + timing.pause_ms(pause.troubles)))
-    instance.failures.blame(TROUBLES[pause.cause])
+        pause.set_unlogged(True)
+        instance.failures.delay_next_run(Instant(now + timing.pause_ms(pause.troubles)))
+    instance.failures.set_reason(TROUBLES[pause.cause])
 
 
-def label(instance: Instance) -> Pause:
+def cause_for_label(instance: Instance) -> Pause:
     """Return the pause cause for the instance's label: `Pause.NODE`, `Pause.USER`, or `Pause.OTHER` if there is no cause."""
-    if instance.notes:
+    if instance.needs_suspend_label:
         return Pause.NODE
     return Pause.USER if instance.pause.cause is Pause.USER else Pause.OTHER
 
 
-def recovered(instance: Instance, now: Instant) -> bool:
+def reset_if_recovered(instance: Instance, now: Instant) -> bool:
     """Reset the pause counter if the VM has run for `HOLD_MS` since its last pause. Return True if the counter was reset."""
     if not instance.pause.troubles or instance.state is not VmState.RUNNING or now < instance.pause.troubled_at + HOLD_MS:
         return False
-    instance.pause.recover()
+    instance.pause.clear_troubles()
     if not (instance.failures.crashes or instance.failures.attempts):
-        instance.failures.blame("")
+        instance.failures.set_reason("")
     return True
 
 
-def due(instance: Instance) -> list[Instant]:
+def recheck_times(instance: Instance) -> list[Instant]:
     """Return the times at which the instance must be examined again."""
     if instance.pause.troubles:
         return [instance.failures.again_at, Instant(instance.pause.troubled_at + HOLD_MS)]

@@ -14,7 +14,7 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 
-def obey(s: VmsScope, now: Instant) -> None:
+def obey_request(s: VmsScope, now: Instant) -> None:
     """Give the promise if the master asks for it, and end it when this node is admitted again."""
     if s.config.disk is None and not s.disk.promise.token:
         return
@@ -24,19 +24,19 @@ def obey(s: VmsScope, now: Instant) -> None:
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return
     spared = s.arming.spares or s.guard.patience_ms  # to obey would reset a host of xapi before xapi's timeout
-    if left_behind(s, now) and current(s, mail, now) and not spared:
+    if is_left_behind(s, now) and is_request_current(s, mail, now) and not spared:
         s.out.note(NoteCode.POISONED, by=mail.by)
         s.lease.void(now)
         promise.give(mail.token, now)
         beats.hurry(s, now)
 
 
-def left_behind(s: VmsScope, now: Instant) -> bool:
+def is_left_behind(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has neither a lease nor a hold, and is not about to get a lease."""
-    return not s.lease.valid(now) and not s.hold.covers(now) and all(now >= at for at in _chances(s))
+    return not s.lease.valid(now) and not s.hold.covers(now) and all(now >= at for at in _rejoin_deadlines(s))
 
 
-def _chances(s: VmsScope) -> list[Instant]:
+def _rejoin_deadlines(s: VmsScope) -> list[Instant]:
     """Return until when this node tries to rejoin before it obeys: a new process, and a node in a quorate ring.
 
     So does a node whose disk has just returned. If both use one cable, the ring follows within a lease.
@@ -48,7 +48,7 @@ def _chances(s: VmsScope) -> list[Instant]:
     return at if rejoining is None else [*at, Instant(rejoining + s.config.timing.hello_ms)]
 
 
-def current(s: VmsScope, mail: Mail, now: Instant) -> bool:
+def is_request_current(s: VmsScope, mail: Mail, now: Instant) -> bool:
     """Return True if the request is not from an earlier absence of this node, and its sender lives and has a lease."""
     if not beats.is_fresh(s, mail.by, now):
         return False
@@ -57,23 +57,23 @@ def current(s: VmsScope, mail: Mail, now: Instant) -> bool:
     return going_on and mail.cluster == beats.cluster(s) and (mine.seq, mine.term) <= (its.seq, its.term)
 
 
-def answer(s: VmsScope, now: Instant) -> None:
+def update_answer(s: VmsScope, now: Instant) -> None:
     """Let the cell answer the request while the promise is on the disk and nothing runs here."""
     promise = s.disk.promise
-    kept = promise.since is not None and stored(s) and emptied(s) and not serves(s)
+    kept = promise.since is not None and is_promise_stored(s) and are_vms_given_up(s) and not may_service_run(s)
     if promise.keep(kept):
         beats.hurry(s, now)
         if kept:
             s.out.note(NoteCode.POISON_ANSWERED)
 
 
-def stored(s: VmsScope) -> bool:
+def is_promise_stored(s: VmsScope) -> bool:
     """Return True if the promise was read back, so that every later process of this node finds it."""
     own = s.disk.cells.get(s.me)
     return own is not None and (own.incarnation, own.promised) == (s.config.incarnation, s.disk.promise.token)
 
 
-def emptied(s: VmsScope) -> bool:
+def are_vms_given_up(s: VmsScope) -> bool:
     """Return True if it is certain that no managed VM runs here or holds an image lock.
 
     A suspended instance may stay if no other node would start its VM (safety rule 13).
@@ -84,20 +84,20 @@ def emptied(s: VmsScope) -> bool:
     if not s.config.vms.hypervisor:
         return not ledger.at.get(s.me)
     there = (each for each in s.instances.vms.values() if each.state is not None and not each.foreign)
-    return s.instances.quiet and all(rogues.unheard(s, each, ledger.row_of(each.vm)) for each in there)
+    return s.instances.quiet and all(rogues.is_unclaimed_by_cluster(s, each, ledger.row_of(each.vm)) for each in there)
 
 
-def serves(s: VmsScope) -> bool:
+def may_service_run(s: VmsScope) -> bool:
     """Return True unless the service and the primary database are confirmed stopped."""
     return not s.duties.service_stopped
 
 
-def overdue(s: VmsScope, now: Instant) -> bool:
+def is_promise_overdue(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has failed to give its VMs up within `grace_ms`. Only a reset can then free their images."""
     since = s.disk.promise.since
-    return since is not None and now >= since + s.config.timing.grace_ms and s.config.xapi is None and not emptied(s)
+    return since is not None and now >= since + s.config.timing.grace_ms and s.config.xapi is None and not are_vms_given_up(s)
 
 
-def deadline(s: VmsScope) -> list[Instant]:
+def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return when this node stops trying to rejoin, if a request waits."""
-    return _chances(s) if s.me in s.disk.mail else []
+    return _rejoin_deadlines(s) if s.me in s.disk.mail else []

@@ -2,8 +2,8 @@
 
 An instance keeps running while this node has a lease. An instance is started or resumed only if the ledger is open and the
 placement is committed. Without a lease all instances are suspended until this node is admitted to a primary view whose ledger
-is committed. The suspended instances are destroyed before that if other nodes may start the same VMs (`abandoned`). Rules:
-safety.md, "The argument", points 1 to 6."""
+is committed. The suspended instances are destroyed before that if other nodes may start the same VMs (`is_node_abandoned`).
+Rules: safety.md, "The argument", points 1 to 6."""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -52,9 +52,9 @@ from corolistener.core.vms import (
     unlisted,
     user_moves,
 )
-from corolistener.core.vms.abandonment import AbandonmentInputs, abandoned, abandoned_at
+from corolistener.core.vms.abandonment import AbandonmentInputs, is_node_abandoned, node_abandoned_at
 from corolistener.core.vms.belongings import standing
-from corolistener.core.vms.departure import EMPTYING_MS, stopping
+from corolistener.core.vms.departure import EMPTYING_MS, must_shut_down_vms
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.parts.failures import CAUSE_MS
 from corolistener.core.vms.scope import VmsScope
@@ -62,32 +62,32 @@ from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def waiting(s: VmsScope, now: Instant) -> bool:
+def is_awaiting_first_quorum(s: VmsScope, now: Instant) -> bool:
     """Return True while a new daemon waits to learn whether it has quorum. Existing VMs keep running during this wait."""
     young = not s.lease.ever_held and s.adopt_until is not None and now < s.adopt_until
     return young and s.mode in (Mode.ADOPTING, Mode.RUNNING) and not (s.matched and not s.quorum.quorate)
 
 
-def lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
+def on_lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
     """Keep all VMs on this node suspended until the node is admitted to a primary view again."""
-    s.standing.hold(unlisted.responsible(s))
+    s.standing.hold(unlisted.may_have_managed_instance(s))
     s.instances.unadmitted = s.instances.unadmitted or s.lease.ever_held
     brought.on_lease_expired(s)
 
 
-def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Keep all VMs suspended while this node is quarantined (`disallowed`)."""
     if s.me in fact.formed.peers and fact.formed.peers[s.me].disallowed:
         s.instances.unadmitted = True
 
 
-def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
+def on_messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     """Send the inventory to the other members again."""
     s.instances.told = None
     s.instances.compared.clear()
 
 
-def seen(
+def on_hypervisor_event(
     s: VmsScope,
     event: HypervisorEvent,
     now: Instant,
@@ -99,61 +99,62 @@ def seen(
     before = s.instances.turn
     match event:
         case Listed():
-            _on_listed(s, event, coming, steady, now)
+            _on_instances_listed(s, event, coming, steady, now)
         case InstanceChanged():
-            _changed(s, event, coming, steady, now)
+            _on_instance_changed(s, event, coming, steady, now)
         case MigratedAway():
-            emigration.migrated(s, event)
+            emigration.on_migrated_away(s, event)
         case ArrivalEnded():
-            arrivals.ended(s, event, now)
+            arrivals.on_arrival_ended(s, event, now)
         case HypervisorLost():
-            emigration.hypervisor_lost(s)
-            s.instances.lost()
+            emigration.on_hypervisor_lost(s)
+            s.instances.on_hypervisor_lost()
         case DefinitionSeen():
-            rogues.seen(s, event)
+            rogues.on_definition_seen(s, event)
         case AddressesSeen(addresses):
-            s.instances.addressed(addresses)
+            s.instances.set_ip_addresses(addresses)
         case StartAsked():
-            activation.start_asked(s, event, now)
+            activation.on_start_asked(s, event, now)
     if isinstance(event, InstanceChanged | DefinitionSeen | MigratedAway | ArrivalEnded):
-        rogues.judge(s, False, (event.name,))
-        s.instances.confine(before, event.name)
+        rogues.classify_instances(s, False, (event.name,))
+        s.instances.confine_changes_to(before, event.name)
     else:
-        rogues.judge(s, False)
+        rogues.classify_instances(s, False)
         s.instances.swept.clear()
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
-        s.standing.hold(unlisted.responsible(s))
+        s.standing.hold(unlisted.may_have_managed_instance(s))
 
 
-def _on_listed(s: VmsScope, event: Listed, coming: set[VmName], steady: bool, now: Instant) -> None:
-    rogues.listed(s, event)
+def _on_instances_listed(s: VmsScope, event: Listed, coming: set[VmName], steady: bool, now: Instant) -> None:
+    rogues.on_definitions_listed(s, event)
     for each in event.instances:
-        standing.seen(s, each)
-        rogues.note_revert(s, each)
+        standing.record_snapshots(s, each)
+        rogues.record_snapshot_revert(s, each)
     first = not s.instances.met
-    s.instances.listed(event.instances, now, s.definitions.replicated, coming, steady, s.config.timing)
+    s.instances.on_instances_listed(event.instances, now, s.definitions.replicated, coming, steady, s.config.timing)
     if first:
         brought.on_first_listing(s)
     for each in event.instances:
-        arrivals.seen(s, each)
-        emigration.seen(s, each, now)
+        arrivals.on_instance_observed(s, each)
+        emigration.on_instance_observed(s, each, now)
 
 
-def _changed(s: VmsScope, event: InstanceChanged, coming: set[VmName], steady: bool, now: Instant) -> None:
+def _on_instance_changed(s: VmsScope, event: InstanceChanged, coming: set[VmName], steady: bool, now: Instant) -> None:
     observed = event.instance
     if observed is None:
-        emigration.gone(s, event.name, event.by_user)
-        s.instances.gone(event.name, event.by_user, now, s.config.timing)
+        emigration.on_instance_ended(s, event.name, event.by_user)
+        s.instances.on_instance_stopped(event.name, event.by_user, now, s.config.timing)
         return
-    standing.seen(s, observed)
-    rogues.note_revert(s, observed)
-    s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
-    arrivals.seen(s, observed)
-    emigration.seen(s, observed, now)
+    standing.record_snapshots(s, observed)
+    rogues.record_snapshot_revert(s, observed)
+    s.instances.on_instance_observed(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
+    arrivals.on_instance_observed(s, observed)
+    emigration.on_instance_observed(s, observed, now)
 
 
 class CommonInputs(NamedTuple):
-    """The inputs of `reconcile` that concern every instance. "Own rows" belong to the VMs that run or are placed here."""
+    """The inputs of `reconcile_instances` that concern every instance. "Own rows" belong to the VMs that run or are placed
+    here."""
 
     may_run: bool
     ready: bool
@@ -191,7 +192,7 @@ class WaitingInputs(NamedTuple):
 
 
 class ReconcileInputs(NamedTuple):
-    """Memo key: while it is unchanged and no timer is due, `reconcile` examines no instance."""
+    """Memo key: while it is unchanged and no timer is due, `reconcile_instances` examines no instance."""
 
     common: CommonInputs
     instances_turn: int
@@ -199,7 +200,7 @@ class ReconcileInputs(NamedTuple):
 
 
 class SweepInputs(NamedTuple):
-    """Memo key: while it is unchanged, `reconcile` may skip the instances that are at rest."""
+    """Memo key: while it is unchanged, `reconcile_instances` may skip the instances that are at rest."""
 
     common: CommonInputs
     committed: int
@@ -207,22 +208,22 @@ class SweepInputs(NamedTuple):
     config: Config
 
 
-def reconcile(s: VmsScope, now: Instant) -> None:
+def reconcile_instances(s: VmsScope, now: Instant) -> None:
     """Reconcile each instance with its target: send the next operation, if there is one, to the lane of the VM."""
     instances = s.instances
-    if not s.config.vms.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or waiting(s, now):
+    if not s.config.vms.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or is_awaiting_first_quorum(s, now):
         return
     may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
     _renew_quarantine(s, upto)
     ready = admission.admitted(s, upto)
-    abandonment.watch(s, now)
-    _note_lapse(s, may_run, now)
+    abandonment.mark_outdated_after_recovery(s, now)
+    _track_lease_lapse(s, may_run, now)
     if not may_run:
         instances.unadmitted = True
     elif ready:
         instances.unadmitted, s.instances.taken_in = False, True
         s.standing.note_admission()
-    ready = ready and not device.holds_back(s)
+    ready = ready and not device.must_hold_work_back(s)
     common = _common_inputs(s, may_run, upto, ready, now)
     inputs = ReconcileInputs(
         common=common,
@@ -230,15 +231,15 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         waiting=_waiting_inputs(s, upto, now) if instances.waiting else None,
     )
     changed = instances.looked.changed(inputs)
-    if changed or any(now >= at for at in (*_due(s), *s.volumes.moves.values(), *s.volumes.promotions.values())):
+    if changed or any(now >= at for at in (*_all_recheck_times(s), *s.volumes.moves.values(), *s.volumes.promotions.values())):
         sweep_inputs = SweepInputs(
             common=common,
             committed=upto,
             ledger_version=s.replica.version,
             config=s.config,
         )
-        sweeps = instances.must_sweep(sweep_inputs)
-        _reconcile_some(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
+        sweeps = instances.begin_sweep_if_needed(sweep_inputs)
+        _reconcile_unsettled(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
 
 
 def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> CommonInputs:
@@ -248,16 +249,16 @@ def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Inst
         ready=ready,
         unadmitted=instances.unadmitted,
         taken_in=instances.taken_in,
-        on_hold=_on_hold(s, now),
-        exemption_over=unlisted.over(s, now),
+        on_hold=_runs_by_hold_alone(s, now),
+        exemption_over=unlisted.is_exemption_over(s, now),
         epoch=s.group.epoch,
         view_settled=s.group.settled,
         mode=s.mode,
         arming_stage=s.arming.stage,
         halting=s.departure.halting,
-        stopping=stopping(s, now),
+        stopping=must_shut_down_vms(s, now),
         isolated=s.isolation.active,
-        abandonment=abandonment.inputs(s, now),
+        abandonment=abandonment.memo_inputs(s, now),
         own_rows_turn=s.replica.concerned,
         own_rows_committed=min(upto, instances.upto),
         own_rows_stored=replication.is_stored(s, instances.upto),
@@ -266,8 +267,8 @@ def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Inst
         sweeping_definitions=s.definitions.sweeping is not None,
         astray=s.hold.report.drift(s.me).astray,
         mirrors_turn=s.mirrors.turn,
-        reports_behind=arrivals.behind(s, now),
-        outage_timers_expired=[now >= at for at in outages.expiries(s)],
+        reports_behind=arrivals.may_lag_behind_source(s, now),
+        outage_timers_expired=[now >= at for at in outages.expiry_times(s)],
     )
 
 
@@ -286,7 +287,7 @@ def _renew_quarantine(s: VmsScope, upto: int) -> None:
     Otherwise no master would evict this node, and the instance could block its VM forever. A process asks only once, because a
     quarantine may end for lack of a master. The master does not ask: its restart must not move the service.
     """
-    reportable = s.instances.known and not device.hides_instances(s)
+    reportable = s.instances.known and not device.must_hide_instances(s)
     if not s.standing.compared and reportable and admission.admitted(s, upto):
         s.standing.note_comparison(s.elected.master != s.me and _seems_quarantined(s))
     if s.standing.asks_quarantine:
@@ -303,12 +304,12 @@ def _seems_quarantined(s: VmsScope) -> bool:
             continue
         if instance.state is VmState.RUNNING:
             return False
-        if instance.generation and instance.there and s.me not in row.holders:
+        if instance.generation and instance.may_exist and s.me not in row.holders:
             outdated = True
     return outdated
 
 
-def _note_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
+def _track_lease_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
     """Record since when this node has neither a lease nor a hold."""
     if may_run or s.hold.covers(now):
         s.instances.since = None
@@ -316,7 +317,7 @@ def _note_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
         s.instances.since = now
 
 
-def _on_hold(s: VmsScope, now: Instant) -> bool:
+def _runs_by_hold_alone(s: VmsScope, now: Instant) -> bool:
     """Return True if only the hold keeps the VMs from being suspended."""
     return s.instances.unadmitted and s.hold.covers(now)
 
@@ -330,7 +331,7 @@ class Conditions:
     - `ready`: True if this node is admitted, and its watchdog does not rest.
     - `mine`: the VMs that are placed on this node.
     - `ending`: True if this leaving node must shut down its VMs (see `stopping`).
-    - `worthless`: True if other nodes may have started this node's VMs (see `abandoned`).
+    - `worthless`: True if other nodes may have started this node's VMs (see `is_node_abandoned`).
     - `spared`: True if the VMs that run here need no lease: this node has stood down, or holds.
     """
 
@@ -344,22 +345,22 @@ class Conditions:
     spared: bool
 
 
-def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
+def _reconcile_unsettled(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
     """Examine the instances that are not at rest, or that may start now. If `sweeps` is True, examine all."""
     instances, ledger = s.instances, s.replica.ledger
-    rogues.judge(s, may_run and s.replica.open, instances.restless)
-    shutdowns.forget_old(s)
-    emigration.forget_old(s)
+    rogues.classify_instances(s, may_run and s.replica.open, instances.restless)
+    shutdowns.forget_old_power_cuts(s)
+    emigration.forget_departed_vms(s)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
     if sweeps or not instances.restless <= mine:
-        _track(s, mine)
-    startable = start_order.startable(s, mine, upto, now) if ready and ledger.panic is None else frozenset()
-    spared = s.arming.spares or _on_hold(s, now)
-    given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now), spared)
-    _reconcile_these(s, (instances.restless | startable) & instances.vms.keys(), given, now)
+        _sync_instance_records(s, mine)
+    startable = start_order.startable_vm_names(s, mine, upto, now) if ready and ledger.panic is None else frozenset()
+    spared = s.arming.spares or _runs_by_hold_alone(s, now)
+    given = Conditions(may_run, upto, ready, mine, startable, must_shut_down_vms(s, now), is_node_abandoned(s, now), spared)
+    _reconcile_named(s, (instances.restless | startable) & instances.vms.keys(), given, now)
 
 
-def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: Instant) -> None:
+def _reconcile_named(s: VmsScope, names: set[VmName], given: Conditions, now: Instant) -> None:
     instances, ledger = s.instances, s.replica.ledger
     free = instances.known and given.may_run and not instances.unadmitted and ledger.panic is None
     instances.restless = set()
@@ -368,32 +369,32 @@ def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: In
     for name in sorted(names):
         instance = instances.vms[name]
         if instance.foreign or instance.vm.uuid in isolated:
-            shutdowns.call_off(s, instance, now)
+            shutdowns.call_off_shutdown(s, instance, now)
         if instance.vm.uuid in isolated:
             pass  # a frozen process answers no call
         elif not instance.foreign:
-            _reconcile_one(s, name, instance, given, now)
-        elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
-            operations.carry_out(s, name, instance, operation, None, now)
-        latches.release(s, instance, now)
+            _reconcile_instance(s, name, instance, given, now)
+        elif free and (operation := rogues.next_undo_operation(s, instance, name in ledger.placements, now)) is not None:
+            operations.start_operation(s, name, instance, operation, None, now)
+        latches.release_if_due(s, instance, now)
         instances.reports.pop(name, None)
-        if not _rests(s, instance):
+        if not _is_at_rest(s, instance):
             instances.restless.add(name)
 
 
-def _rests(s: VmsScope, instance: Instance) -> bool:
+def _is_at_rest(s: VmsScope, instance: Instance) -> bool:
     """Return True if the instance is where it is placed, runs or does not exist, and waits at most for its turn to start."""
     row = s.replica.ledger.row_of(instance.vm)
     stays = row is not None and row.node == s.me and row.to == NO_NODE
-    plain = instance.state is VmState.RUNNING or not instance.there
+    plain = instance.state is VmState.RUNNING or not instance.may_exist
     busy = instance.ticket is not None or instance.transfer is not None or instance.migrating
-    return stays and plain and not busy and not _times(s, instance)
+    return stays and plain and not busy and not _instance_recheck_times(s, instance)
 
 
-def _track(s: VmsScope, mine: set[VmName]) -> None:
+def _sync_instance_records(s: VmsScope, mine: set[VmName]) -> None:
     """Add a record for each VM that is placed here, and remove the records that are no longer needed."""
     instances, rows = s.instances, s.replica.ledger.placements
-    instances.forget_others(rows)
+    instances.forget_unmanaged_failures(rows)
     for name in mine - set(instances.vms):
         instances.vms[name] = Instance(rows[name].vm, definition=rows[name].vm.definition)
         instances.restless.add(name)
@@ -404,42 +405,56 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
     instances.upto = max((s.replica.changed.get(name, 0) for name in instances.vms), default=0)
 
 
-def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
+def _reconcile_instance(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
     row = s.replica.ledger.row_of(instance.vm)
-    emigration.follow(s, instance, row)
-    failures.noted(s, instance, now)
-    target = failures.postponed(s, instance, row, _by_placement(s, name, instance, row, given, now), now)
-    if s.departure.halts(instance):
+    emigration.report_left_vm_as_off(s, instance, row)
+    failures.update_and_log_failures(s, instance, now)
+    target = failures.postpone_destroy_during_move(
+        s, instance, row, _decide_target_by_placement(s, name, instance, row, given, now), now
+    )
+    if s.departure.must_shut_down_guest(instance):
         target = Target.END
-    elif _left_alone(s, instance, row, target, given) or unlisted.is_exempt(s, name, now):
-        shutdowns.call_off(s, instance, now)
+    elif _must_leave_alone(s, instance, row, target, given) or unlisted.is_exempt_from_suspension(s, name, now):
+        shutdowns.call_off_shutdown(s, instance, now)
         return
-    target = _by_departure(s, name, instance, row, given, target)
-    target = shutdowns.refined(s, instance, row, target, given.ready and _is_sure(s, name, row, given), now)
+    target = _adjust_target_for_departure(s, name, instance, row, given, target)
+    target = shutdowns.track_and_adjust_target(
+        s, instance, row, target, given.ready and _may_act_on_row(s, name, row, given), now
+    )
     if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NO_NODE):
         s.instances.waiting.add(name)
-    _approach(s, name, instance, row, target, now)
+    _step_toward_target(s, name, instance, row, target, now)
 
 
-def _approach(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, target: Target, now: Instant) -> None:
+def _step_toward_target(
+    s: VmsScope, name: VmName, instance: Instance, row: Placed | None, target: Target, now: Instant
+) -> None:
     """Begin the next operation toward the target, if one is due."""
     if target is Target.MOVE and row is not None and moves.job_of(row):
-        if _is_prepared(s, instance, Operation.MIGRATE, row, now):
-            user_moves.consent(s, instance, row)
+        if _check_operation_may_begin(s, instance, Operation.MIGRATE, row, now):
+            user_moves.consent_to_job(s, instance, row)
         return
-    operation = instance.next(target, row.generation if row is not None else 0, now)
-    if operation is not None and s.instances.known and not _is_prepared(s, instance, operation, row, now):
+    operation = instance.next_due_operation(target, row.generation if row is not None else 0, now)
+    if operation is not None and s.instances.known and not _check_operation_may_begin(s, instance, operation, row, now):
         return
     # While the hypervisor does not respond, attempt only the safety-critical operations: suspend and destroy.
     if operation is not None and (s.instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)):
-        operations.carry_out(s, name, instance, operation, row, now)
+        operations.start_operation(s, name, instance, operation, row, now)
 
 
-def _is_prepared(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
-    return all(each(s, instance, operation, row, now) for each in (activation.permits, mirrored.permits, standing.permits))
+def _check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
+    """Ask the volumes, the mirrors and the belongings. Each may record that the operation has failed."""
+    return all(
+        each(s, instance, operation, row, now)
+        for each in (
+            activation.check_operation_may_begin,
+            mirrored.check_operation_may_begin,
+            standing.check_operation_may_begin,
+        )
+    )
 
 
-def _left_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Target, given: Conditions) -> bool:
+def _must_leave_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Target, given: Conditions) -> bool:
     """Return True if a panic forbids this target. It does not stop what safety needs, nor the end of a live migration.
 
     A node that has stood down or holds suspends only second instances (safety rules 38 and 49).
@@ -447,70 +462,75 @@ def _left_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Tar
     if target is Target.SUSPEND:
         return given.spared and not instance.rogue and (row is None or s.me in row.holders)
     arrived = target is Target.RUN and row is not None and row.to == s.me
-    return s.replica.ledger.panic is not None and not (_given_up(s, instance, given) or arrived)
+    return s.replica.ledger.panic is not None and not (_is_vm_given_up(s, instance, given) or arrived)
 
 
-def _given_up(s: VmsScope, instance: Instance, given: Conditions) -> bool:
-    return given.worthless and abandonment.concerns(s, instance.vm)
+def _is_vm_given_up(s: VmsScope, instance: Instance, given: Conditions) -> bool:
+    return given.worthless and abandonment.must_give_up_vm(s, instance.vm)
 
 
-def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant) -> Target:
+def _decide_target_by_placement(
+    s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant
+) -> Target:
     """Return the instance's desired state according to its placement. Also update `rogue` and the failure state."""
     unadmitted, other = s.instances.unadmitted, member_reports.counterpart(s, row)
-    sure = _is_sure(s, name, row, given)
+    sure = _may_act_on_row(s, name, row, given)
     if sure:
-        _examine(s, instance, row, other, now)
-    if instance.killed or (sure and mirrored.must_give_way(s, instance, row)):
+        _update_from_committed_row(s, instance, row, other, now)
+    if instance.killed or (sure and mirrored.must_destroy_arrival(s, instance, row)):
         return Target.DESTROY
-    wish = orders.wish_for(s, row)
-    target = targets.target_of(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other, wish)
-    target = emigration.refined(s, instance, row, target)
-    return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target
+    wish = orders.wish_to_fulfil(s, row)
+    target = targets.desired_state(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other, wish)
+    target = emigration.adjust_target_for_mark(s, instance, row, target)
+    return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume_arrived_vm(s, instance, row, now) else target
 
 
-def _is_sure(s: VmsScope, name: VmName, row: Placed | None, given: Conditions) -> bool:
+def _may_act_on_row(s: VmsScope, name: VmName, row: Placed | None, given: Conditions) -> bool:
     """Return True if this node may act on the VM's row."""
     committed = replication.is_committed(s, name if row is None else row.vm.name, given.upto)
     return given.may_run and committed and (given.ready or s.instances.unadmitted)
 
 
-def _examine(s: VmsScope, instance: Instance, row: Placed | None, other: Report | None, now: Instant) -> None:
+def _update_from_committed_row(s: VmsScope, instance: Instance, row: Placed | None, other: Report | None, now: Instant) -> None:
     """Update the instance's record from the committed ledger."""
-    brought.compare_with_row(s, instance, row)
+    brought.update_claim_from_row(s, instance, row)
     if row is not None:
-        if not s.instances.unadmitted and rogues.by_hand(s, instance, row, other):
-            rogues.found(s, instance, row)
-        failures.troubled(s, instance, row)
-        orders.follow(s, instance, row)
-        arrivals.follow(s, instance, row, now)
-        latches.follow(s, instance, row)
-        if outages.must_kill(s, instance, row, now):
+        if not s.instances.unadmitted and rogues.is_new_rogue(s, instance, row, other):
+            rogues.mark_as_rogue(s, instance, row)
+        failures.reconcile_failure_state(s, instance, row)
+        orders.apply_committed_wish(s, instance, row)
+        arrivals.forget_stale_move_state(s, instance, row, now)
+        latches.update_release_permission(s, instance, row)
+        if outages.must_kill_instance(s, instance, row, now):
             instance.killed_at = now
     elif instance.operation is Operation.SUSPEND:
-        instance.unheard = rogues.unheard(s, instance, row)  # a new term may have dropped the row of its adoption
+        # a new term may have dropped the row of its adoption
+        instance.unheard = rogues.is_unclaimed_by_cluster(s, instance, row)
 
 
-def _by_departure(
+def _adjust_target_for_departure(
     s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, target: Target
 ) -> Target:
     """Return DESTROY or END if the instance must stop because this node is leaving or counts as lost; otherwise `target`."""
-    kept = instance.quiet and rogues.unheard(s, instance, row)
+    kept = instance.quiet and rogues.is_unclaimed_by_cluster(s, instance, row)
     if name in s.instances.outdated and not kept:
         return Target.DESTROY if instance.quiet else Target.SUSPEND
-    if instance.quiet and ((_given_up(s, instance, given) and not kept) or image_locks.locks(s, name, instance)):
+    if instance.quiet and (
+        (_is_vm_given_up(s, instance, given) and not kept) or image_locks.must_destroy_to_unlock(s, name, instance)
+    ):
         return Target.DESTROY
     if kept or instance.resumable or target in (Target.SUSPEND, Target.DESTROY):
         return target  # only a guest that runs can shut down
     return Target.END if given.ending else target
 
 
-def _due(s: VmsScope) -> list[Instant]:
+def _all_recheck_times(s: VmsScope) -> list[Instant]:
     """Return the times at which instances must be examined again, even if nothing has changed."""
-    return [at for name in s.instances.unsettled() for at in _times(s, s.instances.vms[name])]
+    return [at for name in s.instances.names_to_examine() for at in _instance_recheck_times(s, s.instances.vms[name])]
 
 
-def _times(s: VmsScope, instance: Instance) -> list[Instant]:
-    at = pauses.due(instance) + shutdowns.due(s, instance) + latches.due(s, instance)
+def _instance_recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
+    at = pauses.recheck_times(instance) + shutdowns.recheck_times(s, instance) + latches.release_times(s, instance)
     failed = instance.failures
     if instance.ticket is None and (failed.attempts or failed.crashes or failed.marks):
         at.append(failed.retry_at)
@@ -521,10 +541,10 @@ def _times(s: VmsScope, instance: Instance) -> list[Instant]:
     return at
 
 
-def deadline(s: VmsScope) -> list[Instant]:
+def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
-    at = _due(s) + arrivals.deadline(s) + inventory.deadline(s)
-    if s.instances.any and (over := abandoned_at(s)) is not None:
+    at = _all_recheck_times(s) + arrivals.next_deadlines(s) + inventory.next_deadlines(s)
+    if s.instances.any and (over := node_abandoned_at(s)) is not None:
         at.append(over)
     if s.departure.emptying is not None:
         over = Instant(s.departure.emptying + EMPTYING_MS)

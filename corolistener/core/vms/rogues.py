@@ -21,7 +21,7 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def judge(s: VmsScope, sure: bool, only: Iterable[VmName] | None = None) -> None:
+def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = None) -> None:
     """Determine which instances are foreign, and which instances have up-to-date memory.
 
     `sure` is True if this node has a lease and an open ledger. `only` limits the work to these VMs.
@@ -33,16 +33,16 @@ def judge(s: VmsScope, sure: bool, only: Iterable[VmName] | None = None) -> None
     for name in s.instances.vms if only is None else s.instances.vms.keys() & only:
         instance = s.instances.vms[name]
         was_foreign = instance.foreign
-        _judge(s, name, instance, sure)
+        _update_foreign_flag(s, name, instance, sure)
         s.instances.turn += was_foreign and not instance.foreign
         if name in s.instances.replaced:
-            _track_replaced(s, name, instance)
+            _untrack_replaced_vm(s, name, instance)
         row = s.replica.ledger.row_of(instance.vm)
-        instance.fresh = up_to_date(s, instance, row)
-        brought.note_migration(s, instance, row)
+        instance.fresh = fresh_memory_generation(s, instance, row)
+        brought.detect_migration_from_outside(s, instance, row)
 
 
-def _track_replaced(s: VmsScope, name: VmName, instance: Instance) -> None:
+def _untrack_replaced_vm(s: VmsScope, name: VmName, instance: Instance) -> None:
     """Stop tracking a VM that a user replaced, if the VM need no longer run here, or if `instance` is that VM again."""
     row, uuid = s.replica.ledger.placements.get(name), s.instances.replaced[name]
     if row is not None and row.on and s.me in row.holders and row.vm.is_same(uuid):
@@ -53,7 +53,7 @@ def _track_replaced(s: VmsScope, name: VmName, instance: Instance) -> None:
     s.instances.turn += 1
 
 
-def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
+def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     """Determine whether the instance is foreign.
 
     A generation label shows that the cluster has managed the instance. Such an instance becomes foreign only after its VM was
@@ -62,7 +62,7 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     ledger, upto = s.replica.ledger, replication.committed(s)
     row = ledger.placements.get(name)
     if row is not None and instance.state is None and not row.vm.is_same(instance.vm.uuid):
-        instance.becomes(row.vm)
+        instance.reuse_for_vm(row.vm)
     if instance.state is None or ledger.row_of(instance.vm) is not None:
         instance.foreign = False
         return
@@ -73,14 +73,14 @@ def _judge(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
     instance.foreign = stranger and free
 
 
-def listed(s: VmsScope, event: Listed) -> None:
+def on_definitions_listed(s: VmsScope, event: Listed) -> None:
     """Record the hypervisor's complete lists of defined VMs and of VMs with saved memory."""
     s.instances.defined, s.instances.saved = dict(event.defined), dict(event.saved)
     s.instances.written = {each.vm.name: each for each in event.written}
     s.instances.undefined -= s.instances.defined.keys()
 
 
-def seen(s: VmsScope, event: DefinitionSeen) -> None:
+def on_definition_seen(s: VmsScope, event: DefinitionSeen) -> None:
     """Record a new, changed or removed definition, or a change of the VM's saved memory.
 
     If the definition of a VM that is placed on this node disappears, a user must have removed it, because this daemon never
@@ -102,7 +102,7 @@ def seen(s: VmsScope, event: DefinitionSeen) -> None:
             instances.undefined.add(row.vm.name)
 
 
-def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operation | None:
+def next_undo_operation(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operation | None:
     """Return the next operation to undo this node's changes to a foreign instance: resume it, or remove its label.
 
     The local instance is not resumed if another member has an instance of the same VM, because only the user can decide which
@@ -111,17 +111,17 @@ def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operat
     if instance.ticket is not None or now < instance.failures.retry_at:
         return None
     if instance.state is VmState.SUSPENDED and (instance.operation is Operation.SUSPEND or instance.pause.cause is Pause.NODE):
-        return Operation.RESUME if not instance.rogue and alone(s, instance.vm, s.me) else None
+        return Operation.RESUME if not instance.rogue and has_no_instance_elsewhere(s, instance.vm, s.me) else None
     return Operation.MARK if instance.generation and not named else None
 
 
-def alone(s: VmsScope, vm: Vm, node: NodeId) -> bool:
+def has_no_instance_elsewhere(s: VmsScope, vm: Vm, node: NodeId) -> bool:
     """Return True if all members except `node` have complete inventories without an instance of this VM."""
     others = [each for each in s.group.present if each != node]
     return all(complete(s, each) and s.group.peers[each].inventory.instance_of(vm) is None for each in others)
 
 
-def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
+def is_unclaimed_by_cluster(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return True if, according to this node's data, no other node runs the VM or would start it.
 
     That is the case if the instance has no label, and the ledger either lacks the VM or records it as shut down on this node.
@@ -131,13 +131,13 @@ def unheard(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     return free and not (instance.generation or instance.rogue or instance.foreign)
 
 
-def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
+def fresh_memory_generation(s: VmsScope, instance: Instance, row: Placed | None) -> int:
     """Return the generation in which the memory of an unlabelled instance is up to date; 0 if the memory may be outdated.
 
     An adopted VM starts with generation 1, and each move to another node raises the generation. So if the VM is still placed
     here with the expected generation, no other node has run the VM meanwhile.
     """
-    if unheard(s, instance, row):
+    if is_unclaimed_by_cluster(s, instance, row):
         return row.generation if row is not None else 1
     if row is None or row.frozen or row.generation != instance.fresh:
         return 0
@@ -145,7 +145,7 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
     return instance.fresh if here else 0
 
 
-def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
+def record_snapshot_revert(s: VmsScope, observed: ObservedInstance) -> None:
     """Record that the memory from a snapshot is up to date in the generation in which this node first sees the revert.
 
     Later reports must not renew that, because another node may have run the VM meanwhile.
@@ -157,16 +157,16 @@ def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
     instance = s.instances.vms.setdefault(observed.vm.name, Instance(observed.vm))
     if instance.generation or instance.state is not VmState.SUSPENDED:
         instance.fresh = row.generation
-        instance.pause.forget_waking()
+        instance.pause.cancel_wakeup()
 
 
-def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
+def is_new_rogue(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:
     """Return True if the instance must now be marked as rogue: it is running or starting, but this daemon did not start it.
 
     During a move, the VM may run on both nodes. If only one instance is labelled with the placement's generation, the other
     instance is rogue. Otherwise the instance on the source node is rogue.
     """
-    if instance.rogue or not (instance.state is VmState.RUNNING or _is_started(instance)):
+    if instance.rogue or not (instance.state is VmState.RUNNING or _is_being_started_by_user(instance)):
         return False
     if s.me not in row.holders:
         return True
@@ -178,16 +178,16 @@ def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) 
     return not mine if mine is not theirs else s.me == row.node
 
 
-def _is_started(instance: Instance) -> bool:
+def _is_being_started_by_user(instance: Instance) -> bool:
     """Return True if the hypervisor is starting the instance although this daemon did not request that.
 
     Such an instance must not count as outdated. Otherwise this node would suspend and destroy it while its user is starting it.
     """
-    ours = instance.generation or instance.risky or instance.doubt
+    ours = instance.generation or instance.may_run_by_operation or instance.doubt
     return instance.state is VmState.SUSPENDED and instance.pause.cause is Pause.STARTING and not ours
 
 
-def found(s: VmsScope, instance: Instance, row: Placed) -> None:
+def mark_as_rogue(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Mark the instance as rogue, and report that to the other members."""
     instance.rogue = True
     s.instances.turn += 1

@@ -29,14 +29,14 @@ ASIDE_MS = 300_000
 """A node that was not fenced within this time rejoins, so that its other VMs can run. It tries again after the same time."""
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
+def advance_self_fence(s: VmsScope, now: Instant) -> None:
     """Take the next step toward a fence of this node, or take all steps back if the instances have ended."""
     mine = s.storages
     if mine.aside_since is not None:
-        _stay_aside(s, mine.aside_since, now)
+        _stay_aside_or_rejoin(s, mine.aside_since, now)
         return
-    stuck = [name for name, at in _stuck(s).items() if now >= at]
-    why = obstacle(s, s.me) if stuck else ""
+    stuck = [name for name, at in _fence_times_of_stuck_vms(s).items() if now >= at]
+    why = why_cannot_self_fence(s, s.me) if stuck else ""
     if why:
         s.tell("stuck", NoteCode.STORAGE_STUCK, vms=",".join(stuck), why=why)
     if not stuck or why or now < mine.retry_at:
@@ -45,30 +45,30 @@ def proceed(s: VmsScope, now: Instant) -> None:
         mine.fencing_since = now
         s.out.told.pop("stuck", None)
         s.out.note(NoteCode.STORAGE_FENCING, vms=",".join(stuck))
-    _drain(s, now)
-    if mine.fencing_since is not None and _ready(s, mine.fencing_since, now):
+    _request_or_end_drain(s, now)
+    if mine.fencing_since is not None and _may_step_aside(s, mine.fencing_since, now):
         mine.aside_since = now
-        _stay_aside(s, now, now)
+        _stay_aside_or_rejoin(s, now, now)
 
 
-def _stuck(s: VmsScope) -> dict[VmName, Instant]:
+def _fence_times_of_stuck_vms(s: VmsScope) -> dict[VmName, Instant]:
     """Return the killed instances that other members wait for, each with the time at which a fence is justified."""
     found = {}
-    tested = outages.found(s)  # the loss of the heartbeat disk alone justifies no fence
+    tested = outages.detected_failures(s)  # the loss of the heartbeat disk alone justifies no fence
     for name, instance in s.instances.vms.items() if tested else ():
         row = s.replica.ledger.row_of(instance.vm) if instance.killed_at is not None else None
-        since = outages.reached_since(s, row.vm, s.me) if row is not None and row.to else None
+        since = outages.reached_by_others_since(s, row.vm, s.me) if row is not None and row.to else None
         if since is not None and instance.killed_at is not None and any(each.strands(instance.vm) for each in tested):
             found[name] = Instant(max(since, instance.killed_at) + STUCK_MS)
     return found
 
 
-def obstacle(s: VmsScope, node: NodeId) -> str:
+def why_cannot_self_fence(s: VmsScope, node: NodeId) -> str:
     """Return why a member cannot have itself fenced; '' if it can."""
     others, accepted = [each for each in s.group.present if each != node], proofs.accepted(s, node)
     if s.replica.ledger.panic is not None:
         return arming.halted(s.replica.ledger.panic)[0]
-    if not _would_go_on(s, others):
+    if not _would_have_quorum(s, others):
         return "the other members would have no quorum"
     if ProofKind.SUSPEND in accepted:
         return "the proof `suspend` would restart the VM while the node still runs"
@@ -77,7 +77,7 @@ def obstacle(s: VmsScope, node: NodeId) -> str:
     return "" if by_agent or by_watchdog else "the node has neither a fence agent nor a reliable watchdog"
 
 
-def _would_go_on(s: VmsScope, others: Collection[NodeId]) -> bool:
+def _would_have_quorum(s: VmsScope, others: Collection[NodeId]) -> bool:
     """Return whether these members would have a quorum by themselves. A half gets the disk's vote only when it is alone.
 
     This node's own path to the disk does not matter, and may have failed with the storage.
@@ -88,7 +88,7 @@ def _would_go_on(s: VmsScope, others: Collection[NodeId]) -> bool:
     return bids and replace(s.quorum, left_out=arbiter.every(s).difference(others)).holds(others)
 
 
-def _drain(s: VmsScope, now: Instant) -> None:
+def _request_or_end_drain(s: VmsScope, now: Instant) -> None:
     """Ask for a drain while the fence is pending, and end that drain afterwards. A new daemon process ends it too."""
     by, wanted = f"node {s.me} (storage failure)", s.storages.fencing_since is not None
     found = s.replica.ledger.maintenance.get(s.me)
@@ -100,7 +100,7 @@ def _drain(s: VmsScope, now: Instant) -> None:
         s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, wanted, drain=wanted, leaving=wanted), by)))
 
 
-def _ready(s: VmsScope, since: Instant, now: Instant) -> bool:
+def _may_step_aside(s: VmsScope, since: Instant, now: Instant) -> bool:
     """Return whether this node may go now. Members go one at a time, so each sees whether the rest keeps its quorum.
 
     A member that has not heard of this node's intention may be going. After a lease, its absence is known here.
@@ -108,20 +108,20 @@ def _ready(s: VmsScope, since: Instant, now: Instant) -> bool:
     going = [node for node in s.group.present if s.group.peers[node].health.fencing]
     if going[:1] != [s.me] or not s.group.settled or now < since + s.config.timing.lease_ms:
         return False
-    return now >= since + EMPTYING_MS or (s.duties.nothing_held and _emptied(s))
+    return now >= since + EMPTYING_MS or (s.duties.nothing_held and _has_no_vm_left_to_move(s))
 
 
-def _emptied(s: VmsScope) -> bool:
+def _has_no_vm_left_to_move(s: VmsScope) -> bool:
     """Return whether no other VM is leaving this node, or could leave it."""
-    rows = [row for row in s.replica.ledger.on(s.me) if row.on and not row.frozen and not outages.affects(s, row.vm)]
+    rows = [row for row in s.replica.ledger.on(s.me) if row.on and not row.frozen and not outages.has_failed_storage(s, row.vm)]
     return not any(row.to for row in rows) and not inputs.choose(s, rows, {s.me}, live=True).placements
 
 
-def _stay_aside(s: VmsScope, since: Instant, now: Instant) -> None:
+def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:
     """Stay out of the view until the node is reset. Rejoin if that is no longer needed, or cannot happen."""
     mine, others = s.storages, {*s.group.present, *s.group.pending} - {s.me}
     needed = any(each.killed_at is not None for each in s.instances.vms.values())
-    s.standing.step_aside(needed and _would_go_on(s, others) and now < since + ASIDE_MS)
+    s.standing.step_aside(needed and _would_have_quorum(s, others) and now < since + ASIDE_MS)
     if not s.standing.aside:
         mine.aside_since = mine.fencing_since = None
         mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
@@ -130,8 +130,13 @@ def _stay_aside(s: VmsScope, since: Instant, now: Instant) -> None:
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
 
 
-def deadline(s: VmsScope) -> list[Instant | None]:
-    """Return when `proceed` must run again."""
+def next_deadlines(s: VmsScope) -> list[Instant | None]:
+    """Return when `advance_self_fence` must run again."""
     mine = s.storages
     waits = ((mine.fencing_since, s.config.timing.lease_ms), (mine.fencing_since, EMPTYING_MS), (mine.aside_since, ASIDE_MS))
-    return [*_stuck(s).values(), mine.ask_at, mine.retry_at, *(Instant(at + ms) for at, ms in waits if at is not None)]
+    return [
+        *_fence_times_of_stuck_vms(s).values(),
+        mine.ask_at,
+        mine.retry_at,
+        *(Instant(at + ms) for at, ms in waits if at is not None),
+    ]

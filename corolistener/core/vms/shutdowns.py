@@ -17,39 +17,43 @@ IGNORED_MS = 900_000
 """If a shutdown is called off, the guest's end counts as that shutdown for this long after the last press."""
 
 
-def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target, sure: bool, now: Instant) -> Target:
-    """Return the target for this pass. `sure`: this node has a lease, is admitted, and the row is committed."""
+def track_and_adjust_target(
+    s: VmsScope, instance: Instance, row: Placed | None, target: Target, sure: bool, now: Instant
+) -> Target:
+    """Begin, continue or call off the guest's shutdown. Return the target for this pass. `sure`: this node has a lease, is
+    admitted, and the row is committed."""
     if target is Target.END and instance.state is not None:
-        target = _ending(s, instance, row, sure, now)
-        _note_wish(instance, orders.wish_for(s, row))
+        target = _advance_shutdown(s, instance, row, sure, now)
+        _record_wish_goal(instance, orders.wish_to_fulfil(s, row))
         return target
-    if (wish := orders.wish_for(s, row)) is not None:  # even before its commit, because the master may end a start by then
-        _note_wish(instance, wish)
+    # even before its commit, because the master may end a start by then
+    if (wish := orders.wish_to_fulfil(s, row)) is not None:
+        _record_wish_goal(instance, wish)
     if target is not Target.DESTROY and (sure or target is not Target.KEEP):
-        call_off(s, instance, now, cancelled=sure and _is_cancelled(s, instance, row))
+        call_off_shutdown(s, instance, now, cancelled=sure and _is_stop_cancelled(s, instance, row))
     return target
 
 
-def _note_wish(instance: Instance, wish: Wish | None) -> None:
+def _record_wish_goal(instance: Instance, wish: Wish | None) -> None:
     if instance.shutdown is not None:
         instance.shutdown.goal = None if wish is None else wish.goal
 
 
-def _is_cancelled(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
+def _is_stop_cancelled(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return whether a stop has ended without a later wish. Then nobody wants a boot if the guest ends."""
-    return instance.shutdown is not None and instance.shutdown.goal is Goal.STOP and orders.wish_for(s, row) is None
+    return instance.shutdown is not None and instance.shutdown.goal is Goal.STOP and orders.wish_to_fulfil(s, row) is None
 
 
-def _ending(s: VmsScope, instance: Instance, row: Placed | None, sure: bool, now: Instant) -> Target:
-    """The first match decides."""
+def _advance_shutdown(s: VmsScope, instance: Instance, row: Placed | None, sure: bool, now: Instant) -> Target:
+    """Begin or continue the shutdown, and return the instance's target. The first match decides."""
     if _has_never_run(instance):
         return Target.DESTROY
-    forced = _is_forced(s, row)
+    forced = _is_stop_forced(s, row)
     if not forced and (instance.busy or not s.instances.known):
-        call_off(s, instance, now)  # the guest's time begins when it can be asked
+        call_off_shutdown(s, instance, now)  # the guest's time begins when it can be asked
         return Target.END if instance.busy else Target.KEEP
-    shutdown = _begun(s, instance, now)
-    if forced or instance.rogue or _is_overdue(s, instance, now):
+    shutdown = _start_shutdown_timer(s, instance, now)
+    if forced or instance.rogue or _is_shutdown_overdue(s, instance, now):
         return Target.DESTROY
     if instance.state is VmState.RUNNING:
         return Target.END
@@ -65,12 +69,12 @@ def _has_never_run(instance: Instance) -> bool:
     return created and instance.state is VmState.SUSPENDED and instance.pause.cause is Pause.CALL
 
 
-def _is_forced(s: VmsScope, row: Placed | None) -> bool:
-    wish = orders.wish_for(s, row)
+def _is_stop_forced(s: VmsScope, row: Placed | None) -> bool:
+    wish = orders.wish_to_fulfil(s, row)
     return wish is not None and wish.force and s.replica.ledger.panic is None
 
 
-def _is_overdue(s: VmsScope, instance: Instance, now: Instant) -> bool:
+def _is_shutdown_overdue(s: VmsScope, instance: Instance, now: Instant) -> bool:
     return instance.asked_at is not None and now >= instance.asked_at + s.config.vms.shutdown_ms
 
 
@@ -78,13 +82,13 @@ def _may_resume(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return whether the suspended guest can run, and no other node can have run the VM since its pause."""
     if row is None or row.node != s.me or not row.on or row.frozen or (row.to and row.live):
         return False
-    if not targets.is_current(instance, row) or emigration.mark_for(s, row) is not None:
+    if not targets.has_current_memory(instance, row) or emigration.mark_for(s, row) is not None:
         return False
     pauses_again = instance.pause.cause is Pause.OTHER and instance.pause.troubles > 0
     return instance.pause.cause is Pause.USER or (instance.resumable and not pauses_again)
 
 
-def _begun(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:
+def _start_shutdown_timer(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:
     """Start the guest's time, unless it runs already."""
     if instance.shutdown is None or instance.shutdown.since is None:
         instance.shutdown = Shutdown(since=now)
@@ -93,7 +97,7 @@ def _begun(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:
     return instance.shutdown
 
 
-def call_off(s: VmsScope, instance: Instance, now: Instant, cancelled: bool = False) -> None:
+def call_off_shutdown(s: VmsScope, instance: Instance, now: Instant, cancelled: bool = False) -> None:
     """Stop the guest's time. A press of the button cannot be taken back, so the guest's end is expected for a while.
 
     The press of a `cancelled` stop is forgotten at once. The record of a running guest then ends with the removal of its label.
@@ -110,26 +114,26 @@ def call_off(s: VmsScope, instance: Instance, now: Instant, cancelled: bool = Fa
         s.instances.turn += 1
 
 
-def destroys(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> None:
+def record_power_cut(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> None:
     """Report and log it if the destroy that begins now cuts a shutdown short."""
     name = instance.vm.name
     if not instance.ending or name in s.instances.forced:
         return
     s.instances.forced[name] = 0 if row is None else row.generation
-    if _is_forced(s, row):
+    if _is_stop_forced(s, row):
         return
-    s.out.note(NoteCode.VM_POWER_CUT, vm=name, why=_why_cut(s, instance, now))
+    s.out.note(NoteCode.VM_POWER_CUT, vm=name, why=_why_power_is_cut(s, instance, now))
 
 
-def _why_cut(s: VmsScope, instance: Instance, now: Instant) -> str:
+def _why_power_is_cut(s: VmsScope, instance: Instance, now: Instant) -> str:
     if instance.shutdown is None or not instance.shutdown.presses:
         return "its guest could not be asked to shut down"
-    if _is_overdue(s, instance, now):
+    if _is_shutdown_overdue(s, instance, now):
         return f"its guest has not shut down within {s.config.vms.shutdown_ms // 1000} s"
     return "its guest has not shut down, and cannot run on here"
 
 
-def forget_old(s: VmsScope) -> None:
+def forget_old_power_cuts(s: VmsScope) -> None:
     """Forget the cuts for which no command can wait any more. A restart or a move ends in the next generation."""
     for name, generation in list(s.instances.forced.items()):
         row = s.replica.ledger.placements.get(name)
@@ -137,7 +141,7 @@ def forget_old(s: VmsScope) -> None:
             del s.instances.forced[name]
 
 
-def due(s: VmsScope, instance: Instance) -> list[Instant]:
+def recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
     """Return the times at which the instance must be examined again."""
     shutdown = instance.shutdown
     if shutdown is None or shutdown.ignored or instance.state is None:

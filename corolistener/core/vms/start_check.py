@@ -35,7 +35,7 @@ def reason_not_to_start(
     row = rows.get(s.replica.ledger.names.get(uuid, name))
     if row is not None and not row.vm.is_same(uuid):
         if not member_reports.vacant(s, row):
-            return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}: {_freeing(s, row)}"
+            return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}: {_advice_to_free_name(s, row)}"
         row = None
     if row is not None:
         if not admission.may_run_vms(s, now):
@@ -45,13 +45,18 @@ def reason_not_to_start(
             # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
             # the start was requested.
             return ""
-        disks = activation.obstacle(s, row) or mirrored.obstacle(s, row)
-        if why := _gone(s, row, followed) or _displaced(s, row, instance, followed) or disks or standing.obstacle(s, row):
+        disks = activation.why_volumes_not_ready(s, row) or mirrored.why_mirrors_not_ready(s, row)
+        if (
+            why := _why_may_run_outside(s, row, followed)
+            or _why_not_startable_here(s, row, instance, followed)
+            or disks
+            or standing.why_files_not_ready(s, row)
+        ):
             return why
-    return _conflict(s, row, sharing)
+    return _why_shared_disk_forbids(s, row, sharing)
 
 
-def _gone(s: VmsScope, row: Placed, followed: bool) -> str:
+def _why_may_run_outside(s: VmsScope, row: Placed, followed: bool) -> str:
     """Return why a VM that may run outside the cluster must not start, or ''. It may come back by a migration.
 
     So a start by hand passes once in the 10 s after the hook has admitted such a migration, if libvirt has created no instance.
@@ -62,13 +67,13 @@ def _gone(s: VmsScope, row: Placed, followed: bool) -> str:
     return holds.about_leaving(row.vm, mark)
 
 
-def _conflict(s: VmsScope, row: Placed | None, sharing: Iterable[VmName]) -> str:
+def _why_shared_disk_forbids(s: VmsScope, row: Placed | None, sharing: Iterable[VmName]) -> str:
     """Return why another VM with a shared disk forbids the start, or ''."""
     others = [other for other in map(s.replica.ledger.placements.get, sharing) if other is not None and other is not row]
-    return next(filter(None, (_writes(s, other) for other in others)), "")
+    return next(filter(None, (_why_disks_are_taken(s, other) for other in others)), "")
 
 
-def _freeing(s: VmsScope, row: Placed) -> str:
+def _advice_to_free_name(s: VmsScope, row: Placed) -> str:
     """Return how to free the name of a managed VM."""
     if row.on:
         return f"it belongs on {presence.called(s, row.node)}; undefine or rename the VM that you tried to start"
@@ -77,7 +82,7 @@ def _freeing(s: VmsScope, row: Placed) -> str:
     return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget
 
 
-def _displaced(s: VmsScope, row: Placed, instance: Instance | None, followed: bool) -> str:
+def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None, followed: bool) -> str:
     """Return why a user must not start this managed VM on this node, or '' if the start is allowed."""
     name = row.vm.name
     if s.instances.unadmitted or s.isolation.active:
@@ -89,8 +94,8 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None, followed: bo
     if instance is not None and row.node == s.me and instance.failures.exhausted == row.generation:
         return f"this node has stopped retrying {name} after repeated failures, and another node may be starting it"
     if row.to:
-        return _on_its_way(s, row, followed)
-    if row.node == s.me and device.holds_back(s):
+        return _why_move_forbids_start(s, row, followed)
+    if row.node == s.me and device.must_hold_work_back(s):
         return "the watchdog of this node is not armed yet"
     if row.node == s.me:
         return ""
@@ -98,15 +103,15 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None, followed: bo
     return f"{name} belongs on {presence.called(s, row.node)}; `{instead}` moves it"
 
 
-def _on_its_way(s: VmsScope, row: Placed, followed: bool) -> str:
+def _why_move_forbids_start(s: VmsScope, row: Placed, followed: bool) -> str:
     if followed:
-        return user_moves.obstacle(s, row)
+        return user_moves.why_must_not_arrive(s, row)
     if row.to == s.me and row.live and not moves.job_of(row):
         return ""
     return f"{row.vm.name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
 
 
-def _writes(s: VmsScope, row: Placed) -> str:
+def _why_disks_are_taken(s: VmsScope, row: Placed) -> str:
     """Return the reason why other VMs must not write to this VM's disks, or '' if this VM is shut down everywhere."""
     if outside.has_left(row):
         return f"a disk of it belongs to {row.vm.name}; {holds.about_leaving(row.vm, outside.Mark.LEFT)}"

@@ -14,62 +14,73 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def startable(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozenset[VmName]:
+def startable_vm_names(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozenset[VmName]:
     """Return the VMs among `mine` that this node may start now. `upto`: the committed index."""
     rows, instances = s.replica.ledger.placements, s.instances.vms
     absent = {name for name in mine & (s.instances.restless | s.instances.waiting) if instances[name].state is None}
-    if not any(_is_ready(s, rows[name], upto) for name in absent):
+    if not any(_is_ready_to_start(s, rows[name], upto) for name in absent):
         return frozenset()
-    due = _in_turn(s, now)
-    return frozenset(name for name in absent if (name in due or _out_of_turn(s, rows[name])) and _is_ready(s, rows[name], upto))
+    due = _vms_whose_turn_has_come(s, now)
+    return frozenset(
+        name
+        for name in absent
+        if (name in due or _may_start_out_of_turn(s, rows[name])) and _is_ready_to_start(s, rows[name], upto)
+    )
 
 
-def _in_turn(s: VmsScope, now: Instant) -> set[VmName]:
+def _vms_whose_turn_has_come(s: VmsScope, now: Instant) -> set[VmName]:
     """Return the VMs of this node whose turn has come. VMs of other nodes matter only if VMs have different start orders."""
     nodes = [node for node in s.group.present if s.replica.ledger.ordered or node == s.me]
     down = {name for node in nodes for name in s.replica.ledger.at.get(node, set()) - s.group.peers[node].inventory.running}
-    idle, busy = _not_running(s, {name: s.replica.ledger.placements[name] for name in _unblocked(s, down)})
+    idle, busy = _waiting_and_starting_vms(
+        s, {name: s.replica.ledger.placements[name] for name in _without_stalled_vms(s, down)}
+    )
     for node in start_grace.expected(s, now):
-        idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _wanted(s, row)]
+        idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _should_be_started(s, row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return {each.vm.name for each in chosen if each.node == s.me}
 
 
-def _out_of_turn(s: VmsScope, row: Placed) -> bool:
+def _may_start_out_of_turn(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
     instance = s.instances.vms[row.vm.name]
-    return bool(instance.failures.attempts or instance.failures.crashes or mirrored.why_stalled(s, row)) or activation.stalled(
-        s, row
-    )
+    return bool(
+        instance.failures.attempts or instance.failures.crashes or mirrored.why_stalled(s, row)
+    ) or activation.is_start_stalled(s, row)
 
 
-def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
+def _without_stalled_vms(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
     """Omit the VMs that wait for their storage or their volumes, for an unknown time."""
     rows, stranded = s.replica.ledger.placements, {row.vm.name for node in s.group.present for row in storage.stranded(s, node)}
     names = [name for name in names if name not in stranded] if stranded else names
     if s.mirrors.rows:
         names = [name for name in names if not mirrored.why_stalled(s, rows[name])]
-    return [name for name in names if not activation.stalled(s, rows[name])] if s.config.vms.activation else names
+    return [name for name in names if not activation.is_start_stalled(s, rows[name])] if s.config.vms.activation else names
 
 
-def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
+def _is_ready_to_start(s: VmsScope, row: Placed, upto: int) -> bool:
     """Return whether this VM meets all conditions for a start, apart from waiting for its turn among other VMs."""
     name = row.vm.name
-    if outages.affects(s, row.vm) or holds.is_astray(s, row):
+    if outages.has_failed_storage(s, row.vm) or holds.is_astray(s, row):
         return False
-    return _wanted(s, row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
+    return (
+        _should_be_started(s, row)
+        and replication.is_committed(s, name, upto)
+        and not s.instances.vms[name].ended
+        and _has_definition(s, row)
+    )
 
 
-def _not_running(s: VmsScope, rows: Mapping[VmName, Placed]) -> tuple[list[Placement], list[Placement]]:
+def _waiting_and_starting_vms(s: VmsScope, rows: Mapping[VmName, Placed]) -> tuple[list[Placement], list[Placement]]:
     """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
     failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
     idle, busy = list[Placement](), list[Placement]()
-    reports = _reports(rows, inventories)
+    reports = _instance_reports_by_name(rows, inventories)
     for name, row in rows.items():
-        if not _wanted(s, row) or row.node not in able or (name, row.node) in failing:
+        if not _should_be_started(s, row) or row.node not in able or (name, row.node) in failing:
             continue
         instance = reports.get(name)
         if instance is None:
@@ -79,16 +90,18 @@ def _not_running(s: VmsScope, rows: Mapping[VmName, Placed]) -> tuple[list[Place
     return idle, busy
 
 
-def _reports(rows: Mapping[VmName, Placed], inventories: Mapping[NodeId, Inventory]) -> dict[VmName, Report | None]:
-    """Return `_there` for the VMs whose name or UUID is in an inventory."""
+def _instance_reports_by_name(
+    rows: Mapping[VmName, Placed], inventories: Mapping[NodeId, Inventory]
+) -> dict[VmName, Report | None]:
+    """Return `_find_instance_report` for the VMs whose name or UUID is in an inventory."""
     uuids, found = {row.vm.uuid for row in rows.values()}, set[str]()
     for said in inventories.values():
         found.update(said.by_name.keys() & rows.keys(), said.by_uuid.keys() & uuids)
     known = (row for name, row in rows.items() if name in found or row.vm.uuid in found)
-    return {row.vm.name: _there(row, inventories) for row in known if row.node in inventories}
+    return {row.vm.name: _find_instance_report(row, inventories) for row in known if row.node in inventories}
 
 
-def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
+def _find_instance_report(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
     """Return a member's report of an instance of this VM. Prefer the report of the node on which the VM is placed.
 
     The VM is not started while any member reports an instance of it.
@@ -97,10 +110,10 @@ def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | Non
     return instance or next((found for said in inventories.values() if (found := said.instance_of(row.vm)) is not None), None)
 
 
-def _defined(s: VmsScope, row: Placed) -> bool:
+def _has_definition(s: VmsScope, row: Placed) -> bool:
     """Return True if this node has the VM's definition, which the hypervisor needs to start the VM."""
     return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.on_disk
 
 
-def _wanted(s: VmsScope, row: Placed) -> bool:
+def _should_be_started(s: VmsScope, row: Placed) -> bool:
     return row.relocatable and not wishes.ends(s, row) and not needs.own(row.vm, needs.LAST_DISKS)

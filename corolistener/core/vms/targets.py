@@ -11,7 +11,7 @@ from corolistener.core.vms.parts.move import ArrivalStage
 from corolistener.ids import NodeId
 
 
-def target_of(
+def desired_state(
     instance: Instance,
     placed: Placed | None,
     me: NodeId,
@@ -43,15 +43,15 @@ def target_of(
     if unadmitted:
         return Target.SUSPEND
     if row is not None and wish is not None and wish.ends:
-        return _ending(instance, wish)
+        return _target_for_stop_wish(instance, wish)
     if row is None or row.frozen:
         return Target.KEEP
     if row.to:
-        return moving(instance, row, me, other)
-    return _staying(instance, row, due)
+        return target_while_moving(instance, row, me, other)
+    return _target_while_staying(instance, row, due)
 
 
-def _ending(instance: Instance, wish: Wish) -> Target:
+def _target_for_stop_wish(instance: Instance, wish: Wish) -> Target:
     """Return the desired state of an instance whose VM an operator has stopped. KEEP waits for the master to end the wish."""
     if instance.state is None or instance.let_go:
         return Target.KEEP
@@ -59,7 +59,7 @@ def _ending(instance: Instance, wish: Wish) -> Target:
     return Target.KEEP if begun and not wish.is_about(instance.generation, instance.ending) else Target.END
 
 
-def is_current(instance: Instance, placed: Placed) -> bool:
+def has_current_memory(instance: Instance, placed: Placed) -> bool:
     """Return True if the instance's memory is of the placement's generation."""
     if instance.brought is Brought.CLAIMED and instance.fresh == placed.generation:
         return True
@@ -80,7 +80,7 @@ def _stays_here(placed: Placed | None, me: NodeId) -> bool:
     return placed is not None and placed.node == me and not placed.to
 
 
-def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
+def _target_while_staying(instance: Instance, placed: Placed, due: bool) -> Target:
     """Return the desired state of an instance whose VM is placed on this node and is not moving."""
     if not placed.on or instance.ended or instance.failures.awaits_cause:
         return Target.KEEP
@@ -88,9 +88,9 @@ def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
         return Target.RUN if due and not instance.failures.exhausted else Target.KEEP
     if instance.failures.exhausted or (instance.latch is not None and instance.latch.caught):
         return Target.DESTROY
-    if is_current(instance, placed):
+    if has_current_memory(instance, placed):
         return Target.RUN
-    if _is_resuming(instance) and receipts.is_overtaken(instance, placed):
+    if _is_resuming(instance) and receipts.is_overtaken_by_restart(instance, placed):
         return Target.KEEP  # only the outcome shows whether the files here are newer than the copy
     return Target.DESTROY
 
@@ -106,7 +106,7 @@ def _awaits_label(instance: Instance, placed: Placed) -> bool:
     return instance.generation == 0 and (instance.state is VmState.RUNNING or starting or instance.fresh == placed.generation)
 
 
-def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None) -> Target:
+def target_while_moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None) -> Target:
     """Return the desired state of an instance while its VM moves to another node. core/vms/arrivals resumes it there.
 
     The source destroys its suspended instance if the destination runs the VM. The destination destroys its suspended instance
@@ -116,20 +116,20 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
     if me == placed.node:
         if not placed.live:
             return Target.END
-        if instance.state is VmState.SUSPENDED and other is not None and move_table.has_run(placed, other):
+        if instance.state is VmState.SUSPENDED and other is not None and move_table.has_run_on_target(placed, other):
             return Target.DESTROY
-        if _is_stopped_in_vain(instance):
+        if _is_stopped_only_by_latch(instance):
             return Target.RUN
         return Target.KEEP if instance.move.has_tried(placed) else Target.MOVE
-    return _on_target(instance, placed, other)
+    return _target_on_destination(instance, placed, other)
 
 
-def _is_stopped_in_vain(instance: Instance) -> bool:
+def _is_stopped_only_by_latch(instance: Instance) -> bool:
     """Return whether only the latch has stopped the guest. It goes on at once, because a lost target delays the move's end."""
     return instance.resumable and instance.pause.cause is Pause.NODE and instance.move.memory is SourceMemory.KEPT
 
 
-def _on_target(instance: Instance, placed: Placed, other: Report | None) -> Target:
+def _target_on_destination(instance: Instance, placed: Placed, other: Report | None) -> Target:
     has_run = instance.move.arrival is ArrivalStage.HAS_RUN
     if other is not None and other.state is not VmState.RUNNING and has_run and moves.job_of(placed):
         return Target.KEEP  # the source gives way

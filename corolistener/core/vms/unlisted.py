@@ -14,7 +14,7 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
 
-def unknown(s: VmsScope, name: VmName) -> bool:
+def was_never_in_ledger(s: VmsScope, name: VmName) -> bool:
     """Return True if the VM was never in this node's ledger, and has no label from an earlier placement.
 
     A node whose disk lost the ledger looks like a new node. Only the label in the VM's metadata shows the difference.
@@ -24,20 +24,20 @@ def unknown(s: VmsScope, name: VmName) -> bool:
     return s.replica.blank and not s.instances.taken_in and unlabelled and name not in s.replica.ledger.placements
 
 
-def is_exempt(s: VmsScope, name: VmName, now: Instant) -> bool:
+def is_exempt_from_suspension(s: VmsScope, name: VmName, now: Instant) -> bool:
     """Return True if the VM may keep running although this node has no lease yet."""
-    return not over(s, now) and unknown(s, name)
+    return not is_exemption_over(s, now) and was_never_in_ledger(s, name)
 
 
-def over(s: VmsScope, now: Instant) -> bool:
+def is_exemption_over(s: VmsScope, now: Instant) -> bool:
     """Return True if VMs that have never been in a ledger are no longer exempt from suspension.
 
     The exemption ends when this process loses a lease, or when the node leaves after it has reported its VMs.
     """
-    return (s.lease.ever_held and not s.lease.valid(now)) or (s.mode is Mode.LEAVING and named(s))
+    return (s.lease.ever_held and not s.lease.valid(now)) or (s.mode is Mode.LEAVING and are_new_vms_reported(s))
 
 
-def named(s: VmsScope) -> bool:
+def are_new_vms_reported(s: VmsScope) -> bool:
     """Return True if this node's inventory includes VMs that have never been in a ledger, so that the master may adopt them.
 
     A new node reports such VMs only after it has had a lease and has stored a ledger on its disk. The next daemon process then
@@ -46,9 +46,11 @@ def named(s: VmsScope) -> bool:
     return not s.replica.blank or (s.lease.ever_held and s.replica.stored != Version())
 
 
-def responsible(s: VmsScope) -> bool:
+def may_have_managed_instance(s: VmsScope) -> bool:
     """Return True if this node may have an instance of a managed VM, that is, a VM that may be in any node's ledger."""
     instances = [(name, instance) for name, instance in s.instances.vms.items() if not instance.foreign]
     return any(
-        not unknown(s, name) for name, instance in instances if instance.state is not None or instance.doubt or instance.risky
+        not was_never_in_ledger(s, name)
+        for name, instance in instances
+        if instance.state is not None or instance.doubt or instance.may_run_by_operation
     )

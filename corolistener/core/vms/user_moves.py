@@ -20,23 +20,23 @@ CONFIRM_MS = 3000
 # -- the source
 
 
-def consent(s: VmsScope, instance: Instance, row: Placed) -> None:
+def consent_to_job(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Let the user's job go on. This takes the place of a migration of our own."""
     if not instance.has_job(moves.job_of(row)) or instance.doubt:
         return
-    latch = latches.closed_for(s, instance, moves.job_of(row))
+    latch = latches.close_for_job(s, instance, moves.job_of(row))
     if latch is None:
         return
     s.instances.turn += 1
     if why := standing.why_uncopied(s, row):
-        instance.move.refuse(row, f"libvirt may delete its state, which has no current copy: {why}")
+        instance.move.record_refusal(row, f"libvirt may delete its state, which has no current copy: {why}")
     elif latch.error:
-        instance.move.refuse(row, latch.error)
+        instance.move.record_refusal(row, latch.error)
     else:
-        instance.move.begin(row, consent=moves.job_of(row))
+        instance.move.record_attempt(row, consent=moves.job_of(row))
 
 
-def is_over(instance: Instance, row: Placed | None) -> bool:
+def has_job_ended_here(instance: Instance, row: Placed | None) -> bool:
     """Return whether the job of a user's move has ended, and has left the instance here. Another job may have begun."""
     job = moves.job_of(row)
     return bool(job) and instance.state is not None and not instance.has_job(job)
@@ -47,16 +47,16 @@ def has_lost_target(s: VmsScope, row: Placed) -> bool:
     return bool(moves.job_of(row)) and s.replica.ledger.proven(row.to) is not None
 
 
-def on_source(instance: Instance, target: Target, now: Instant) -> Target:
+def decide_source_target(instance: Instance, target: Target, now: Instant) -> Target:
     """Return the desired state. An instance that was once to be destroyed stays outdated, even if libvirt resumes it."""
     move = instance.move
     if instance.state is None:
-        move.spare()
+        move.cancel_destroy()
     elif target is Target.DESTROY:
-        move.outdate()
+        move.mark_memory_outdated()
     if move.memory is not SourceMemory.OUTDATED:
         return target
-    destroy_at = move.doom(Instant(now + CONFIRM_MS))
+    destroy_at = move.schedule_destroy(Instant(now + CONFIRM_MS))
     if target is Target.SUSPEND and not instance.quiet:
         return target
     return Target.KEEP if instance.busy and now < destroy_at else Target.DESTROY
@@ -65,7 +65,7 @@ def on_source(instance: Instance, target: Target, now: Instant) -> Target:
 # -- the target
 
 
-def obstacle(s: VmsScope, row: Placed) -> str:
+def why_must_not_arrive(s: VmsScope, row: Placed) -> str:
     """Return why the VM of a user's move must not arrive now, or ''. The row must be committed."""
     source = member_reports.counterpart(s, row)
     if source is not None and source.stuck:
@@ -74,7 +74,7 @@ def obstacle(s: VmsScope, row: Placed) -> str:
         return f"{presence.called(s, row.node)} has not confirmed this migration; try again"
     if row.vm.uuid in s.belongings.clearing.values():
         return "this node is still removing what the VM has left here; try again"
-    return "the watchdog of this node is not armed yet" if device.holds_back(s) else ""
+    return "the watchdog of this node is not armed yet" if device.must_hold_work_back(s) else ""
 
 
 class Incoming:
@@ -105,7 +105,7 @@ class Incoming:
         source = self._source
         return None if source is None else source.job
 
-    def is_users(self) -> bool:
+    def is_user_migration(self) -> bool:
         """Return whether the VM should run on another node, and the cluster has not begun this migration."""
         row = self.row
         source = self._source
@@ -121,7 +121,7 @@ class Incoming:
         """Return whether this node has defined the VM under another name, so that libvirt would refuse it."""
         return any(uuid == self._uuid and name != self.name for name, uuid in self._s.instances.defined.items())
 
-    def refusal(self) -> str:
+    def why_refused(self) -> str:
         """Return why this node does not even ask the master, or ''."""
         s = self._s
         row = self.row
@@ -133,23 +133,23 @@ class Incoming:
             return "the cluster cannot follow a migration with --dname"
         if row is not None and row.generation != self._generation:
             return "its XML lacks the cluster's metadata, because of --xml, or because it has only just started"
-        if self._delays_resume():
+        if self._job_delays_resume():
             return "its node has yet to resume it, which this migration delays; try again when it runs"
         return ""
 
-    def _delays_resume(self) -> bool:
+    def _job_delays_resume(self) -> bool:
         """Return whether the job has found the guest paused by the cluster, which cannot resume it during a job."""
         source = self._source
         return source is not None and source.job is not None and source.state is VmState.SUSPENDED and not source.pause
 
-    def awaited(self) -> str:
+    def why_must_wait(self) -> str:
         """Return what must pass before this node asks the master, or ''."""
         s = self._s
         row = self.row
-        if row is None or not self.is_users() or self.refusal():
+        if row is None or not self.is_user_migration() or self.why_refused():
             return ""
         instance = s.instances.vms.get(self.name)
-        if (row.to and not moves.yields_to_user(row, s.me)) or (instance is not None and instance.there):
+        if (row.to and not moves.yields_to_user(row, s.me)) or (instance is not None and instance.may_exist):
             return "its last move has not ended"
         return "" if self.job else f"it belongs on {presence.called(s, row.node)}, which reports no migration"
 
@@ -167,7 +167,7 @@ class Incoming:
     def source_is_ready(self) -> bool:
         """Return False while the source reports the failure of its last move. It would take that for the next one's."""
         source = self._source
-        return source is None or not source.stuck or self._delays_resume()
+        return source is None or not source.stuck or self._job_delays_resume()
 
     def has_failed(self, job: str) -> bool:
         """Return whether it is useless to wait for the move with this job."""
@@ -177,12 +177,12 @@ class Incoming:
         ended = source.job is None or source.job.id != job
         return ended or (moves.job_of(self.row) == job and bool(source.stuck))
 
-    def is_followed(self) -> bool:
+    def is_followed_user_move(self) -> bool:
         """Return whether a user's move brings this instance. A start has no label."""
         row = self.row
         return row is not None and row.to == self._s.me and bool(moves.job_of(row)) and row.generation == self._generation
 
-    def created(self) -> InstanceChanged:
+    def creation_event(self) -> InstanceChanged:
         """Return the report of the instance that libvirt has at `prepare`. Its own report may come after the VM has run."""
         row = self.row
         assert row is not None

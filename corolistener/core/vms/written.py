@@ -15,7 +15,7 @@ from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
 
 
-def described(report: Report, row: Placed | None, me: NodeId) -> Report:
+def report_with_origin(report: Report, row: Placed | None, me: NodeId) -> Report:
     """Return the report with this node as the origin of the definition.
 
     If the other nodes cannot get the definition, and the definition has other disks than the ledger's, the VM needs this node.
@@ -27,21 +27,21 @@ def described(report: Report, row: Placed | None, me: NodeId) -> Report:
         return report
     if row is None or not (report.unkept or report.unmanaged) or needs.own(vm, needs.LOCAL_DISK):
         return replace(report, vm=vm)
-    older = needs.own(row.vm, needs.NEWEST) or _other_disks(replace(vm, definition=named), row.vm)
+    older = needs.own(row.vm, needs.NEWEST) or _has_other_disks(replace(vm, definition=named), row.vm)
     return replace(report, vm=needs.extended(vm, [Tie(needs.NEWEST)] if older else []))
 
 
-def _other_disks(vm: Vm, before: Vm) -> bool:
+def _has_other_disks(vm: Vm, before: Vm) -> bool:
     now, then = origin.of(vm), origin.of(before)
     return now is not None and then is not None and now.disks != then.disks
 
 
-def saved(instances: Instances, row: Placed, me: NodeId) -> bool:
+def has_current_saved_memory(instances: Instances, row: Placed, me: NodeId) -> bool:
     """Return True if this node has an up-to-date saved memory image of the VM: no node has started the VM since the save."""
     return row.node == me and instances.saved.get(row.vm.name) == row.generation and not origin.is_elsewhere(row.vm, me)
 
 
-def edited(
+def edited_vm_reports(
     instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore, completed: Callable[[Report], Report]
 ) -> Iterator[Report]:
     """Yield a report for each VM of this node that has no instance, and whose definition here is newer than its ledger row."""
@@ -51,19 +51,21 @@ def edited(
         if row is None or row.node != me or row.to:
             continue
         instance = instances.vms.get(name) or Instance(found.vm)
-        if instance.there:
+        if instance.may_exist:
             continue
         if origin.is_at(row.vm, me):
-            report = _newer(found, row, me, store.replicated, store.refused, saved(instances, row, me))
-        elif (not row.on or instance.failing) and _claims(found.vm, row, store.on_disk):
+            report = _report_on_origin(
+                found, row, me, store.replicated, store.refused, has_current_saved_memory(instances, row, me)
+            )
+        elif (not row.on or instance.failing) and _becomes_origin(found.vm, row, store.on_disk):
             report = Report(origin.stamped(replace(row.vm, later=found.vm.later), me, row.vm.definition), None)
         else:
             continue
-        if report is not None and (report.let_go or differs(report.vm, row.vm)):
+        if report is not None and (report.let_go or differs_from_row(report.vm, row.vm)):
             yield report
 
 
-def _claims(here: Vm, row: Placed, stored: Container[Key]) -> bool:
+def _becomes_origin(here: Vm, row: Placed, stored: Container[Key]) -> bool:
     """Return whether this node becomes the origin of a definition, although the ledger records no instance on this node.
 
     That is harmless if the definitions are equal. If an older daemon has recorded the VM's stop, the row has no origin. A
@@ -75,7 +77,7 @@ def _claims(here: Vm, row: Placed, stored: Container[Key]) -> bool:
     return here.definition == row.vm.definition or unseen
 
 
-def _newer(
+def _report_on_origin(
     found: Report, row: Placed, me: NodeId, replicated: Container[Key], unkept: Mapping[VmName, str], asleep: bool
 ) -> Report | None:
     """Return the report about a definition on the VM's origin. Return None while a renamed VM's definition is not delivered."""
@@ -84,13 +86,13 @@ def _newer(
         if vm.name != row.vm.name:
             return None
         vm = replace(vm, definition=row.vm.definition)
-    report = described(replace(found, vm=vm, unkept=unkept.get(vm.name, "")), row, me)
-    unsettled = () if _other_disks(report.vm, row.vm) else needs.own(row.vm, needs.LAST_DISKS)
+    report = report_with_origin(replace(found, vm=vm, unkept=unkept.get(vm.name, "")), row, me)
+    unsettled = () if _has_other_disks(report.vm, row.vm) else needs.own(row.vm, needs.LAST_DISKS)
     memory = [Tie(needs.SAVED)] if asleep else []
     return replace(report, vm=needs.extended(report.vm, [*unsettled, *memory]))
 
 
-def differs(vm: Vm, known: Vm) -> bool:
+def differs_from_row(vm: Vm, known: Vm) -> bool:
     """Compare a VM without an instance to its row. The row also has the CPU of the last instance, which does not count."""
     same = replace(vm, later=known.later) == known and needs.needs_of(vm) == needs.needs_of(known)
     return not same or origin.of(vm) != origin.of(known)

@@ -68,7 +68,7 @@ def done(s: XapiScope, now: Instant) -> bool:
     ties = tie_break.wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.unready(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
-    armed = stack.own.bound and guard.settled(s) and not retiming.retimes(s)
+    armed = stack.own.bound and guard.settled(s) and not retiming.needs_new_timeout(s)
     return stack.file.written and armed and s.lease.valid(now) and shown(s, True)
 
 

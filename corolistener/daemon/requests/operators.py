@@ -187,7 +187,7 @@ class Operators:
             return await self._starts.answer_return(request, incoming.row.vm.name, uuid, sharing)
         if operation == "prepare" and self._starts.take_return(uuid):
             return await self._starts.answer(request, name, uuid, sharing, returns=True)
-        if operation == "migrate" or (operation == "prepare" and incoming.is_followed()):
+        if operation == "migrate" or (operation == "prepare" and incoming.is_followed_user_move()):
             why = await self._arrival(request, incoming, uuid, sharing)
             return {"may": not why, "why": why}
         return await self._starts.answer(request, name, uuid, sharing)
@@ -196,7 +196,7 @@ class Operators:
         """Return why a migration must not go on, or ''. Progress reports keep the hook waiting."""
 
         def reason() -> str:
-            return self.node.core.reason_not_to_start(incoming.name, now(), uuid, sharing, incoming.is_followed())
+            return self.node.core.reason_not_to_start(incoming.name, now(), uuid, sharing, incoming.is_followed_user_move())
 
         async def ask(move: MoveRequest) -> None:
             await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)

@@ -40,14 +40,14 @@ def _owing(world: World) -> NodeId | None:
 def _placed_not_running(world: World) -> NodeId | None:
     """Return a node on which a VM has just been placed and does not run yet."""
     for node, s in _states(world).items():
-        if any(instance.risky for instance in s.instances.vms.values()):
+        if any(instance.may_run_by_operation for instance in s.instances.vms.values()):
             return node
     return None
 
 
 def _suspending(world: World) -> NodeId | None:
     for node, s in _states(world).items():
-        if any(instance.ticket is not None and not instance.risky for instance in s.instances.vms.values()):
+        if any(instance.ticket is not None and not instance.may_run_by_operation for instance in s.instances.vms.values()):
             return node
     return None
 

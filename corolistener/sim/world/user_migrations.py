@@ -30,7 +30,7 @@ def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _
         may_begin = instance is not None and (instance.can_migrate or instance.stuck)
         if instance is not None and may_begin and at.hypervisor.answers and not at.hypervisor.jobs.get(name):
             incoming = daemon.pump.core.incoming(name, instance.vm.uuid, instance.generation)
-            if incoming.is_users():
+            if incoming.is_user_migration():
                 migration = UserMigration(vm_world, incoming, node, to, answer)
                 migration.proceed()
                 return migration.job
@@ -127,4 +127,6 @@ class UserMigration:
 
     def _reason(self) -> str:
         now = self.world.clock(self.to)
-        return self.daemon.pump.core.reason_not_to_start(self.name, now, self.uuid, followed=self.incoming.is_followed())
+        return self.daemon.pump.core.reason_not_to_start(
+            self.name, now, self.uuid, followed=self.incoming.is_followed_user_move()
+        )

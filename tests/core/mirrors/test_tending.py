@@ -95,9 +95,9 @@ def test_a_copy_whose_number_is_returned_does_not_attach_as_the_named_one():
 def test_no_vm_starts_beside_a_consistent_peer(pair):
     placed = pair.state.replica.ledger.placements["a"]
     pair.lists(peer_disk=Disk.INCONSISTENT)
-    assert not mirrored.obstacle(pair.state, placed)
+    assert not mirrored.why_mirrors_not_ready(pair.state, placed)
     pair.lists(peer_disk=Disk.CONSISTENT)
-    assert mirrored.obstacle(pair.state, placed)
+    assert mirrored.why_mirrors_not_ready(pair.state, placed)
 
 
 @pytest.mark.parametrize(

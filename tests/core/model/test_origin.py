@@ -37,7 +37,7 @@ def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> li
     ledger, instances = Ledger(), Instances(known=True, written={WEB: Report(here, None)})
     ledger.take(Rows(placed=(placed,)))
     store = store or DefinitionStore(replicated={(WEB, "new")})
-    return [each.vm for each in written.edited(instances, ledger, N1, store, lambda report: report)]
+    return [each.vm for each in written.edited_vm_reports(instances, ledger, N1, store, lambda report: report)]
 
 
 def test_an_edit_is_reported_only_by_the_origin_and_only_until_it_is_recorded() -> None:
@@ -63,7 +63,7 @@ def test_an_older_daemon_that_changes_the_definition_voids_the_origin() -> None:
 
 @pytest.mark.parametrize(("state", "generation"), [(VmState.SUSPENDED, 1), (None, 0)])
 def test_an_old_instance_does_not_bring_its_definition_back(state: VmState | None, generation: int) -> None:
-    report = written.described(Report(seen("former"), state, generation), row(N2), N1)
+    report = written.report_with_origin(Report(seen("former"), state, generation), row(N2), N1)
     assert _reported(row(N2), N1, report, False) == row(N2)
 
 

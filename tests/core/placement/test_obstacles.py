@@ -92,8 +92,8 @@ def test_a_vm_that_did_not_arrive_delays_no_other_vm() -> None:
 @pytest.mark.parametrize(("result", "failures"), [(Result.FAILED, 1), (Result.REFUSED, 3)])
 def test_a_start_that_no_retry_can_help_is_given_up_at_once(result: Result, failures: int) -> None:
     instance = Instance(A)
-    instance.begin(Ticket(1), Operation.START, 4)
-    instance.end(Outcome(result, "no such machine type"), NOW, Timing())
+    instance.begin_operation(Ticket(1), Operation.START, 4)
+    instance.end_operation(Outcome(result, "no such machine type"), NOW, Timing())
     assert instance.failures.attempts == failures
 
 
@@ -101,10 +101,10 @@ def test_a_vm_whose_memory_is_saved_is_off_and_is_not_started_without_it() -> No
     s = line(replace(HOME, node=HERE))
     instance = s.instances.vms[A.name] = Instance(A)
     s.instances.saved[A.name] = 3
-    troubles.troubled(s, instance, s.replica.ledger.placements[A.name])
+    troubles.reconcile_failure_state(s, instance, s.replica.ledger.placements[A.name])
     assert not instance.ended, "that memory is older than the last start"
     s.instances.saved[A.name] = 4
-    troubles.troubled(s, instance, s.replica.ledger.placements[A.name])
+    troubles.reconcile_failure_state(s, instance, s.replica.ledger.placements[A.name])
     assert instance.ended
 
     s = line(replace(HOME, on=False), source=has(saved=(A.name,)))

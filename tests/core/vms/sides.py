@@ -75,7 +75,7 @@ class Side:
 
     @property
     def inventory(self):
-        return inventory.current(self.state)
+        return inventory.current_inventory(self.state)
 
     def wait(self, ms, heartbeats=True):
         self.now += ms
@@ -91,7 +91,7 @@ class Side:
         replica.changed[row.vm.name] = replica.version.index
         if committed:
             replica.committed = replica.version.index
-        arrivals.begun(self.state, moving)
+        arrivals.track_new_incoming_moves(self.state, moving)
 
     def hears(self, *reports, **more):
         """Take an inventory of the other side, which knows the present row."""
@@ -100,7 +100,7 @@ class Side:
         peers[other] = replace(peers[other], inventory=Inventory(reports, complete=True, at=self.state.replica.version, **more))
 
     def takes(self, event):
-        reconciler.seen(self.state, event, self.now)
+        reconciler.on_hypervisor_event(self.state, event, self.now)
 
     def sees(self, *details, **more):
         self.takes(InstanceChanged("a", observed(*details, **more)))
@@ -111,8 +111,8 @@ class Side:
     def acts(self):
         """Return the actions of a pass."""
         self.state.instances.turn += 1
-        reconciler.reconcile(self.state, self.now)
-        watch.proceed(self.state, self.now)
+        reconciler.reconcile_instances(self.state, self.now)
+        watch.watch_migrations(self.state, self.now)
         return [each for each in self.state.out.take() if not isinstance(each, Note)]
 
     def does(self, kind):
@@ -124,8 +124,8 @@ class Side:
 
     def finishes(self, action, outcome=DONE):
         assert action is not None
-        owner = latches if isinstance(action, LatchVm) else operations
-        owner.finished(self.state, action.ticket, outcome, self.now)
+        on_finished = latches.on_latch_finished if isinstance(action, LatchVm) else operations.on_operation_finished
+        on_finished(self.state, action.ticket, outcome, self.now)
 
     def refusal(self, **more):
         """Return the answer to libvirt's hook."""

@@ -15,14 +15,14 @@ from corolistener.ids import Instant
 def test_it_empties_first_and_who_asks_twice_has_no_time() -> None:
     s = acting(ROW).state
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4)
-    departure.asked(s, LeaveAsked(), NOW)
+    departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert (s.mode, s.departure.emptying, s.departure.ask_at) == (Mode.RUNNING, NOW, NOW)
     (note,) = s.out.take()
     assert isinstance(note, Note)
     assert note.code is NoteCode.EMPTYING
-    departure.asked(s, LeaveAsked(), NOW)
+    departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert s.mode is Mode.LEAVING
-    departure.asked(s, LeaveAsked(), NOW)
+    departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert s.mode is Mode.LEAVING
     assert s.out.take() == [], "the node is already leaving"
     assert s.elected.master == ME
@@ -32,6 +32,6 @@ def test_the_source_of_a_live_migration_waits_180_seconds_for_the_ledger() -> No
     """The instance has left this node, but the ledger still shows the migration."""
     s = acting(replace(ROW, to=OTHER, live=True)).state
     s.lease.ends = Instant(10**9)
-    departure.asked(s, LeaveAsked(), NOW)
-    assert not departure.empty(s, Instant(NOW + 179_999))
-    assert departure.empty(s, Instant(NOW + 180_000))
+    departure.on_leave_asked(s, LeaveAsked(), NOW)
+    assert not departure.is_emptying_over(s, Instant(NOW + 179_999))
+    assert departure.is_emptying_over(s, Instant(NOW + 180_000))

@@ -84,7 +84,7 @@ def test_further_reports_do_not_postpone_the_abort():
     due = side.now + COMMIT_MS
     side.wait(COMMIT_MS - 1)
     send(side)
-    assert due in watch.proceed(side.state, side.now)
+    assert due in watch.watch_migrations(side.state, side.now)
     side.wait(1)
     assert side.aborts()
 

@@ -18,10 +18,10 @@ from corolistener.core.vms.instance import (
     Target,
 )
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.inventory import inventory
+from corolistener.core.vms.inventory import build_inventory
 from corolistener.core.vms.parts.failures import CRASHES_MS, LOCKED_MOST, LOCKED_MS, STARTS_MOST, Failures
 from corolistener.core.vms.parts.move import Move
-from corolistener.core.vms.targets import target_of
+from corolistener.core.vms.targets import desired_state
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 ME, OTHER = NodeId(1), NodeId(2)
@@ -85,7 +85,7 @@ def instance(state: VmState | None = None, generation: int = 0, **facts: Any) ->
 def test_aim(
     what: Instance, placed: Placed | None, may_run_vms: bool, held: bool, committed: bool, due: bool, wanted: Target
 ) -> None:
-    assert target_of(what, placed, ME, may_run_vms, held, committed, due) is wanted
+    assert desired_state(what, placed, ME, may_run_vms, held, committed, due) is wanted
 
 
 @pytest.mark.parametrize(
@@ -107,19 +107,19 @@ def test_aim(
     ],
 )
 def test_next(what: Instance, wanted: Target, operation: Operation | None) -> None:
-    assert what.next(wanted, 3, T0) is operation
+    assert what.next_due_operation(wanted, 3, T0) is operation
 
 
 def test_what_may_not_run_is_suspended_though_it_is_just_being_resumed() -> None:
     what = instance(SUSPENDED, 3)
-    what.begin(Ticket(1), Operation.RESUME, 3)
+    what.begin_operation(Ticket(1), Operation.RESUME, 3)
     assert not what.quiet
-    assert what.next(Target.RUN, 3, T0) is None
-    assert what.next(Target.SUSPEND, 3, T0) is Operation.SUSPEND
-    what.begin(Ticket(2), Operation.SUSPEND, 3)
+    assert what.next_due_operation(Target.RUN, 3, T0) is None
+    assert what.next_due_operation(Target.SUSPEND, 3, T0) is Operation.SUSPEND
+    what.begin_operation(Ticket(2), Operation.SUSPEND, 3)
     assert not what.quiet, "the resume may still take effect"
-    assert what.next(Target.SUSPEND, 3, T0) is None
-    what.end(Outcome(Result.DONE), T0, TIMING)
+    assert what.next_due_operation(Target.SUSPEND, 3, T0) is None
+    what.end_operation(Outcome(Result.DONE), T0, TIMING)
     assert what.quiet
 
 
@@ -128,69 +128,69 @@ def test_what_may_not_run_is_suspended_though_it_is_just_being_resumed() -> None
 )
 def test_what_failed_may_have_worked(operation: Operation, result: Result) -> None:
     what = instance(None if operation is Operation.START else SUSPENDED, 3)
-    what.begin(Ticket(1), operation, 3)
-    what.end(Outcome(result), T0, TIMING)
+    what.begin_operation(Ticket(1), operation, 3)
+    what.end_operation(Outcome(result), T0, TIMING)
     assert not what.quiet
     assert what.failing
-    assert what.next(Target.RUN, 3, T0) is None, "the retry waits for the back-off"
-    assert what.next(Target.RUN, 3, Instant(T0 + 60_000)) is operation
-    assert what.next(Target.SUSPEND, 3, T0) is Operation.SUSPEND
+    assert what.next_due_operation(Target.RUN, 3, T0) is None, "the retry waits for the back-off"
+    assert what.next_due_operation(Target.RUN, 3, Instant(T0 + 60_000)) is operation
+    assert what.next_due_operation(Target.SUSPEND, 3, T0) is Operation.SUSPEND
 
 
 def test_a_start_gives_its_generation() -> None:
     what = instance()
-    what.begin(Ticket(1), Operation.START, 7)
-    what.end(Outcome(Result.DONE), T0, TIMING)
+    what.begin_operation(Ticket(1), Operation.START, 7)
+    what.end_operation(Outcome(Result.DONE), T0, TIMING)
     assert (what.state, what.generation) == (SUSPENDED, 7)
 
 
 def test_nothing_is_quiet_before_the_hypervisor_has_said_what_there_is() -> None:
     instances = Instances()
     assert not instances.quiet
-    instances.listed((), T0)
+    instances.on_instances_listed((), T0)
     assert instances.quiet
-    instances.seen(ObservedInstance(VM, RUNNING))
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING))
     assert not instances.quiet
-    instances.seen(ObservedInstance(VM, SUSPENDED))
+    instances.on_instance_observed(ObservedInstance(VM, SUSPENDED))
     assert instances.quiet
-    instances.lost()
+    instances.on_hypervisor_lost()
     assert not instances.quiet
-    assert inventory(instances, Ledger(), NodeId(1)).instances[0].state is None
-    instances.listed((), T0)
+    assert build_inventory(instances, Ledger(), NodeId(1)).instances[0].state is None
+    instances.on_instances_listed((), T0)
     assert instances.quiet
-    assert inventory(instances, Ledger(), NodeId(1)).complete
+    assert build_inventory(instances, Ledger(), NodeId(1)).complete
 
 
 def test_who_shuts_a_vm_down_means_it() -> None:
     instances = Instances()
-    instances.listed((), T0)
-    instances.seen(ObservedInstance(VM, RUNNING, 3))
-    instances.gone(VM.name, True, T0, TIMING)
-    assert inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,)
-    instances.seen(ObservedInstance(VM, RUNNING, 0))
-    assert inventory(instances, Ledger(), NodeId(1)).ended == ()
+    instances.on_instances_listed((), T0)
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
+    instances.on_instance_stopped(VM.name, True, T0, TIMING)
+    assert build_inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,)
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 0))
+    assert build_inventory(instances, Ledger(), NodeId(1)).ended == ()
 
 
 def test_a_user_may_shut_a_vm_down_while_it_moves_and_its_leaving_is_no_crash() -> None:
     for by_user in (True, False):
         instances = Instances()
-        instances.listed((), T0)
-        instances.seen(ObservedInstance(VM, RUNNING, 3))
-        instances.vms[VM.name].begin(Ticket(1), Operation.MIGRATE, 3)
-        instances.gone(VM.name, by_user, T0, TIMING)
-        assert inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,) * by_user
-        assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
+        instances.on_instances_listed((), T0)
+        instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
+        instances.vms[VM.name].begin_operation(Ticket(1), Operation.MIGRATE, 3)
+        instances.on_instance_stopped(VM.name, by_user, T0, TIMING)
+        assert build_inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,) * by_user
+        assert build_inventory(instances, Ledger(), NodeId(1)).troubles == ()
 
 
 def test_who_was_asked_to_shut_down_did_not_do_so_by_its_users_will() -> None:
     instances = Instances()
-    instances.listed((), T0)
-    instances.seen(ObservedInstance(VM, RUNNING, 3))
+    instances.on_instances_listed((), T0)
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
     instances.vms[VM.name].shutdown = Shutdown(T0, T0)
-    instances.gone(VM.name, True, T0, TIMING)
-    assert inventory(instances, Ledger(), NodeId(1)).ended == ()
-    assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
-    instances.gone(VmName("unknown"), True, T0, TIMING)
+    instances.on_instance_stopped(VM.name, True, T0, TIMING)
+    assert build_inventory(instances, Ledger(), NodeId(1)).ended == ()
+    assert build_inventory(instances, Ledger(), NodeId(1)).troubles == ()
+    instances.on_instance_stopped(VmName("unknown"), True, T0, TIMING)
     assert list(instances.vms) == [VM.name]
 
 
@@ -198,24 +198,24 @@ def test_what_is_known_to_be_gone_has_not_ended_once_more() -> None:
     """Regression: a late event about a destroyed instance arrived during the next start and was mistaken for
     a user shutdown."""
     instances = Instances()
-    instances.listed((), T0)
-    instances.seen(ObservedInstance(VM, SUSPENDED, 2))
-    instances.vms[VM.name].begin(Ticket(1), Operation.DESTROY, 3)
-    instances.vms[VM.name].end(Outcome(Result.DONE), T0, TIMING)
-    instances.vms[VM.name].begin(Ticket(2), Operation.START, 3)
-    instances.gone(VM.name, True, T0, TIMING)
-    assert inventory(instances, Ledger(), NodeId(1)).ended == ()
+    instances.on_instances_listed((), T0)
+    instances.on_instance_observed(ObservedInstance(VM, SUSPENDED, 2))
+    instances.vms[VM.name].begin_operation(Ticket(1), Operation.DESTROY, 3)
+    instances.vms[VM.name].end_operation(Outcome(Result.DONE), T0, TIMING)
+    instances.vms[VM.name].begin_operation(Ticket(2), Operation.START, 3)
+    instances.on_instance_stopped(VM.name, True, T0, TIMING)
+    assert build_inventory(instances, Ledger(), NodeId(1)).ended == ()
 
 
 def test_crashes_count_within_ten_minutes_and_each_waits_longer_but_the_first() -> None:
     what, times = instance(RUNNING, 3), [0, 1000, 2000, CRASHES_MS]
     seen = []
     for ms in times:
-        what.crashed(Instant(T0 + ms), TIMING)
+        what.count_crash(Instant(T0 + ms), TIMING)
         seen.append((what.failures.crashes, what.failures.retry_at - T0 - ms))
     assert seen == [(1, 0), (2, 1000), (3, 2000), (1, 0)]
     what.failures.exhausted = 3
-    what.asked_again()
+    what.forget_failures()
     assert not what.failing
 
 
@@ -230,23 +230,23 @@ def test_crashes_count_within_ten_minutes_and_each_waits_longer_but_the_first() 
 )
 def test_a_migration_ends(outcome: Outcome, state: VmState | None, stuck: str, doubt: bool, tried: object) -> None:
     what = instance(RUNNING, 3)
-    what.begin(Ticket(1), Operation.MIGRATE, 3)
+    what.begin_operation(Ticket(1), Operation.MIGRATE, 3)
     what.move.tried = (3, OTHER)
-    assert what.risky
-    what.end(outcome, T0, TIMING)
+    assert what.may_run_by_operation
+    what.end_operation(outcome, T0, TIMING)
     assert (what.state, what.move.stuck, what.doubt, what.move.tried) == (state, stuck, doubt, tried)
     assert what.failures.attempts == 0
 
 
 def test_the_power_button_is_pressed_again() -> None:
     what = instance(RUNNING, 3)
-    assert what.next(Target.END, 3, T0) is Operation.SHUT_DOWN
+    assert what.next_due_operation(Target.END, 3, T0) is Operation.SHUT_DOWN
     what.shutdown = Shutdown(T0, T0)
-    assert what.next(Target.END, 3, Instant(T0 + PRESS_MS - 1)) is None
-    assert what.next(Target.END, 3, Instant(T0 + PRESS_MS)) is Operation.SHUT_DOWN
-    assert instance(SUSPENDED, 3).next(Target.END, 3, T0) is Operation.RESUME
-    assert instance(RUNNING, 3, rogue=True).next(Target.END, 3, T0) is Operation.DESTROY
-    assert instance().next(Target.END, 3, T0) is None
+    assert what.next_due_operation(Target.END, 3, Instant(T0 + PRESS_MS - 1)) is None
+    assert what.next_due_operation(Target.END, 3, Instant(T0 + PRESS_MS)) is Operation.SHUT_DOWN
+    assert instance(SUSPENDED, 3).next_due_operation(Target.END, 3, T0) is Operation.RESUME
+    assert instance(RUNNING, 3, rogue=True).next_due_operation(Target.END, 3, T0) is Operation.DESTROY
+    assert instance().next_due_operation(Target.END, 3, T0) is None
 
 
 MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=False), Placed(VM, OTHER, 3, ME)
@@ -272,22 +272,22 @@ MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=F
     ],
 )
 def test_the_aim_of_what_moves_or_is_to_end(what: Instance, placed: Placed, other: Report | None, wanted: Target) -> None:
-    assert target_of(what, placed, ME, may_run_vms=True, unadmitted=False, committed=True, due=True, other=other) is wanted
+    assert desired_state(what, placed, ME, may_run_vms=True, unadmitted=False, committed=True, due=True, other=other) is wanted
 
 
 def test_a_former_process_may_have_asked_what_is_there_to_shut_down() -> None:
     for by_user, ended in (False, ()), (True, (VM.name,)):
         instances = Instances()
-        instances.listed((ObservedInstance(VM, RUNNING, 3, ending=True),), T0)
-        instances.gone(VM.name, by_user, Instant(T0 + 1), TIMING)
-        assert inventory(instances, Ledger(), NodeId(1)).ended == ended
-        assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
+        instances.on_instances_listed((ObservedInstance(VM, RUNNING, 3, ending=True),), T0)
+        instances.on_instance_stopped(VM.name, by_user, Instant(T0 + 1), TIMING)
+        assert build_inventory(instances, Ledger(), NodeId(1)).ended == ended
+        assert build_inventory(instances, Ledger(), NodeId(1)).troubles == ()
 
 
 def counted_after(it: Instance, result: Result) -> int:
     """Let one start fail, and return the number of failures that count toward giving the VM up."""
-    it.begin(Ticket(1), Operation.START, 3)
-    it.end(Outcome(result, "why"), T0, TIMING)
+    it.begin_operation(Ticket(1), Operation.START, 3)
+    it.end_operation(Outcome(result, "why"), T0, TIMING)
     return it.failures.attempts - it.failures.locked
 
 
@@ -314,9 +314,9 @@ def test_other_failures_count_as_usual_after_a_locked_image(result: Result, coun
 )
 def test_a_report_that_changes_one_field_counts_as_a_change(change):
     instances = Instances()
-    instances.seen(ObservedInstance(VM, RUNNING, 3))
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
     turn = instances.turn
-    instances.seen(ObservedInstance(VM, RUNNING, 3))
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
     assert instances.turn == turn
-    instances.seen(ObservedInstance(VM, RUNNING, 3, **change))
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3, **change))
     assert instances.turn == turn + 1

@@ -162,7 +162,7 @@ def test_a_guest_that_runs_on_is_released_and_a_failed_release_is_repeated():
     side.finishes(side.does(LatchVm), FAILED)
     side.records(HOME)
     side.acts()
-    due = [at for at in reconciler.deadline(side.state) if at > side.now]
+    due = [at for at in reconciler.next_deadlines(side.state) if at > side.now]
     assert due
     side.wait(min(due) - side.now)
     assert side.does(LatchVm)

@@ -23,11 +23,11 @@ from .test_user_moves import HalfWay
 def test_a_suspended_source_has_sent_all_unless_it_knows_better(memory, source):
     move = HalfWay()
     move.source_reports(state=VmState.SUSPENDED, stuck="it has failed", memory=memory)
-    assert move_table.source_of(move.state, move.incoming().row) is source
+    assert move_table.source_state(move.state, move.incoming().row) is source
 
 
 def test_a_target_that_is_proven_off_vouches_for_nothing():
     move = HalfWay()
     row = replace(move.incoming().row, to=4)
-    assert move_table.destination_of(move.state, row, lost={4}) is Destination.EMPTY
-    assert move_table.ending(Source.SENT, Destination.EMPTY) is Ending.BOOT
+    assert move_table.destination_state(move.state, row, lost={4}) is Destination.EMPTY
+    assert move_table.ending_for(Source.SENT, Destination.EMPTY) is Ending.BOOT

@@ -13,9 +13,9 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.inventory import inventory
+from corolistener.core.vms.inventory import build_inventory
 from corolistener.core.vms.parts.pause import HOLD_MS
-from corolistener.core.vms.pauses import TROUBLES, YOUNG_MS, recovered
+from corolistener.core.vms.pauses import TROUBLES, YOUNG_MS, reset_if_recovered
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 from corolistener.wire import ring
 
@@ -27,25 +27,29 @@ T0 = Instant(1000 + YOUNG_MS)
 
 def made(state: VmState = RUNNING) -> tuple[Instances, Instance]:
     instances = Instances()
-    instances.listed((ObservedInstance(VM, state, 3, pause=Pause.CALL if state is SUSPENDED else Pause.OTHER),), Instant(1000))
+    instances.on_instances_listed(
+        (ObservedInstance(VM, state, 3, pause=Pause.CALL if state is SUSPENDED else Pause.OTHER),), Instant(1000)
+    )
     return instances, instances.vms[VM.name]
 
 
 def paused(instances: Instances, pause: Pause = Pause.CALL, steady: bool = True, now: int = T0) -> None:
-    instances.seen(ObservedInstance(VM, SUSPENDED, 3, pause=pause), steady=steady, now=Instant(now), timing=TIMING)
+    instances.on_instance_observed(
+        ObservedInstance(VM, SUSPENDED, 3, pause=pause), steady=steady, now=Instant(now), timing=TIMING
+    )
 
 
 def runs(instances: Instances, pause: Pause = Pause.OTHER, now: int = T0) -> None:
-    instances.seen(ObservedInstance(VM, RUNNING, 3, pause=pause), steady=True, now=Instant(now), timing=TIMING)
+    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3, pause=pause), steady=True, now=Instant(now), timing=TIMING)
 
 
 def done(instance: Instance, operation: Operation, now: int = T0) -> None:
-    instance.begin(Ticket(1), operation, 3)
-    instance.end(Outcome(Result.DONE), Instant(now), TIMING)
+    instance.begin_operation(Ticket(1), operation, 3)
+    instance.end_operation(Outcome(Result.DONE), Instant(now), TIMING)
 
 
 def step(instance: Instance, aim: Target = Target.RUN, now: int = T0) -> Operation | None:
-    return instance.next(aim, 3, Instant(now))
+    return instance.next_due_operation(aim, 3, Instant(now))
 
 
 # -- who paused the VM
@@ -54,7 +58,7 @@ def step(instance: Instance, aim: Target = Target.RUN, now: int = T0) -> Operati
 def test_its_users_pause_is_kept_labelled_and_told() -> None:
     instances, instance = made()
     paused(instances)
-    assert inventory(instances, Ledger(), NodeId(1)).instances[0].pause == "user"
+    assert build_inventory(instances, Ledger(), NodeId(1)).instances[0].pause == "user"
     assert step(instance) is Operation.MARK, "a label records the pause for the next daemon process"
     done(instance, Operation.MARK)
     paused(instances, Pause.USER)
@@ -101,13 +105,13 @@ def test_an_operator_ends_it_whatever_the_label_says() -> None:
 
 def test_what_this_node_suspended_is_its_own() -> None:
     instances, instance = made()
-    instance.begin(Ticket(1), Operation.SUSPEND, 3)
+    instance.begin_operation(Ticket(1), Operation.SUSPEND, 3)
     paused(instances)
-    instance.end(Outcome(Result.DONE), T0, TIMING)
+    instance.end_operation(Outcome(Result.DONE), T0, TIMING)
     assert (instance.pause.cause, step(instance)) == (Pause.CALL, Operation.RESUME)
     instances, instance = made()
-    instance.begin(Ticket(1), Operation.SUSPEND, 3)
-    instance.end(Outcome(Result.TIMED_OUT), T0, TIMING)
+    instance.begin_operation(Ticket(1), Operation.SUSPEND, 3)
+    instance.end_operation(Outcome(Result.TIMED_OUT), T0, TIMING)
     runs(instances)
     paused(instances)
     assert instance.pause.cause is Pause.CALL, "the timed-out suspend took effect late"
@@ -124,7 +128,7 @@ def test_a_users_pause_survives_a_loss_of_the_lease_and_of_the_hypervisor() -> N
     instances, instance = made()
     paused(instances, Pause.USER)
     assert step(instance, Target.SUSPEND) is None
-    instances.lost()
+    instances.on_hypervisor_lost()
     assert step(instance, Target.SUSPEND) is Operation.SUSPEND
     done(instance, Operation.SUSPEND)
     paused(instances, Pause.USER, steady=False)
@@ -144,7 +148,7 @@ def test_what_the_hypervisor_is_busy_with_is_left_alone_but_is_not_quiet(pause: 
     assert step(instance, Target.END) is None
     done(instance, Operation.SUSPEND)
     assert instance.quiet
-    assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
+    assert build_inventory(instances, Ledger(), NodeId(1)).troubles == ()
 
 
 # -- pauses caused by failures
@@ -161,10 +165,12 @@ def test_a_resumption_that_does_not_hold_waits_longer_each_time() -> None:
         assert step(instance, now=now) is Operation.RESUME
         done(instance, Operation.RESUME, now)
     assert waits == [250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000, 30_000]
-    assert [(each.name, each.why) for each in inventory(instances, Ledger(), NodeId(1)).troubles] == [(VM.name, "I/O error")]
-    assert not recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS - 1))
-    assert recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS))
-    assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
+    assert [(each.name, each.why) for each in build_inventory(instances, Ledger(), NodeId(1)).troubles] == [
+        (VM.name, "I/O error")
+    ]
+    assert not reset_if_recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS - 1))
+    assert reset_if_recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS))
+    assert build_inventory(instances, Ledger(), NodeId(1)).troubles == ()
     paused(instances, Pause.IO_ERROR, now=now + HOLD_MS)
     assert instance.pause.troubles == 1
 
@@ -172,7 +178,7 @@ def test_a_resumption_that_does_not_hold_waits_longer_each_time() -> None:
 def test_a_list_of_the_hypervisor_does_not_shorten_the_wait() -> None:
     instances, instance = made()
     paused(instances, Pause.IO_ERROR)
-    instances.listed((ObservedInstance(VM, SUSPENDED, 3, pause=Pause.IO_ERROR),), T0)
+    instances.on_instances_listed((ObservedInstance(VM, SUSPENDED, 3, pause=Pause.IO_ERROR),), T0)
     assert instance.pause.troubles == 1
     assert step(instance) is None
 
@@ -202,17 +208,17 @@ def test_one_that_does_not_stay_resumed_for_no_known_reason_waits_as_well() -> N
 def test_our_own_suspend_that_lands_after_the_resume_is_no_trouble() -> None:
     instances, instance = made(SUSPENDED)
     done(instance, Operation.RESUME)
-    instances.seen(ObservedInstance(VM, SUSPENDED, 3, late=True), steady=True, now=T0, timing=TIMING)
+    instances.on_instance_observed(ObservedInstance(VM, SUSPENDED, 3, late=True), steady=True, now=T0, timing=TIMING)
     assert step(instance) is Operation.RESUME
-    assert not inventory(instances, Ledger(), NodeId(1)).troubles
+    assert not build_inventory(instances, Ledger(), NodeId(1)).troubles
 
 
 def test_one_that_ends_before_it_was_resumed_has_crashed() -> None:
     instances = Instances()
-    instances.listed((), T0)
+    instances.on_instances_listed((), T0)
     instance = instances.vms[VM.name] = Instance(VM)
     done(instance, Operation.START)
-    instances.gone(VM.name, False, T0, TIMING)
+    instances.on_instance_stopped(VM.name, False, T0, TIMING)
     assert instance.failures.crashes == 1
 
 
@@ -220,7 +226,7 @@ def test_a_label_that_does_not_stay_is_written_later_each_time() -> None:
     instances, instance = made()
     now, waits = int(T0), list[int]()
     for _ in range(3):
-        instances.seen(ObservedInstance(VM, RUNNING, 2), now=Instant(now), timing=TIMING)
+        instances.on_instance_observed(ObservedInstance(VM, RUNNING, 2), now=Instant(now), timing=TIMING)
         assert step(instance, now=instance.failures.retry_at) is Operation.MARK
         done(instance, Operation.MARK, now)
         waits.append(instance.failures.retry_at - now)

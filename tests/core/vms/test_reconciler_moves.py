@@ -196,7 +196,7 @@ def outdated():
 
 def test_libvirt_gets_a_short_time_to_end_an_outdated_source():
     side = outdated()
-    assert side.now + CONFIRM_MS in reconciler.deadline(side.state)
+    assert side.now + CONFIRM_MS in reconciler.next_deadlines(side.state)
     side.wait(CONFIRM_MS)
     assert side.does(StopVm)
 
@@ -240,7 +240,7 @@ def test_a_users_job_is_aborted_if_its_target_has_no_daemon():
 
 
 def test_the_consent_waits_for_what_the_target_must_prepare(monkeypatch):
-    monkeypatch.setattr(reconciler.mirrored, "permits", lambda *_: False)
+    monkeypatch.setattr(reconciler.mirrored, "check_operation_may_begin", lambda *_: False)
     side = source()
     side.sees(RUNNING, job=JOB)
     side.records(BY_USER)
@@ -284,23 +284,23 @@ def test_a_users_migration_does_not_pass_as_the_clusters(row, source_says, is_us
     """It would run at its arrival, without the consent and the latch of its source."""
     side = Side(TARGET, row=row)
     side.hears(report(RUNNING, **source_says))
-    assert side.core.incoming("a", A.uuid, GENERATION).is_users() is is_users
+    assert side.core.incoming("a", A.uuid, GENERATION).is_user_migration() is is_users
 
 
 @pytest.mark.parametrize(
     ("name", "generation", "words"), [("b", GENERATION, "--dname"), ("a", 0, "lacks the cluster's metadata")]
 )
 def test_an_instance_that_the_cluster_would_destroy_is_refused(name, generation, words):
-    assert words in Side(TARGET).core.incoming(name, A.uuid, generation).refusal()
+    assert words in Side(TARGET).core.incoming(name, A.uuid, generation).why_refused()
 
 
 def test_a_namesake_does_not_use_the_move():
-    assert not Side(TARGET, row=BY_USER).core.incoming("a", "another", GENERATION).is_followed()
+    assert not Side(TARGET, row=BY_USER).core.incoming("a", "another", GENERATION).is_followed_user_move()
 
 
 @pytest.mark.parametrize(("me", "row"), [(1, BY_USER), (TARGET, MOVING)], ids=["third-node", "our-move"])
 def test_only_the_target_of_a_users_move_follows_it(me, row):
-    assert not Side(me, row=row).core.incoming("a", A.uuid, GENERATION).is_followed()
+    assert not Side(me, row=row).core.incoming("a", A.uuid, GENERATION).is_followed_user_move()
 
 
 @pytest.mark.parametrize(
@@ -318,7 +318,7 @@ def test_only_the_target_of_a_users_move_follows_it(me, row):
 def test_a_users_migration_waits_for_the_end_of_the_last_move(row, found, waits):
     side = Side(TARGET, *found, row=row)
     side.hears(report(RUNNING, job=JOB))
-    assert bool(side.core.incoming("a", A.uuid, GENERATION).awaited()) is waits
+    assert bool(side.core.incoming("a", A.uuid, GENERATION).why_must_wait()) is waits
 
 
 def test_an_operation_in_flight_opens_the_hook_only_if_it_is_our_start():
@@ -326,11 +326,14 @@ def test_an_operation_in_flight_opens_the_hook_only_if_it_is_our_start():
     assert "on its way" in side.refusal()
 
 
-@pytest.mark.parametrize("room", ["activation", "mirrored", "standing"])
-def test_nothing_arrives_before_its_disks_and_its_state(monkeypatch, room):
+@pytest.mark.parametrize(
+    ("room", "check"),
+    [("activation", "why_volumes_not_ready"), ("mirrored", "why_mirrors_not_ready"), ("standing", "why_files_not_ready")],
+)
+def test_nothing_arrives_before_its_disks_and_its_state(monkeypatch, room, check):
     side = Side(TARGET, row=MOVING)
     assert not side.refusal()
-    monkeypatch.setattr(getattr(start_check, room), "obstacle", lambda *_: "not ready")
+    monkeypatch.setattr(getattr(start_check, room), check, lambda *_: "not ready")
     assert side.refusal() == "not ready"
 
 

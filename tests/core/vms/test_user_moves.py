@@ -29,7 +29,7 @@ class HalfWay:
         return self.daemon.pump.core.incoming("a", self.uuid, generation)
 
     def refusal(self, generation=1):
-        followed = self.incoming(generation).is_followed()
+        followed = self.incoming(generation).is_followed_user_move()
         return self.daemon.pump.core.reason_not_to_start("a", self.teller.w.clock(3), self.uuid, followed=followed)
 
     def source_reports(self, **fields):
@@ -66,8 +66,8 @@ def test_a_start_is_no_arrival(move):
 
 def test_a_second_job_does_not_use_the_move_of_the_first(move):
     move.source_reports(job=OutgoingJob("second"))
-    assert move.incoming().is_users()
-    assert move.incoming().awaited()
+    assert move.incoming().is_user_migration()
+    assert move.incoming().why_must_wait()
 
 
 @pytest.mark.parametrize("ran", [True, False])
@@ -81,7 +81,7 @@ def test_only_libvirts_events_show_that_the_vm_has_not_run(move, ran):
 @pytest.mark.parametrize("facts", [(), (NEVER_RESUMED,)])
 def test_or_a_kill_before_the_last_phase(move, facts):
     move.daemon.take(InstanceChanged("a", None, None))
-    arrivals.concluded(move.state, "a", Outcome(Result.DONE, facts=facts))
+    arrivals.on_operation_finished(move.state, "a", Outcome(Result.DONE, facts=facts))
     assert bool(move.state.instances.unresumed) == bool(facts)
 
 
@@ -89,7 +89,7 @@ def test_or_a_kill_before_the_last_phase(move, facts):
 def test_an_announced_resume_outweighs_the_status_file(move, event_first):
     move.daemon.take(InstanceChanged("a", None, None))
     steps = [
-        lambda: arrivals.concluded(move.state, "a", Outcome(Result.DONE, facts=(NEVER_RESUMED,))),
+        lambda: arrivals.on_operation_finished(move.state, "a", Outcome(Result.DONE, facts=(NEVER_RESUMED,))),
         lambda: move.daemon.take(ArrivalEnded("a", ran=True)),
     ]
     for step in reversed(steps) if event_first else steps:
@@ -107,8 +107,8 @@ def test_a_stop_after_an_unseen_run_is_its_users(move, read_first):
 
 def test_a_pause_after_an_unseen_run_is_its_users(move):
     move.state.instances.young_until = 0
-    move.daemon.take(InstanceChanged("a", replace(move.incoming().created().instance, pause=Pause.CALL)))
-    assert move.state.instances.vms["a"].rests
+    move.daemon.take(InstanceChanged("a", replace(move.incoming().creation_event().instance, pause=Pause.CALL)))
+    assert move.state.instances.vms["a"].paused_by_user
 
 
 def test_no_consent_is_given_to_a_job_that_has_ended():
@@ -129,25 +129,25 @@ def test_nothing_arrives_while_its_leftovers_are_removed(move):
 def test_an_allowed_instance_may_run_before_libvirt_reports_it(move):
     move.daemon.take(InstanceChanged("a", None, None))
     assert move.state.instances.quiet
-    move.daemon.take(move.incoming().created())
+    move.daemon.take(move.incoming().creation_event())
     assert not move.state.instances.quiet
 
 
 def test_a_node_without_a_view_and_xen_are_refused(move):
-    assert not move.incoming().refusal()
+    assert not move.incoming().why_refused()
     move.state.group.peers.clear()
-    assert "not a member" in move.incoming().refusal()
+    assert "not a member" in move.incoming().why_refused()
     vms = move.state.config.vms
     move.state.config = replace(move.state.config, vms=replace(vms, migration=replace(vms.migration, watched=False)))
-    assert "QEMU" in move.incoming().refusal()
+    assert "QEMU" in move.incoming().why_refused()
 
 
 def test_an_outdated_source_is_destroyed_even_if_libvirt_resumes_it():
     instance = Instance(Vm("a", 1), VmState.SUSPENDED, pause=PauseState(Pause.BUSY))
-    assert user_moves.on_source(instance, Target.DESTROY, 0) is Target.KEEP
-    assert user_moves.on_source(instance, Target.KEEP, user_moves.CONFIRM_MS) is Target.DESTROY
+    assert user_moves.decide_source_target(instance, Target.DESTROY, 0) is Target.KEEP
+    assert user_moves.decide_source_target(instance, Target.KEEP, user_moves.CONFIRM_MS) is Target.DESTROY
     instance.state = VmState.RUNNING
-    assert user_moves.on_source(instance, Target.KEEP, 1) is Target.DESTROY
+    assert user_moves.decide_source_target(instance, Target.KEEP, 1) is Target.DESTROY
 
 
 def test_the_end_of_half_an_instance_is_no_stop_by_its_user(move):
@@ -159,8 +159,8 @@ def test_the_end_of_half_an_instance_is_no_stop_by_its_user(move):
 def test_nor_is_its_end_by_a_suspend(move):
     instance = move.state.instances.vms["a"]
     outcome = Outcome(Result.DONE, facts=(INCOMING_DESTROYED,))
-    instance.begin(999_999, Operation.SUSPEND, 1)
-    operations.finished(move.state, 999_999, outcome, move.teller.w.clock(3))
+    instance.begin_operation(999_999, Operation.SUSPEND, 1)
+    operations.on_operation_finished(move.state, 999_999, outcome, move.teller.w.clock(3))
     move.daemon.take(ArrivalEnded("a", ran=True), InstanceChanged("a", None, by_user=True))
     assert not instance.ended
 

@@ -11,7 +11,7 @@ from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.protocol.events import InstanceChanged, Listed, ObservedInstance
 from corolistener.core.vms import image_locks, reconciler, rogues
 from corolistener.core.vms.instance import Instance, Target
-from corolistener.core.vms.targets import target_of
+from corolistener.core.vms.targets import desired_state
 from corolistener.ids import Instant
 
 OFF = replace(ROW, on=False)
@@ -35,7 +35,7 @@ ELSEWHERE = replace(ROW, node=OTHER)
 def test_its_memory_is_up_to_date(row: Placed | None, generation: int, fresh: int, expected: int) -> None:
     """An instance's memory is up to date while other nodes do not know of it, and stays so once placed here, unless frozen."""
     instance = Instance(A, VmState.SUSPENDED, generation=generation, fresh=fresh)
-    assert rogues.up_to_date(acting().state, instance, row) == expected
+    assert rogues.fresh_memory_generation(acting().state, instance, row) == expected
 
 
 @pytest.mark.parametrize(
@@ -43,20 +43,20 @@ def test_its_memory_is_up_to_date(row: Placed | None, generation: int, fresh: in
 )
 def test_only_what_is_up_to_date_goes_on_without_a_label(fresh: int, expected: Target) -> None:
     instance = Instance(A, VmState.SUSPENDED, fresh=fresh)
-    assert target_of(instance, ROW, ME, may_run_vms=True, unadmitted=False, committed=True, due=True) is expected
+    assert desired_state(instance, ROW, ME, may_run_vms=True, unadmitted=False, committed=True, due=True) is expected
 
 
 def test_a_vm_that_is_adopted_before_its_node_has_a_lease_keeps_its_memory() -> None:
     """A restarted daemon reports the VM that was suspended without a lease. The master adopts it at once."""
     s = acting().state
     s.lease.ever_held, s.lease.ends, s.adopt_until = False, None, Instant(NOW + 1)
-    reconciler.seen(s, Listed((ObservedInstance(A, VmState.SUSPENDED, 0),), ()), Instant(NOW))
-    reconciler.reconcile(s, Instant(NOW))
+    reconciler.on_hypervisor_event(s, Listed((ObservedInstance(A, VmState.SUSPENDED, 0),), ()), Instant(NOW))
+    reconciler.reconcile_instances(s, Instant(NOW))
     first = replace(ROW, generation=1)
     s.replica.ledger.take(Rows(placed=(first,)))
-    reconciler.seen(s, InstanceChanged(A.name, ObservedInstance(A, VmState.SUSPENDED, 0)), Instant(NOW))
+    reconciler.on_hypervisor_event(s, InstanceChanged(A.name, ObservedInstance(A, VmState.SUSPENDED, 0)), Instant(NOW))
     assert (
-        target_of(s.instances.vms[A.name], first, ME, may_run_vms=True, unadmitted=False, committed=True, due=True)
+        desired_state(s.instances.vms[A.name], first, ME, may_run_vms=True, unadmitted=False, committed=True, due=True)
         is Target.RUN
     )
 
@@ -69,7 +69,7 @@ def test_who_leaves_destroys_only_what_others_will_start() -> None:
     s = acting(ROW).state
     instance = s.instances.vms[A.name] = Instance(A, VmState.SUSPENDED, generation=ROW.generation)
     s.mode = Mode.LEAVING
-    assert image_locks.locks(s, A.name, instance)
+    assert image_locks.must_destroy_to_unlock(s, A.name, instance)
     s.replica.committed = -1
-    assert not image_locks.locks(s, A.name, instance)
-    assert image_locks.leaves_locks(s)
+    assert not image_locks.must_destroy_to_unlock(s, A.name, instance)
+    assert image_locks.has_locks_to_release(s)

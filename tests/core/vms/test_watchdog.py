@@ -19,13 +19,13 @@ WATCHED = [host for host in HOSTS if host.present and not host.closed]
 
 def test_a_host_on_whose_reset_others_rely_is_fed_only_if_that_is_safe():
     for host in WATCHED:
-        if isinstance(needs.of(host), Feed) and not host.disarmed and not host.founding:
+        if isinstance(needs.watchdog_need(host), Feed) and not host.disarmed and not host.founding:
             assert host.leased or host.holds or host.harmless or not host.guards_vms
             assert not any((host.service_overruns, host.poison_overdue, host.xapi_fences))
 
 
 def test_nothing_prevents_the_reset_that_discards_pending_writes():
-    assert all(isinstance(needs.of(host), Starve) for host in WATCHED if host.isolation_resets)
+    assert all(isinstance(needs.watchdog_need(host), Starve) for host in WATCHED if host.isolation_resets)
 
 
 def test_no_other_reason_for_a_reset_hides_that_the_vms_need_an_isolation():
@@ -38,7 +38,7 @@ def test_each_answer_has_facts_a_text_and_a_row_in_the_manual():
     answers = {*Idle, *Feed, *Starve}
     manual = (Path(__file__).parents[3] / "docs/internals/watchdog.md").read_text()
     rows = re.findall(r"^\| `(\S+)` \|.*\| (idle|feed|starve) \|$", manual, re.MULTILINE)
-    assert set(map(needs.of, HOSTS)) == answers
+    assert set(map(needs.watchdog_need, HOSTS)) == answers
     assert watchdog_text.WHY.keys() == {"stopped", *(each.value for each in answers)}
     assert dict(rows) == {each.value: type(each).__name__.lower() for each in answers}
 

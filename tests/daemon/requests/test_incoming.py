@@ -46,15 +46,15 @@ class Target:
             name="web",
             row=ROW,
             job=OutgoingJob("job"),
-            is_users=lambda: True,
-            is_followed=lambda: self.incoming.row == MOVING,
+            is_user_migration=lambda: True,
+            is_followed_user_move=lambda: self.incoming.row == MOVING,
             has_former_name=lambda: False,
             has_failed=lambda job: False,
             source_is_ready=lambda: True,
             source_has_no_instance=lambda: False,
-            refusal=lambda: "",
-            awaited=lambda: "",
-            created=lambda: CREATED,
+            why_refused=lambda: "",
+            why_must_wait=lambda: "",
+            creation_event=lambda: CREATED,
         )
         self.core = SimpleNamespace(
             incoming=lambda *_: self.incoming,
@@ -125,7 +125,7 @@ def test_a_migration_is_recorded_defined_and_reported(target, transient):
     assert target.reread == ["web"]
 
 
-@pytest.mark.parametrize("question", ["refusal", "awaited"])
+@pytest.mark.parametrize("question", ["why_refused", "why_must_wait"])
 def test_the_master_is_not_asked_in_spite_of_an_obstacle(target, question):
     setattr(target.incoming, question, lambda: "an obstacle")
     assert target.refusal("migrate").startswith("an obstacle; ")
@@ -190,7 +190,7 @@ def test_a_move_that_ends_during_prepare_admits_nothing(target):
 
 
 def test_a_migration_of_the_cluster_is_judged_like_a_start(target):
-    target.incoming.is_users = lambda: False
+    target.incoming.is_user_migration = lambda: False
     assert target.refusal("migrate") == "it belongs on n1"
     target.obstacle = ""
     assert not target.refusal("migrate")

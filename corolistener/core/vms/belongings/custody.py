@@ -25,7 +25,7 @@ OVERDUE_MS = 10_000
 """If a change is not on enough members after this time, the VM is tied to its node, and no move waits any longer."""
 
 
-def changed(s: VmsScope, event: BelongingsChanged) -> None:
+def on_belongings_changed(s: VmsScope, event: BelongingsChanged) -> None:
     """Take note of a change in the hypervisor's files."""
     s.belongings.found.add(event.uuid)
     name = s.replica.ledger.names.get(event.uuid)
@@ -33,26 +33,26 @@ def changed(s: VmsScope, event: BelongingsChanged) -> None:
         s.belongings.custodies[name].changed = True
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
+def start_due_copies_and_restores(s: VmsScope, now: Instant) -> None:
     """Begin the next action for each VM of this node that has belongings."""
-    _track(s)
+    _refresh_custodies(s)
     upto = replication.committed(s)
     leased = admission.may_run_vms(s, now) and admission.admitted(s, upto)
     for name, custody in s.belongings.custodies.items():
         row = s.replica.ledger.placements[name]
         instance = s.instances.vms.get(name) or Instance(row.vm)
-        _follow(s, custody, row, instance)
+        _track_instance_lifetime(s, custody, row, instance)
         if not leased:
             custody.behind_since = None
             continue
-        _judge(s, custody, row, now)
+        _update_copy_health(s, custody, row, now)
         if custody.asked is None and now >= custody.retry_at and replication.is_committed(s, name, upto):
-            custody.asked = _next(s, custody, row, instance, now)
+            custody.asked = _prepare_next_action(s, custody, row, instance, now)
             if custody.asked is not None:
                 s.out.do(custody.asked)
 
 
-def _track(s: VmsScope) -> None:
+def _refresh_custodies(s: VmsScope) -> None:
     ledger = s.replica.ledger
     found = {ledger.names[uuid] for uuid in s.belongings.found if uuid in ledger.names}
     before = s.belongings.custodies
@@ -69,7 +69,7 @@ def _track(s: VmsScope) -> None:
         s.belongings.custodies[name] = custody
 
 
-def _follow(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> None:
+def _track_instance_lifetime(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> None:
     """Notice the begin and the end of the VM's instance. While it exists, its files are the newest."""
     if custody.active and instance.state is None:
         custody.active = False
@@ -78,13 +78,13 @@ def _follow(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> N
         custody.pace = CopyPace()
     elif instance.state is not None and instance.vm.is_same(row.vm.uuid):
         current = instance.generation == row.generation
-        if current or not standing.outdated(s, custody, row):
+        if current or not standing.may_files_be_outdated(s, custody, row):
             custody.active = custody.used = custody.files = True
 
 
-def _judge(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> None:
+def _update_copy_health(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> None:
     """Find out whether the copies keep up."""
-    why = custody.error or _lag(s, custody, row)
+    why = custody.error or _why_copy_not_safe(s, custody, row)
     if not why:
         custody.behind_since = None
         custody.failure = ""
@@ -97,9 +97,9 @@ def _judge(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> None:
         custody.pace.restless = False
 
 
-def _lag(s: VmsScope, custody: Custody, row: Placed) -> str:
+def _why_copy_not_safe(s: VmsScope, custody: Custody, row: Placed) -> str:
     """Return why the newest copy is not safe yet, or ''."""
-    copy = standing.wanted(s, custody, row)
+    copy = standing.copy_to_record(s, custody, row)
     if copy is None:
         return ""
     lacking = [node for node in s.group.present if copy.sha256 in s.group.peers[node].inventory.belongings.lacking]
@@ -109,44 +109,44 @@ def _lag(s: VmsScope, custody: Custody, row: Placed) -> str:
     return "" if copy == copy_of(row.vm) else "too few nodes have stored the copy"
 
 
-def _next(
+def _prepare_next_action(
     s: VmsScope, custody: Custody, row: Placed, instance: Instance, now: Instant
 ) -> SaveCopy | RestoreFiles | RestoreRecords | None:
     copy = copy_of(row.vm)
-    if copy is not None and _lacks_files(s, custody, row, instance):
-        if instance.there or not s.instances.known or not _is_at_hand(s, row, copy):
+    if copy is not None and _needs_file_restore(s, custody, row, instance):
+        if instance.may_exist or not s.instances.known or not _has_tried_to_fetch(s, row, copy):
             return None
         if s.instances.defined.get(row.vm.name) != row.vm.uuid:
             custody.records = False  # libvirt has no records without the VM
-        outdated = standing.outdated(s, custody, row)
+        outdated = standing.may_files_be_outdated(s, custody, row)
         return RestoreFiles(
             s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.series_of(row)
         )
-    if not standing.is_known_here(s, custody, row) or _is_starting(row, instance):
+    if not standing.is_vm_in_libvirt(s, custody, row) or _is_starting(row, instance):
         return None
     if copy is not None and not custody.records:
-        if instance.sending or not _is_at_hand(s, row, copy):
+        if instance.sending or not _has_tried_to_fetch(s, row, copy):
             return None
         return RestoreRecords(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, copy.node != s.me)
-    return _save(s, custody, row, now) if _is_copy_due(s, custody, row, now) else None
+    return _prepare_save_action(s, custody, row, now) if _is_copy_due(s, custody, row, now) else None
 
 
-def _save(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> SaveCopy:
+def _prepare_save_action(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> SaveCopy:
     copy = copy_of(row.vm)
     custody.changed = False
-    custody.pace.count(now)
+    custody.pace.count_copy(now)
     moving = bool(row.to) and row.live
-    handed_over = moving and bool(standing.migrating_copy(row))
+    handed_over = moving and bool(standing.migration_copy_checksum(row))
     return SaveCopy(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256 if copy else "", moving, handed_over)
 
 
-def _lacks_files(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> bool:
+def _needs_file_restore(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> bool:
     """Return whether the files must be restored. Missing files are restored only for a start: a user may delete the VM."""
     starts = row.on and not row.to and not instance.ended
-    return not custody.files and (starts or standing.outdated(s, custody, row))
+    return not custody.files and (starts or standing.may_files_be_outdated(s, custody, row))
 
 
-def _is_at_hand(s: VmsScope, row: Placed, copy: Copy) -> bool:
+def _has_tried_to_fetch(s: VmsScope, row: Placed, copy: Copy) -> bool:
     """Return whether this node has tried to get the copy. Without it, a restore fails if it needs the copy."""
     key = row.vm.uuid, copy.sha256
     return key in s.belongings.shelf.stored or key in s.belongings.shelf.failed
@@ -156,7 +156,7 @@ def _is_starting(row: Placed, instance: Instance) -> bool:
     """Return whether the VM is being started. libvirt may be creating its files, and other work would delay the start."""
     if instance.state is VmState.SUSPENDED:
         return instance.pause.cause is Pause.STARTING or (instance.operation is Operation.START and not row.to)
-    return instance.state is None and instance.risky
+    return instance.state is None and instance.may_run_by_operation
 
 
 def _is_copy_due(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> bool:
@@ -167,17 +167,17 @@ def _is_copy_due(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> bo
     return bool(custody.failure) or custody.newest in (None, copy_of(row.vm))  # else a busy guest would outrun every commit
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of an action, unless its custody has ended."""
     s.belongings.clearing.pop(ticket, None)
     for custody in s.belongings.custodies.values():
         if custody.asked is not None and custody.asked.ticket == ticket:
-            _record(s, custody, outcome, now)
+            _record_outcome(s, custody, outcome, now)
             custody.asked = None
     return True
 
 
-def _record(s: VmsScope, custody: Custody, outcome: Outcome, now: Instant) -> None:
+def _record_outcome(s: VmsScope, custody: Custody, outcome: Outcome, now: Instant) -> None:
     if outcome.result is not Result.DONE:
         custody.error = (outcome.why or outcome.result.value)[:WHY_MOST]
         custody.retry_at = Instant(now + (OVERDUE_MS if custody.failure else RETRY_MS))
@@ -194,7 +194,7 @@ def _record(s: VmsScope, custody: Custody, outcome: Outcome, now: Instant) -> No
             custody.records = True
 
 
-def deadline(s: VmsScope) -> list[Instant]:
+def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return when an action or a fetch may begin, and when a copy is overdue."""
     at = list(s.belongings.shelf.failed.values())
     for custody in s.belongings.custodies.values():

@@ -16,7 +16,7 @@ PARALLEL = 4
 RETRY_MS = 2000
 
 
-def offers(s: VmsScope) -> list[CopyOffer]:
+def offers_of_other_members(s: VmsScope) -> list[CopyOffer]:
     """Return the offers of the other members."""
     return [offer for node in s.group.present if node != s.me for offer in s.group.peers[node].inventory.belongings.offers]
 
@@ -28,29 +28,29 @@ class FetchInputs(NamedTuple):
     offers: list[CopyOffer]
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
+def start_due_fetches(s: VmsScope, now: Instant) -> None:
     """Begin the next fetches. A copy that is on the disk already is only verified."""
     shelf = s.belongings.shelf
     if not s.replica.open:
         return
     inputs = FetchInputs(
         ledger_version=s.replica.version,
-        offers=offers(s),
+        offers=offers_of_other_members(s),
     )
     if shelf.listed.changed(inputs):
-        shelf.wanted = _wanted(s)
+        shelf.wanted = _copies_to_store(s)
         shelf.stored &= shelf.wanted.keys()
         shelf.failed = {key: at for key, at in shelf.failed.items() if key in shelf.wanted}
     missing = shelf.wanted.keys() - shelf.stored - shelf.fetching.keys()
     due = sorted((shelf.failed.get(key, 0), key) for key in missing if now >= shelf.failed.get(key, 0))
     for _, key in due[: PARALLEL - len(shelf.fetching)]:
-        shelf.fetching[key] = FetchCopy(s.out.ticket(Owner.COPIES), *key, _sources(s, shelf.wanted[key]))
+        shelf.fetching[key] = FetchCopy(s.out.ticket(Owner.COPIES), *key, _nodes_to_fetch_from(s, shelf.wanted[key]))
         s.out.do(shelf.fetching[key])
 
 
-def _wanted(s: VmsScope) -> dict[Key, NodeId]:
+def _copies_to_store(s: VmsScope) -> dict[Key, NodeId]:
     ledger = s.replica.ledger
-    wanted = {(offer.uuid, offer.copy.sha256): offer.copy.node for offer in offers(s)}
+    wanted = {(offer.uuid, offer.copy.sha256): offer.copy.node for offer in offers_of_other_members(s)}
     for name in sorted(ledger.copied):
         vm = ledger.placements[name].vm
         if (copy := copy_of(vm)) is not None:
@@ -58,13 +58,13 @@ def _wanted(s: VmsScope) -> dict[Key, NodeId]:
     return wanted
 
 
-def _sources(s: VmsScope, first: NodeId) -> tuple[NodeId, ...]:
+def _nodes_to_fetch_from(s: VmsScope, first: NodeId) -> tuple[NodeId, ...]:
     peers = s.group.peers
     able = (node for node in s.group.present if peers[node].hypervisor)
     return tuple(sorted((node for node in able if node != s.me), key=lambda node: node != first))
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_fetch_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of a fetch."""
     shelf = s.belongings.shelf
     key = next(key for key, action in shelf.fetching.items() if action.ticket == ticket)

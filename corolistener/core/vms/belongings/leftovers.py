@@ -18,45 +18,46 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
+def clear_departed_vms(s: VmsScope, now: Instant) -> None:
     """Notice which VMs have left, and clear what is due."""
     ledger = s.replica.ledger
     mine = s.belongings
     if mine.listed.changed(s.replica.version):
-        placed = _defined_here(s)
+        placed = _vms_defined_here(s)
         mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
         mine.placed = placed
         mine.forgotten = {uuid: vm for uuid, vm in (mine.forgotten | mine.abroad).items() if uuid not in ledger.names}
-        mine.abroad = _abroad(s)
+        mine.abroad = _copied_vms_elsewhere(s)
     if not mine.departed and not mine.forgotten:
         return
     if not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:
         return
-    _clear_forgotten(s)
+    _clear_forgotten_vms(s)
     for uuid, vm in sorted(mine.departed.items()):
         row = ledger.row_of(vm) or ledger.placements.get(vm.name)
         if row is None:
             del mine.departed[uuid]  # it is the user's again
         elif _is_taken_over(s, vm, row):
             del mine.departed[uuid]
-            _clear(s, vm, row)
+            _clear_leftovers(s, vm, row)
 
 
-def _defined_here(s: VmsScope) -> dict[str, Vm]:
+def _vms_defined_here(s: VmsScope) -> dict[str, Vm]:
     """Return this node's VMs by UUID. The target of a user's move defines the VM before it arrives."""
     rows = (row for row in s.replica.ledger.on(s.me) if row.node == s.me or moves.job_of(row))
     return {row.vm.uuid: row.vm for row in rows if origin.recorded(row.vm)}
 
 
-def _abroad(s: VmsScope) -> dict[str, Vm]:
+def _copied_vms_elsewhere(s: VmsScope) -> dict[str, Vm]:
     """Return the VMs of which this node can have only leftovers. On its own node, a VM's files are for its user to delete."""
     ledger = s.replica.ledger
     rows = (ledger.placements[name] for name in ledger.copied)
     return {row.vm.uuid: row.vm for row in rows if row.node != s.me or row.to or are_elsewhere(row.vm, s.me)}
 
 
-def _clear_forgotten(s: VmsScope) -> None:
-    """A namesake that is placed here replaces the files itself."""
+def _clear_forgotten_vms(s: VmsScope) -> None:
+    """Clear the files of the VMs whose removal from the ledger is committed. A namesake that is placed here replaces the files
+    itself."""
     for uuid, vm in sorted(s.belongings.forgotten.items()):
         if replication.is_committed(s, vm.name, replication.committed(s)):
             del s.belongings.forgotten[uuid]
@@ -65,15 +66,16 @@ def _clear_forgotten(s: VmsScope) -> None:
 
 
 def _is_taken_over(s: VmsScope, vm: Vm, row: Placed) -> bool:
-    """`row` is that of the VM, or of a new VM with its name."""
+    """Return whether another node has the VM's definition and belongings, by a committed row. `row` is that of the VM, or of a
+    new VM with its name."""
     instance = s.instances.vms.get(vm.name)
-    if s.me in row.holders or row.frozen or (instance is not None and instance.there):
+    if s.me in row.holders or row.frozen or (instance is not None and instance.may_exist):
         return False
     moved = origin.is_elsewhere(row.vm, s.me) and (copy_of(row.vm) is None or are_elsewhere(row.vm, s.me))
     return moved and replication.is_committed(s, row.vm.name, replication.committed(s))
 
 
-def _clear(s: VmsScope, vm: Vm, row: Placed) -> None:
+def _clear_leftovers(s: VmsScope, vm: Vm, row: Placed) -> None:
     copied = copy_of(vm) is not None
     if vm.uuid in s.belongings.found and not copied:
         return  # no other node has these belongings

@@ -12,7 +12,7 @@ from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 
 
-def proceed(s: VmsScope) -> None:
+def store_for_arrived_vms(s: VmsScope) -> None:
     """Store a receipt for each VM that has arrived. That needs no lease."""
     ledger = s.replica.ledger
     rows = (ledger.placements[name] for name in sorted(ledger.at.get(s.me, set()) & ledger.copied))
@@ -30,10 +30,10 @@ def _has_arrived(s: VmsScope, row: Placed) -> bool:
         return False
     if row.to:
         return row.to == s.me and instance.generation == row.generation
-    return is_overtaken(instance, row)
+    return is_overtaken_by_restart(instance, row)
 
 
-def is_overtaken(instance: Instance, row: Placed) -> bool:
+def is_overtaken_by_restart(instance: Instance, row: Placed) -> bool:
     """Return whether the master has ended the move that brought this instance with a restart on this node."""
     previous = 0 < instance.generation == row.generation - 1
     return previous and not instance.rogue and are_elsewhere(row.vm, row.node)

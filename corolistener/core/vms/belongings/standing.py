@@ -17,19 +17,19 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
 
 
-def outdated(s: VmsScope, custody: Custody, row: Placed) -> bool:
+def may_files_be_outdated(s: VmsScope, custody: Custody, row: Placed) -> bool:
     """Return whether the VM's files here may be older than the copy. The origin counts too: earlier releases record only it."""
     newest = custody.files or custody.used or origin.is_at(row.vm, s.me)
     return are_elsewhere(row.vm, s.me) and not newest
 
 
-def is_known_here(s: VmsScope, custody: Custody, row: Placed) -> bool:
+def is_vm_in_libvirt(s: VmsScope, custody: Custody, row: Placed) -> bool:
     """Return whether libvirt has the VM. After a live migration, the source has only what libvirt is about to delete."""
     migrates = row.to and row.live
     return custody.active or (s.instances.defined.get(row.vm.name) == row.vm.uuid and not migrates)
 
 
-def wanted(s: VmsScope, custody: Custody, row: Placed) -> Copy | None:
+def copy_to_record(s: VmsScope, custody: Custody, row: Placed) -> Copy | None:
     """Return the copy that the ledger should name; None if this node has no claim."""
     copy = copy_of(row.vm)
     if copy is not None and copy.node != s.me:
@@ -37,7 +37,7 @@ def wanted(s: VmsScope, custody: Custody, row: Placed) -> Copy | None:
     return custody.newest
 
 
-def _tie(custody: Custody) -> str:
+def _why_copy_may_be_stale(custody: Custody) -> str:
     """Return why the copy may be much older than the VM's files, or ''."""
     return custody.failure or ("the guest changes it too often" if custody.pace.restless else "")
 
@@ -49,7 +49,7 @@ def _is_saved(custody: Custody) -> bool:
 # -- operations
 
 
-def permits(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
+def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
     """Return whether an operation may begin. A start that never could counts as failed, so that the usual rules take over."""
     if row is None or (custody := s.belongings.custodies.get(row.vm.name)) is None:
         return True
@@ -58,7 +58,7 @@ def permits(s: VmsScope, instance: Instance, operation: Operation, row: Placed |
     if operation is not Operation.START or custody.files or copy_of(row.vm) is None:
         return True
     if custody.failure:
-        instance.refused(custody.failure, now, s.config.timing)
+        instance.count_refused_start(custody.failure, now, s.config.timing)
         s.instances.turn += 1
     return False
 
@@ -69,21 +69,21 @@ def why_uncopied(s: VmsScope, row: Placed) -> str:
     return "" if custody is None else custody.failure
 
 
-def migrating_copy(row: Placed) -> str:
+def migration_copy_checksum(row: Placed) -> str:
     """Return the checksum of the copy from which the records are restored after this migration, however it ends; or ''."""
     copy = copy_of(row.vm)
     return copy.sha256 if copy is not None and copy.moving else ""
 
 
-def obstacle(s: VmsScope, row: Placed) -> str:
+def why_files_not_ready(s: VmsScope, row: Placed) -> str:
     """Return why the VM would start here with blank or outdated files, or ''."""
     custody = s.belongings.custodies.get(row.vm.name)
-    if custody is None or not outdated(s, custody, row):
+    if custody is None or not may_files_be_outdated(s, custody, row):
         return ""
     return custody.error or "its firmware variables and TPM state are not in place yet; try again in a moment"
 
 
-def unfinished(s: VmsScope) -> bool:
+def is_last_copy_pending(s: VmsScope) -> bool:
     """Return whether a leaving node must stay, because the last state of a VM is not copied yet."""
     active = any(each.active and not each.failure for each in s.belongings.custodies.values())
     return active or bool(s.belongings.report.unsaved)
@@ -92,7 +92,7 @@ def unfinished(s: VmsScope) -> bool:
 # -- reports
 
 
-def seen(s: VmsScope, observed: ObservedInstance) -> None:
+def record_snapshots(s: VmsScope, observed: ObservedInstance) -> None:
     """Take note of an instance's snapshots."""
     name = observed.vm.name
     if s.belongings.snapshots.pop(name, "") != observed.snapshots:
@@ -102,7 +102,7 @@ def seen(s: VmsScope, observed: ObservedInstance) -> None:
         s.belongings.found.add(observed.vm.uuid)
 
 
-def described(s: VmsScope, report: Report) -> Report:
+def with_copy_state(s: VmsScope, report: Report) -> Report:
     """Return the report about a VM, with whether the copy frees it from this node."""
     row = s.replica.ledger.row_of(report.vm)
     custody = None if row is None else s.belongings.custodies.get(row.vm.name)
@@ -112,7 +112,7 @@ def described(s: VmsScope, report: Report) -> Report:
             report = replace(report, immovable=snapshots)
     if row is None or not report.vm.later:
         return report
-    why = "" if custody is None else _tie(custody)
+    why = "" if custody is None else _why_copy_may_be_stale(custody)
     was_copied = needs.is_copied(row.vm) and not report.brought
     copied = was_copied or (custody is not None and custody.saved)
     vm = needs.with_state(report.vm, copied and not why, why)
@@ -128,10 +128,10 @@ class CustodyVerdict(NamedTuple):
     tie: str
 
 
-def conclude(s: VmsScope) -> None:
+def refresh_copies_report(s: VmsScope) -> None:
     """Prepare this node's report, and have the instances examined again if their belongings now allow something else."""
     mine = s.belongings
-    ties = {name: _tie(each) for name, each in mine.custodies.items()}
+    ties = {name: _why_copy_may_be_stale(each) for name, each in mine.custodies.items()}
     verdicts = tuple(
         CustodyVerdict(
             vm=name,
@@ -148,23 +148,23 @@ def conclude(s: VmsScope) -> None:
                 s.tell(f"copy-{name}", NoteCode.NOT_COPIED, vm=name, why=why)
             else:
                 s.out.told.pop(f"copy-{name}", None)
-    if (report := _report(s)) != mine.report:
+    if (report := _build_copies_report(s)) != mine.report:
         mine.report = report
-        s.instances.nudge()
+        s.instances.request_reconcile()
 
 
-def _report(s: VmsScope) -> Copies:
+def _build_copies_report(s: VmsScope) -> Copies:
     shelf = s.belongings.shelf
     offers = []
     unsaved = []
     for name, custody in s.belongings.custodies.items():
         row = s.replica.ledger.placements[name]
-        copy = wanted(s, custody, row)
+        copy = copy_to_record(s, custody, row)
         if copy is not None and copy != copy_of(row.vm):
             offers.append(CopyOffer(*custody.placement, copy))
         if _owes_last_copy(s, custody, row):
             unsaved.append(name)
-    offered = {(each.uuid, each.copy.sha256) for each in fetching.offers(s)}
+    offered = {(each.uuid, each.copy.sha256) for each in fetching.offers_of_other_members(s)}
     return Copies(
         offers=tuple(offers),
         stored=tuple(sorted(sha256 for _, sha256 in offered & shelf.stored)),
@@ -175,7 +175,7 @@ def _report(s: VmsScope) -> Copies:
 
 
 def _owes_last_copy(s: VmsScope, custody: Custody, row: Placed) -> bool:
-    if custody.active or _is_saved(custody) or custody.failure or not is_known_here(s, custody, row):
+    if custody.active or _is_saved(custody) or custody.failure or not is_vm_in_libvirt(s, custody, row):
         return False
     return not has_only_leftovers(s, custody, row)
 

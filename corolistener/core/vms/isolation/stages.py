@@ -29,30 +29,30 @@ SUSPEND_MS = 1000
 CHECK_MS = 500
 
 
-def inherit(s: VmsScope, vms: IsolatedVms | None) -> None:
+def continue_isolation(s: VmsScope, vms: IsolatedVms | None) -> None:
     """Go on with the isolation that an earlier process has left, whatever the settings say by now."""
     if vms is not None:
         s.isolation.vms = vms
         s.isolation.stage = IsolationStage.UNCONFIRMED
 
 
-def proceed(s: VmsScope, now: Instant) -> None:
-    """Take the next step."""
+def advance_isolation(s: VmsScope, now: Instant) -> None:
+    """Begin an isolation if one is due. Check or end the current one, or decide that it needs a reset."""
     mine = s.isolation
     if not mine.active and s.config.vms.isolation is not None:
-        _begin(s, s.config.vms.isolation, now)
+        _begin_isolation_if_due(s, s.config.vms.isolation, now)
     if mine.vms is None:
         return
     ending = isinstance(mine.asked, EndIsolation)
-    if not mine.resets and not ending and (why := _why_reset(s, mine.vms, now)):
+    if not mine.resets and not ending and (why := _why_must_reset(s, mine.vms, now)):
         mine.resets = why
-        timeouts.proceed(s)
+        timeouts.choose_timeout_and_announce(s)
         s.out.note(NoteCode.ISOLATION_RESETS, why=why)
     if mine.asked is None:
-        _ask(s, mine.vms, now)
+        _send_isolate_or_end(s, mine.vms, now)
 
 
-def _begin(s: VmsScope, config: IsolationConfig, now: Instant) -> None:
+def _begin_isolation_if_due(s: VmsScope, config: IsolationConfig, now: Instant) -> None:
     mine = s.isolation
     mine.listed = mine.listed or s.instances.known
     if not feeding.starves_for_vms(s, now):
@@ -60,39 +60,43 @@ def _begin(s: VmsScope, config: IsolationConfig, now: Instant) -> None:
         return
     if mine.needed_since is None:
         mine.needed_since = now
-    if now < _begins_at(s, config, mine.needed_since) or reconciler.waiting(s, now) or not _is_possible(s, config):
+    if (
+        now < _isolation_begins_at(s, config, mine.needed_since)
+        or reconciler.is_awaiting_first_quorum(s, now)
+        or not _can_isolate(s, config)
+    ):
         return
-    vms = _record(s)
-    if not _taken(s, vms):
-        inherit(s, vms)
+    vms = _vms_to_isolate(s)
+    if not _why_may_have_run_elsewhere(s, vms):
+        continue_isolation(s, vms)
 
 
-def _begins_at(s: VmsScope, config: IsolationConfig, since: Instant) -> Instant:
+def _isolation_begins_at(s: VmsScope, config: IsolationConfig, since: Instant) -> Instant:
     return Instant(since + max(SUSPEND_MS, s.watchdog.timeout_ms // config.rounds - AHEAD_MS))
 
 
-def _is_possible(s: VmsScope, config: IsolationConfig) -> bool:
+def _can_isolate(s: VmsScope, config: IsolationConfig) -> bool:
     """Return whether this node knows its instances, can isolate them, and does not need its reset."""
     if s.mode is Mode.LEAVING or s.disk.promise.since is not None or s.instances.outdated:
         return False
     if any(each.killed for each in s.instances.vms.values()):
         return False
-    return s.isolation.listed and not timeouts.obstacle(s, config)
+    return s.isolation.listed and not timeouts.why_cannot_isolate(s, config)
 
 
-def _record(s: VmsScope) -> IsolatedVms:
+def _vms_to_isolate(s: VmsScope) -> IsolatedVms:
     """Return the VMs to isolate. While the hypervisor is silent, a user may have started any VM that is placed here."""
     ledger = s.replica.ledger
     found = [] if s.instances.known else [(row.vm, row.generation) for row in ledger.on(s.me)]
     for instance in s.instances.vms.values():
-        if instance.there and not instance.foreign:
-            found.append((instance.vm, _generation(s, instance)))
+        if instance.may_exist and not instance.foreign:
+            found.append((instance.vm, _isolated_generation(s, instance)))
     generations = {vm.uuid: generation for vm, generation in found}
     storages = {storage for vm, _ in found for storage in vm.storages}
     return IsolatedVms(tuple(sorted(generations.items())), tuple(sorted(storages)), s.replica.version.recovery)
 
 
-def _generation(s: VmsScope, instance: Instance) -> int:
+def _isolated_generation(s: VmsScope, instance: Instance) -> int:
     """Return the generation whose end would make the instance's pending writes outdated."""
     row = s.replica.ledger.row_of(instance.vm)
     if row is None:
@@ -114,34 +118,34 @@ def _is_leftover(s: VmsScope, instance: Instance, row: Placed) -> bool:
     return s.instances.known and instance.generation < row.generation  # else a user may have started the VM in its place
 
 
-def _why_reset(s: VmsScope, vms: IsolatedVms, now: Instant) -> str:
+def _why_must_reset(s: VmsScope, vms: IsolatedVms, now: Instant) -> str:
     if s.disk.promise.since is not None:
         return "the master has asked for its VMs"
     if s.mode is Mode.LEAVING:
         return "its daemon is being stopped"
-    return _taken(s, vms) if _knows_rows(s, vms, now) else ""
+    return _why_may_have_run_elsewhere(s, vms) if _has_lease_and_committed_rows(s, vms, now) else ""
 
 
-def _row(s: VmsScope, uuid: str) -> Placed | None:
+def _row_by_uuid(s: VmsScope, uuid: str) -> Placed | None:
     name = s.replica.ledger.names.get(uuid)
     return None if name is None else s.replica.ledger.placements[name]
 
 
-def _knows_rows(s: VmsScope, vms: IsolatedVms, now: Instant) -> bool:
+def _has_lease_and_committed_rows(s: VmsScope, vms: IsolatedVms, now: Instant) -> bool:
     """Return whether this node has a lease, and the rows of these VMs are committed."""
     upto = replication.committed(s)
     if upto < 0 or not admission.may_run_vms(s, now):
         return False
-    rows = (_row(s, uuid) for uuid, _ in vms.generations)
+    rows = (_row_by_uuid(s, uuid) for uuid, _ in vms.generations)
     return all(row is None or replication.is_committed(s, row.vm.name, upto) for row in rows)
 
 
-def _taken(s: VmsScope, vms: IsolatedVms) -> str:
+def _why_may_have_run_elsewhere(s: VmsScope, vms: IsolatedVms) -> str:
     """Return why another instance of one of these VMs may have run, or ''."""
     if vms.generations and (s.replica.trusted or s.replica.version.recovery != vms.recovery):
         return "after a recovery, the ledger cannot show whether its VMs have run elsewhere"
     for uuid, generation in vms.generations:
-        row = _row(s, uuid)
+        row = _row_by_uuid(s, uuid)
         if generation == LEFTOVER:
             continue
         if row is None and generation:
@@ -151,9 +155,9 @@ def _taken(s: VmsScope, vms: IsolatedVms) -> str:
     return ""
 
 
-def _ask(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
+def _send_isolate_or_end(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
     mine = s.isolation
-    may_end = not mine.resets and _knows_rows(s, vms, now) and admission.admitted(s, replication.committed(s))
+    may_end = not mine.resets and _has_lease_and_committed_rows(s, vms, now) and admission.admitted(s, replication.committed(s))
     if may_end and (mine.confirmed or now >= mine.ask_at):
         mine.stage = IsolationStage.UNCONFIRMED
         mine.asked = EndIsolation(s.out.ticket(Owner.ISOLATION), Until(s.group.ring, s.lease.ends or now))
@@ -163,7 +167,7 @@ def _ask(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
         s.out.do(mine.asked)
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of the action in flight."""
     mine = s.isolation
     asked = mine.asked
@@ -182,7 +186,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
     return True
 
 
-def deadline(s: VmsScope) -> Instant | None:
+def next_deadline(s: VmsScope) -> Instant | None:
     """Return when the isolation begins, or is checked again."""
     mine = s.isolation
     config = s.config.vms.isolation
@@ -190,4 +194,4 @@ def deadline(s: VmsScope) -> Instant | None:
         return mine.ask_at
     if config is None or mine.needed_since is None:
         return None
-    return _begins_at(s, config, mine.needed_since)
+    return _isolation_begins_at(s, config, mine.needed_since)

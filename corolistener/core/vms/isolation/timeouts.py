@@ -11,42 +11,42 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.vms.scope import VmsScope
 
 
-def proceed(s: VmsScope) -> None:
+def choose_timeout_and_announce(s: VmsScope) -> None:
     """Choose the timeout, and announce what this node can do."""
     config = s.config.vms.isolation
     if config is None:
         return
-    s.watchdog.wanted_ms = _wanted_ms(s, config)
-    offer = offers.offer(not obstacle(s, config), config.shares, config.addresses, config.unwatched)
+    s.watchdog.wanted_ms = _wanted_timeout_ms(s, config)
+    offer = offers.offer(not why_cannot_isolate(s, config), config.shares, config.addresses, config.unwatched)
     if offer != s.watchdog.offer:
         s.watchdog.offer = offer
         s.out.hello = True
 
 
-def _wanted_ms(s: VmsScope, config: IsolationConfig) -> int:
+def _wanted_timeout_ms(s: VmsScope, config: IsolationConfig) -> int:
     if s.mode is Mode.LEAVING or s.arming.unwatched:
         return 0
     if s.isolation.resets:
         return config.short_ms
-    if s.isolation.active or config.restarting or why_usual(s, config):
+    if s.isolation.active or config.restarting or why_usual_timeout(s, config):
         return config.usual_ms
     return config.short_ms
 
 
-def obstacle(s: VmsScope, config: IsolationConfig) -> str:
+def why_cannot_isolate(s: VmsScope, config: IsolationConfig) -> str:
     """Return why this node could not isolate all its VMs, or ''."""
     if config.obstacle:
         return config.obstacle
     shares = set(dict(config.shares))
     placed = (row.vm for row in s.replica.ledger.on(s.me) if row.on)
-    present = (each.vm for each in s.instances.vms.values() if each.there and not each.foreign)
+    present = (each.vm for each in s.instances.vms.values() if each.may_exist and not each.foreign)
     outside = [vm.name for vm in (*placed, *present) if not vm.storages or not mirrors.shares_of(vm) <= shares]
     return f"{min(outside)} has a storage that cannot be blocked" if outside else ""
 
 
-def why_usual(s: VmsScope, config: IsolationConfig) -> str:
+def why_usual_timeout(s: VmsScope, config: IsolationConfig) -> str:
     """Return the lasting reason for which this node keeps the usual timeout, or ''."""
-    if why := obstacle(s, config):
+    if why := why_cannot_isolate(s, config):
         return why
     if not s.has_disk:
         return "without a heartbeat disk, the timeout also limits an outage of the ring"

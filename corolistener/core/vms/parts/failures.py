@@ -67,7 +67,7 @@ class Failures:
 
     # -- operations
 
-    def begin_other(self) -> None:
+    def reset_attempts(self) -> None:
         """Forget the attempts of the last operation."""
         self.attempts = 0
         self.locked = 0
@@ -76,11 +76,11 @@ class Failures:
     def forget_refusals(self) -> None:
         self.refusals = 0
 
-    def succeed(self, now: Instant) -> None:
-        self.begin_other()
+    def record_success(self, now: Instant) -> None:
+        self.reset_attempts()
         self.retry_at = now
 
-    def fail(self, outcome: Outcome, urgent: bool, now: Instant, timing: Timing) -> None:
+    def count_failure(self, outcome: Outcome, urgent: bool, now: Instant, timing: Timing) -> None:
         """Count a failed operation. An `urgent` one is retried with the shortest back-off."""
         self.why = outcome.why or outcome.result.value
         self.attempts += 1
@@ -94,13 +94,13 @@ class Failures:
             pause_ms = timing.pause_ms(1 if urgent else self.attempts - self.locked)
         self.retry_at = Instant(now + pause_ms)
 
-    def refuse(self, why: str, again: bool, now: Instant, timing: Timing) -> None:
+    def count_refused_start(self, why: str, again: bool, now: Instant, timing: Timing) -> None:
         """Count a start that has failed before the hypervisor was asked. `again`: the last operation was a start too."""
         self.attempts = self.attempts + 1 if again else 1
         self.why = why
         self.retry_at = Instant(now + timing.pause_ms(self.attempts))
 
-    def excuse(self, timed_out: bool, counted_most: int, retry_by: Instant) -> None:
+    def blame_start_on_lock(self, timed_out: bool, counted_most: int, retry_by: Instant) -> None:
         """Blame the last start on a lock, and take back its count if `counted_most` such starts are counted already."""
         if timed_out:
             self.locked += 1
@@ -109,22 +109,22 @@ class Failures:
             self.attempts -= 1
         self.retry_at = min(self.retry_at, retry_by)
 
-    def retry(self, at: Instant) -> None:
+    def set_retry_time(self, at: Instant) -> None:
         self.retry_at = at
 
-    def count_mark(self, now: Instant, timing: Timing) -> None:
+    def count_label_write(self, now: Instant, timing: Timing) -> None:
         self.marks += 1
         self.retry_at = Instant(now + timing.pause_ms(self.marks + 1))
 
-    def confirm_mark(self) -> None:
+    def confirm_label_write(self) -> None:
         self.marks = 0
 
     # -- pauses that a failure has caused
 
-    def blame(self, why: str) -> None:
+    def set_reason(self, why: str) -> None:
         self.why = why
 
-    def delay(self, until: Instant) -> None:
+    def delay_next_run(self, until: Instant) -> None:
         self.again_at = until
 
     # -- stops
@@ -133,12 +133,12 @@ class Failures:
         self.stop = Stop.PERHAPS_CRASH if ran else Stop.NO_CRASH
         self.stopped_at = now
 
-    def stop_waiting(self) -> None:
+    def stop_awaiting_cause(self) -> None:
         """Stop waiting for a cause. An assumed crash stays assumed."""
         if self.awaits_cause:
-            self.explain()
+            self.mark_stop_explained()
 
-    def explain(self) -> None:
+    def mark_stop_explained(self) -> None:
         """Forget the last stop, because its cause is known or no longer matters."""
         self.stop = Stop.EXPLAINED
         self.stopped_at = None
@@ -149,10 +149,10 @@ class Failures:
 
     def take_back_crash(self) -> None:
         self.crashes -= 1
-        self.begin_other()
+        self.reset_attempts()
         self.why = ""
 
-    def crash(self, now: Instant, timing: Timing) -> None:
+    def count_crash(self, now: Instant, timing: Timing) -> None:
         """Count a crash. The first restart is immediate; later restarts have a back-off."""
         if not self.crashes or now >= self.crashed_at + CRASHES_MS:
             self.crashes = 0
@@ -164,7 +164,7 @@ class Failures:
         self.retry_at = self.again_at = Instant(now + pause_ms)
         self.attempts = max(self.attempts, 1)
 
-    def take_unlogged(self) -> bool:
+    def pop_unlogged_crash(self) -> bool:
         """Return whether a crash must be logged now."""
         unlogged = self.unlogged
         self.unlogged = False
@@ -177,7 +177,7 @@ class Failures:
 
     def clear(self) -> None:
         """Forget the failures and their back-offs."""
-        self.begin_other()
+        self.reset_attempts()
         self.exhausted = 0
         self.crashes = 0
         self.why = ""

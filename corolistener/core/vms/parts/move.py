@@ -55,26 +55,26 @@ class Move:
 
     # -- the source
 
-    def begin(self, row: Placed, consent: str = "") -> None:
+    def record_attempt(self, row: Placed, consent: str = "") -> None:
         """Record the attempt: a migration of this node's, or its consent to a user's job."""
         self.tried = row.generation, row.to
         self.stuck = ""
         self.consent = consent
-        self.forget_check()
+        self.forget_memory_check()
 
-    def withdraw(self) -> None:
+    def withdraw_attempt(self) -> None:
         """Forget an attempt whose migration did not begin."""
         self.tried = None
 
-    def refuse(self, row: Placed, why: str) -> None:
+    def record_refusal(self, row: Placed, why: str) -> None:
         """Let the move fail, whether it was attempted or not."""
         self.tried = row.generation, row.to
         self.stuck = why
 
-    def fail(self, why: str) -> None:
+    def record_failure(self, why: str) -> None:
         self.stuck = why
 
-    def hand_over(self, tpm_kept: bool = False) -> None:
+    def mark_handed_over(self, tpm_kept: bool = False) -> None:
         self.memory = SourceMemory.HANDED_OVER
         self.tpm_kept = tpm_kept
 
@@ -82,39 +82,39 @@ class Move:
         if self.handed_over:
             self.memory = SourceMemory.PENDING
 
-    def check(self, kept: bool) -> None:
+    def record_memory_check(self, kept: bool) -> None:
         """Record whether the hypervisor has confirmed that the failed migration was not completed."""
         if self.memory is SourceMemory.PENDING:
             self.memory = SourceMemory.KEPT if kept else SourceMemory.SENT
 
-    def forget_check(self) -> None:
+    def forget_memory_check(self) -> None:
         if self.memory in (SourceMemory.KEPT, SourceMemory.SENT):
             self.memory = SourceMemory.PENDING
 
-    def outdate(self) -> None:
+    def mark_memory_outdated(self) -> None:
         self.memory = SourceMemory.OUTDATED
 
-    def end(self) -> None:
+    def forget_attempt(self) -> None:
         """Forget the attempt, because the ledger has ended its move."""
         self.tried = None
         self.consent = ""
         self.unmoved = self.stuck
         self.stuck = ""
-        self.forget_check()
+        self.forget_memory_check()
 
-    def forget_unmoved(self) -> None:
+    def forget_last_failure(self) -> None:
         self.unmoved = ""
 
     # -- the target
 
-    def arrive(self) -> None:
+    def begin_arrival(self) -> None:
         self.arrival = ArrivalStage.WATCHED
 
-    def leave_to_user(self) -> None:
+    def mark_arrival_by_user(self) -> None:
         if self.arrival is ArrivalStage.WATCHED:
             self.arrival = ArrivalStage.BY_USER
 
-    def lose_sight(self) -> None:
+    def mark_arrival_unwatched(self) -> None:
         if self.arriving:
             self.arrival = ArrivalStage.UNWATCHED
 
@@ -122,21 +122,21 @@ class Move:
         if self.arriving:
             self.arrival = ArrivalStage.NONE
 
-    def run(self) -> None:
+    def mark_has_run(self) -> None:
         self.arrival = ArrivalStage.HAS_RUN
 
     # -- both
 
-    def doom(self, destroy_at: Instant) -> Instant:
+    def schedule_destroy(self, destroy_at: Instant) -> Instant:
         """Return when the instance must be destroyed. The first call decides."""
         self.destroy_at = self.destroy_at or destroy_at
         return self.destroy_at
 
-    def spare(self) -> None:
+    def cancel_destroy(self) -> None:
         self.destroy_at = None
         if self.memory is SourceMemory.OUTDATED:
             self.memory = SourceMemory.PENDING
 
-    def gone(self) -> None:
+    def on_instance_gone(self) -> None:
         self.arrival = ArrivalStage.NONE
-        self.forget_check()
+        self.forget_memory_check()

@@ -36,55 +36,55 @@ class PauseState:
 
     # -- operations and requests
 
-    def suspend(self) -> None:
+    def mark_as_ours(self) -> None:
         self.ours = True
 
-    def may_run(self) -> None:
+    def clear_from_birth(self) -> None:
         self.from_birth = False
 
-    def resumed(self) -> None:
+    def on_resumed(self) -> None:
         self.cause = Pause.OTHER
         self.unseen = True
 
-    def marked(self) -> None:
+    def on_label_written(self) -> None:
         self.labelled = self.cause is Pause.USER
 
-    def wake(self) -> None:
+    def request_wakeup(self) -> None:
         self.woken = True
         if self.cause is Pause.USER:
             self.cause = Pause.CALL
 
-    def forget_waking(self) -> None:
+    def cancel_wakeup(self) -> None:
         self.woken = False
 
     # -- reports of the hypervisor
 
-    def appear(self) -> None:
+    def mark_from_birth(self) -> None:
         self.from_birth = True
 
-    def report(self, labelled: bool) -> None:
+    def on_report(self, labelled: bool) -> None:
         self.labelled = labelled
         self.unseen = False
 
-    def runs(self, asleep: bool, suspending: bool) -> None:
+    def on_seen_running(self, asleep: bool, suspending: bool) -> None:
         self.cause = Pause.ASLEEP if asleep else Pause.OTHER
         self.woken = False
         self.ours = suspending
         self.from_birth = False
 
-    def attribute(self, cause: Pause) -> None:
+    def set_cause(self, cause: Pause) -> None:
         self.cause = cause
 
-    def announce(self, unlogged: bool) -> None:
+    def set_unlogged(self, unlogged: bool) -> None:
         self.unlogged = unlogged
 
-    def take_unlogged(self) -> bool:
+    def pop_unlogged_pause(self) -> bool:
         """Return whether a pause must be logged now."""
         unlogged = self.unlogged
         self.unlogged = False
         return unlogged
 
-    def gone(self) -> None:
+    def on_instance_gone(self) -> None:
         """Forget the pause of an instance that no longer exists."""
         self.cause = Pause.OTHER
         self.labelled = False
@@ -92,7 +92,7 @@ class PauseState:
         self.woken = False
         self.unseen = False
         self.from_birth = False
-        self.recover()
+        self.clear_troubles()
 
     # -- pauses that a failure has caused
 
@@ -102,13 +102,13 @@ class PauseState:
         self.troubles += 1
         self.troubled_at = now
 
-    def recount(self, troubles: int) -> None:
+    def set_trouble_count(self, troubles: int) -> None:
         self.troubles = troubles
 
-    def ask_elsewhere(self, generation: int) -> None:
+    def ask_for_other_node(self, generation: int) -> None:
         """Ask for another node in this generation; 0 withdraws that."""
         self.elsewhere = generation
 
-    def recover(self) -> None:
+    def clear_troubles(self) -> None:
         self.troubles = 0
         self.elsewhere = 0

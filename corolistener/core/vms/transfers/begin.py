@@ -14,7 +14,7 @@ THROTTLE = (50, 25)
 """The steps of the throttle, in percent. Each takes two rounds, so a hopeless guest would suffer for long under small steps."""
 
 
-def migration(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, until: Until) -> MigrateVm:
+def build_migrate_action(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, until: Until) -> MigrateVm:
     """Return the action that begins the migration of this move."""
     config, vm = s.config.vms.migration, instance.vm
     return MigrateVm(
@@ -23,15 +23,15 @@ def migration(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, unti
         watched=config.watched,
         throttle=THROTTLE if config.watched and config.throttles else (),
         bandwidth_mib=config.bandwidth_mib,
-        via=address(s, row) or "",
-        copy=standing.migrating_copy(row),
+        via=migration_address(s, row) or "",
+        copy=standing.migration_copy_checksum(row),
         keeps_pause=not paused.obstacle(row.vm, config.latched),
         pressed=instance.pressed,
-        may_omit_latch=arrivals.target_can_wait(s, row),
+        may_omit_latch=arrivals.can_target_await_source(s, row),
     )
 
 
-def address(s: VmsScope, row: Placed) -> str | None:
+def migration_address(s: VmsScope, row: Placed) -> str | None:
     """Return the target's address in the migration network; '' to use the ring's network; None if it lacks an address."""
     peer = s.group.peers.get(row.to)
     if not s.config.vms.migration.network or peer is None:

@@ -23,62 +23,62 @@ HUNG_MS = 30_000
 """If a move has not ended this long after an abort or a failure, requests stop waiting for it."""
 
 
-def proceed(s: VmsScope, now: Instant) -> list[Instant]:
+def watch_migrations(s: VmsScope, now: Instant) -> list[Instant]:
     """Watch the migrations from this node. Return when to look again."""
     if not s.config.vms.migration.watched or s.mode in (Mode.LEFT, Mode.BROKEN):
         return []
     due: list[Instant] = []
-    for instance in map(s.instances.vms.__getitem__, s.instances.unsettled()):
+    for instance in map(s.instances.vms.__getitem__, s.instances.names_to_examine()):
         if instance.transfer is not None or instance.sending:
             row = s.replica.ledger.row_of(instance.vm)
             leaves = row is not None and row.node == s.me and row.to and row.live
-            emigration.note_commit(s, row)
-            due += _watch(s, instance, row if leaves else None, now)
-            due += emigration.deadline(s, instance)
+            emigration.track_mark_commit(s, row)
+            due += _watch_migration(s, instance, row if leaves else None, now)
+            due += emigration.abort_deadlines(s, instance)
     return due
 
 
-def _watch(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> list[Instant]:
+def _watch_migration(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> list[Instant]:
     """Watch one migration. `row` is None unless the VM moves live from this node."""
-    before, transfer = instance.transfer, _current(instance, row, now)
-    if transfer is None and emigration.why_unsafe(s, instance, now):
+    before, transfer = instance.transfer, _current_transfer(instance, row, now)
+    if transfer is None and emigration.why_must_abort(s, instance, now):
         transfer = before or Transfer((instance.generation, NO_NODE), None, Progress(now, now), now)
     if transfer is not before:
         instance.transfer = transfer
         s.instances.turn += 1
     if transfer is None:
         return []
-    if instance.sending and (why := _unwanted(s, instance, row, now)):
-        _abort(s, instance, transfer, why, now)
+    if instance.sending and (why := _why_must_abort(s, instance, row, now)):
+        _request_abort(s, instance, transfer, why, now)
     if instance.move.stuck and transfer.ending_at is None:
         transfer.ending_at = now
-    _report(s, instance, transfer, now)
+    _report_slow_or_hung(s, instance, transfer, now)
     if instance.sending and s.instances.known and transfer.ticket is None and now >= transfer.next_at:
-        _steer(s, instance, transfer)
+        _send_steer_action(s, instance, transfer)
     ending = [] if transfer.ending_at is None else [Instant(transfer.ending_at + HUNG_MS)]
     return [transfer.next_at, Instant(transfer.progress.moved_at + SLOW_MS), *ending]
 
 
-def _unwanted(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> str:
+def _why_must_abort(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> str:
     """Return why the migration must end whatever its progress, or ''."""
     if row is not None and moves.cancelled(row):
         return moves.cancelled(row)
-    if why := emigration.why_unsafe(s, instance, now):
+    if why := emigration.why_must_abort(s, instance, now):
         return why
     if instance.move.stuck:
         return instance.move.stuck  # the job has outlived our connection to the hypervisor
-    if departure.out_of_time(s, now):
+    if departure.is_migration_time_over(s, now):
         return "its node leaves, and the guest needs the remaining time to shut down"
     if row is None:
         return ""
     if moves.job_of(row) and not presence.here(s, row.to):
         return f"the daemon of {presence.called(s, row.to)} is away"
-    return mirrored.why_parted(s, row)
+    return mirrored.why_target_lost_mirror(s, row)
 
 
-def _current(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:
+def _current_transfer(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:
     """Return the record of the migration that is running, or whose move has not ended. A job without a move gets none."""
-    if instance.migrating and user_moves.is_over(instance, row):
+    if instance.migrating and user_moves.has_job_ended_here(instance, row):
         return None
     transfer, move = instance.transfer, None if row is None else (row.generation, row.to)
     attempt = instance.ticket if instance.operation is Operation.MIGRATE else None
@@ -87,13 +87,13 @@ def _current(instance: Instance, row: Placed | None, now: Instant) -> Transfer |
     return transfer if transfer is not None and (instance.sending or transfer.move == move) else None
 
 
-def _abort(s: VmsScope, instance: Instance, transfer: Transfer, why: str, now: Instant) -> None:
+def _request_abort(s: VmsScope, instance: Instance, transfer: Transfer, why: str, now: Instant) -> None:
     if not transfer.why:
         transfer.why, transfer.next_at, transfer.ending_at = why, now, now
         s.out.note(NoteCode.VM_MIGRATION_ABORTED, vm=instance.vm.name, to=transfer.move[1], why=why)
 
 
-def _report(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -> None:
+def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -> None:
     """Report a slow or hung migration. It stays slow until its move ends, so that it causes few inventories."""
     to, progress = transfer.move[1], transfer.progress
     if instance.state is None or transfer.lag == moves.HUNG:
@@ -110,19 +110,19 @@ def _report(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -
     s.out.note(NoteCode.VM_MIGRATION_SLOW, vm=instance.vm.name, to=to, why=transfer.note)
 
 
-def _steer(s: VmsScope, instance: Instance, transfer: Transfer) -> None:
+def _send_steer_action(s: VmsScope, instance: Instance, transfer: Transfer) -> None:
     """Ask for the counters. An abort is repeated, because the hypervisor ignores it before the job has begun."""
     transfer.ticket = s.out.ticket(Owner.TRANSFERS)
-    downtime_ms = s.config.vms.migration.downtime_ms if transfer.progress.diverges and _is_ours(s, instance) else 0
+    downtime_ms = s.config.vms.migration.downtime_ms if transfer.progress.diverges and _is_cluster_migration(s, instance) else 0
     s.out.do(SteerMigration(transfer.ticket, instance.vm.name, instance.vm.uuid, bool(transfer.why), downtime_ms))
 
 
-def _is_ours(s: VmsScope, instance: Instance) -> bool:
+def _is_cluster_migration(s: VmsScope, instance: Instance) -> bool:
     """The settings apply only to the cluster's migrations. A user decides how long their own takes, and its downtime."""
     return not moves.job_of(s.replica.ledger.row_of(instance.vm))
 
 
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_steer_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Judge a migration after an attempt to read its counters.
 
     A timer alone never gives a migration up, because the daemon may have been too slow to see the progress.
@@ -135,9 +135,9 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
             transfer.progress.moved_at = now
         if outcome.counters is not None:
             transfer.progress.take(outcome.counters, now)
-        timeout_ms = s.config.vms.migration.timeout_ms if _is_ours(s, instance) else 0
+        timeout_ms = s.config.vms.migration.timeout_ms if _is_cluster_migration(s, instance) else 0
         if timeout_ms and instance.sending and (why := transfer.progress.hopeless(timeout_ms, instance.vm.memory_kib, now)):
             if not transfer.why:
                 transfer.diverged = not transfer.progress.has_stalled(timeout_ms, instance.vm.memory_kib, now)
-            _abort(s, instance, transfer, why, now)
+            _request_abort(s, instance, transfer, why, now)
     return True

@@ -8,7 +8,7 @@ from corolistener.core.vms.watchdog import dangers
 from corolistener.core.vms.watchdog_state import Closing
 
 
-def disarm(s: VmsScope) -> bool:
+def disarm_before_farewell(s: VmsScope) -> bool:
     """Disarm the watchdog before `Farewell` is sent. Return True if nothing is left to do.
 
     Normally the node first announces that it has no watchdog, and waits until the ledger has committed that announcement.
@@ -24,23 +24,23 @@ def disarm(s: VmsScope) -> bool:
     if not s.watchdog.timeout_ms or s.watchdog.closed or (s.replica.open and member_reports.incoming(s, s.me)):
         return True
     if s.arming.unwatched or (s.replica.blank and s.instances.any and not s.lease.ever_held):
-        _close(s)  # no other node relies on it: this node has stood down, or no ledger contains its VMs
+        _close_device(s)  # no other node relies on it: this node has stood down, or no ledger contains its VMs
         return True
-    if (_unheard(s) or _leaves_vms_behind(s)) and dangers.suspended(s) and not s.instances.any:
+    if (_cannot_record_announcement(s) or _leaves_vms_behind(s)) and dangers.is_no_vm_running(s) and not s.instances.any:
         # Without quorum, the ledger cannot record the disarming. No VM is here, so it is safe to disarm anyway. Otherwise the
         # watchdog would reset the node during its shutdown.
-        _close(s)
+        _close_device(s)
         return True
     if not s.watchdog.declared_off:
         s.watchdog.closing = Closing.ANNOUNCED
         s.out.hello = True
     elif admission.known(s, replication.committed(s)):
-        _close(s)
+        _close_device(s)
         return True
     return not s.quorate or replication.stranded(s)
 
 
-def _close(s: VmsScope) -> None:
+def _close_device(s: VmsScope) -> None:
     if s.watchdog.closing is Closing.ANNOUNCED:
         s.watchdog.closing = Closing.CLOSED
     else:
@@ -54,6 +54,6 @@ def _leaves_vms_behind(s: VmsScope) -> bool:
     return s.departure.host_stops and any(row.on for row in s.replica.ledger.on(s.me))
 
 
-def _unheard(s: VmsScope) -> bool:
+def _cannot_record_announcement(s: VmsScope) -> bool:
     """Return True if the members are too few to record an announcement."""
     return bool(s.quorum.needed) and (not s.quorum.holds(s.group.present) or replication.stranded(s))

@@ -11,7 +11,7 @@ from corolistener.core.vms.watchdog import retiming
 from corolistener.core.vms.watchdog_state import DeviceState
 
 
-def armed(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
+def record_timeout(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
     """Record the watchdog's timeout (0 if there is no watchdog). If the timeout has changed, announce it in a new Hello."""
     dog = s.watchdog
     if timeout_ms != dog.timeout_ms:
@@ -22,7 +22,7 @@ def armed(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
     dog.private = fresh
 
 
-def switch(s: VmsScope) -> None:
+def stop_or_arm_as_needed(s: VmsScope) -> None:
     """Stop the watchdog while this node is idle, and arm it again when the node has work. Both need no message.
 
     The proof `watchdog` stays true, because the node begins no work until the device is `ARMED`. If the device cannot be
@@ -35,24 +35,24 @@ def switch(s: VmsScope) -> None:
         return
     if dog.switching is not None or dog.closed:
         return
-    if dog.resting and _relied_on(s):
-        _begin(s, DeviceState.ARMING)
-    elif not dog.resting and _may_rest(s) and not _relied_on(s):
-        _begin(s, DeviceState.STOPPING)
+    if dog.resting and _is_relied_on(s):
+        _begin_switch(s, DeviceState.ARMING)
+    elif not dog.resting and _may_stop_device(s) and not _is_relied_on(s):
+        _begin_switch(s, DeviceState.STOPPING)
 
 
-def _begin(s: VmsScope, state: DeviceState) -> None:
+def _begin_switch(s: VmsScope, state: DeviceState) -> None:
     s.watchdog.device = state
     s.watchdog.switching = s.out.ticket(Owner.WATCHDOG)
     s.out.do(SwitchWatchdog(s.watchdog.switching, state is DeviceState.ARMING))
 
 
-def _may_rest(s: VmsScope) -> bool:
+def _may_stop_device(s: VmsScope) -> bool:
     known = s.instances.known or not s.config.vms.hypervisor
     return (s.mode is Mode.RUNNING and known) or s.config.xapi is not None or s.arming.unwatched
 
 
-def switched(s: VmsScope, outcome: Outcome) -> None:
+def on_switch_finished(s: VmsScope, outcome: Outcome) -> None:
     """Record the outcome of a stop or an arming."""
     dog = s.watchdog
     dog.switching = None
@@ -65,16 +65,16 @@ def switched(s: VmsScope, outcome: Outcome) -> None:
             dog.device = DeviceState.ARMED
         case DeviceState.ARMING, Result.FAILED:
             dog.device = DeviceState.LOST
-            armed(s, 0)
+            record_timeout(s, 0)
         case _:
             dog.device = DeviceState.UNKNOWN
 
 
-def _relied_on(s: VmsScope) -> bool:
+def _is_relied_on(s: VmsScope) -> bool:
     """Return True if this node has, or may have, a VM or a duty that other nodes would take over after its loss."""
     if s.config.xapi is not None:
         return s.guard.armed  # otherwise the node announces no watchdog
-    if s.isolation.active or retiming.retimes(s):
+    if s.isolation.active or retiming.needs_new_timeout(s):
         return True  # only an armed device can be given a timeout
     if s.drill.node == s.me and not s.arming.unwatched:
         return True
@@ -82,13 +82,13 @@ def _relied_on(s: VmsScope) -> bool:
     return not s.arming.unwatched and (duty or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)
 
 
-def reliable(s: VmsScope) -> bool:
+def may_announce_watchdog(s: VmsScope) -> bool:
     """Return True if this node may announce its watchdog: it runs, or the node is idle, or has no watchdog."""
     dog = s.watchdog
-    return dog.switching is None and not (dog.timeout_ms and dog.resting and _relied_on(s))
+    return dog.switching is None and not (dog.timeout_ms and dog.resting and _is_relied_on(s))
 
 
-def holds_back(s: VmsScope) -> bool:
+def must_hold_work_back(s: VmsScope) -> bool:
     """Return True if this node must begin no work, because the other nodes rely on a watchdog that may be stopped.
 
     An isolated node has a longer timeout than they know.
@@ -100,6 +100,6 @@ def _may_be_stopped(s: VmsScope) -> bool:
     return s.watchdog.resting and not s.arming.unwatched
 
 
-def hides_instances(s: VmsScope) -> bool:
+def must_hide_instances(s: VmsScope) -> bool:
     """Return True if this node must not report its instances yet. The master would adopt them, and rely on the watchdog."""
     return _may_be_stopped(s) and s.instances.any

@@ -13,7 +13,7 @@ from corolistener.core.vms.watchdog.needs import Feed, HostFacts, Idle, Starve
 from corolistener.ids import Instant, Ticket
 
 
-def facts(s: VmsScope, now: Instant) -> HostFacts:
+def gather_host_facts(s: VmsScope, now: Instant) -> HostFacts:
     """Gather the facts for the table."""
     leased = _leased_until(s, now) is not None
     return HostFacts(
@@ -23,13 +23,13 @@ def facts(s: VmsScope, now: Instant) -> HostFacts:
         isolation_resets=bool(s.isolation.resets),
         disarmed=s.arming.unwatched,
         xapi_fences=s.guard.starves(leased),
-        founding=dangers.founding(s),
-        service_overruns=dangers.service_overruns(s, now),
-        poison_overdue=poison.overdue(s, now),
+        founding=dangers.is_founding_node(s),
+        service_overruns=dangers.may_service_outrun_lease(s, now),
+        poison_overdue=poison.is_promise_overdue(s, now),
         leased=leased,
         holds=s.hold.covers(now),
-        guards_vms=dangers.guards_vms(s),
-        harmless=dangers.harmless(s, now),
+        guards_vms=dangers.may_lose_vms_by_timeout(s),
+        harmless=dangers.are_vms_harmless(s, now),
     )
 
 
@@ -37,30 +37,30 @@ def _leased_until(s: VmsScope, now: Instant) -> Until | None:
     if s.lease.ends is None or not admission.may_run_vms(s, now):
         return None
     admitted = not s.instances.unadmitted or s.standing.volunteered
-    if s.guard.bound or admitted or dangers.all_exempt(s, now):
+    if s.guard.bound or admitted or dangers.are_all_suspended_or_exempt(s, now):
         return Until(s.group.ring, s.lease.ends)
     return None
 
 
-def feed(s: VmsScope, now: Instant) -> None:
+def feed_or_starve(s: VmsScope, now: Instant) -> None:
     """Ask the table if a feed is due, and act on its answer."""
     dog = s.watchdog
     if len(s.group.ring_nodes) > 1:
         dog.private = False
-    retiming.announce(s)
+    retiming.announce_coming_timeout(s)
     if not dog.timeout_ms or now < dog.feed_at or dog.feeding is not None:
         return
-    need = needs.of(facts(s, now))
+    need = needs.watchdog_need(gather_host_facts(s, now))
     if isinstance(need, Idle) or need is Starve.DRILL:
         return  # a drill announces its reset itself, and must measure the timeout as it is
     dog.feed_at = Instant(now + s.config.timing.feed_ms(dog.timeout_ms))
     until = _leased_until(s, now)
     if isinstance(need, Feed):
-        _send_feed(s, until, retiming.new_ms(s, leased=until is not None))
-    elif short_ms := retiming.sooner_ms(s, now):
+        _send_feed(s, until, retiming.timeout_to_set_ms(s, leased=until is not None))
+    elif short_ms := retiming.early_reset_timeout_ms(s, now):
         _send_feed(s, until, short_ms)
     else:
-        _starve(s, now)
+        _record_starving(s, now)
 
 
 def _send_feed(s: VmsScope, until: Until | None, timeout_ms: int) -> None:
@@ -70,34 +70,34 @@ def _send_feed(s: VmsScope, until: Until | None, timeout_ms: int) -> None:
     s.out.do(FeedWatchdog(s.watchdog.feeding, until, timeout_ms))
 
 
-def _starve(s: VmsScope, now: Instant) -> None:
+def _record_starving(s: VmsScope, now: Instant) -> None:
     dog = s.watchdog
     if dog.starving is None:
         dog.starving = now
-    if now >= dog.starving + unannounced_ms(s):
+    if now >= dog.starving + silent_starving_ms(s):
         s.tell("starving", NoteCode.STARVING, timeout_ms=dog.timeout_ms)
 
 
-def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record that an action of the watchdog has finished. A failed feed is not retried, because the next feed follows soon."""
     dog = s.watchdog
     if outcome.result is Result.DONE:
         dog.fed_at = now
     if ticket == dog.switching:
-        device.switched(s, outcome)
+        device.on_switch_finished(s, outcome)
         return outcome.result is Result.DONE
     dog.feeding = None
     if told := dict(outcome.facts):
-        retiming.retimed(s, int(told["timeout_ms"]), int(told["asked_ms"]))
+        retiming.on_timeout_set(s, int(told["timeout_ms"]), int(told["asked_ms"]))
     return True
 
 
 def starves_for_vms(s: VmsScope, now: Instant) -> bool:
     """Return True if an armed watchdog will reset this node, unless its VMs become harmless."""
-    return not s.watchdog.stopped and needs.starves_for_vms(facts(s, now))
+    return not s.watchdog.stopped and needs.starves_for_vms(gather_host_facts(s, now))
 
 
-def unannounced_ms(s: VmsScope) -> int:
+def silent_starving_ms(s: VmsScope) -> int:
     """Return how long the watchdog starves before the log and `status` announce the reset."""
     grace_ms = s.config.timing.grace_ms
     if _expects_isolation(s):

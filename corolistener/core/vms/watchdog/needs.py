@@ -1,7 +1,7 @@
 """Is the watchdog idle, fed or starved, and why? The decision and `status` ask this table (watchdog.md#feed-or-starve).
 
 The invariant: when the deadline of the other nodes is over, this host runs and writes nothing that they may take.
-The rooms keep the facts, and `feeding.facts` gathers them. The first match decides.
+The rooms keep the facts, and `feeding.gather_host_facts` gathers them. The first match decides.
 The values of the enums are keys of `status`.
 """
 
@@ -74,13 +74,13 @@ class HostFacts:
     harmless: bool
 
 
-def of(host: HostFacts) -> WatchdogNeed:
+def watchdog_need(host: HostFacts) -> WatchdogNeed:
     """Return what the watchdog needs."""
     if not host.present:
         return Idle.ABSENT
     if host.closed:
         return Idle.CLOSED
-    return _on_host(host) or _on_vms(host)
+    return _need_by_host_state(host) or _need_by_vm_state(host)
 
 
 def starves_for_vms(host: HostFacts) -> bool:
@@ -93,10 +93,10 @@ def starves_for_vms(host: HostFacts) -> bool:
         service_overruns=False,
         poison_overdue=False,
     )
-    return of(only_vms) is Starve.VMS
+    return watchdog_need(only_vms) is Starve.VMS
 
 
-def _on_host(host: HostFacts) -> Feed | Starve | None:
+def _need_by_host_state(host: HostFacts) -> Feed | Starve | None:
     if host.drilled:
         return Starve.DRILL
     if host.isolation_resets:
@@ -114,7 +114,7 @@ def _on_host(host: HostFacts) -> Feed | Starve | None:
     return None
 
 
-def _on_vms(host: HostFacts) -> Feed | Starve:
+def _need_by_vm_state(host: HostFacts) -> Feed | Starve:
     if host.leased:
         return Feed.LEASE
     if host.holds:

@@ -9,10 +9,11 @@ from corolistener.ids import Instant
 STATES = {needs.Idle: "idle", needs.Feed: "feed", needs.Starve: "starve"}
 
 
-def watchdog_of(s: VmsScope, now: Instant) -> Watchdog:
-    """A stopped device ignores feeds and resets nothing, whatever the table says."""
+def watchdog_status(s: VmsScope, now: Instant) -> Watchdog:
+    """Return whether the watchdog is idle, fed or starved, and why. A stopped device ignores feeds and resets nothing, whatever
+    the table says."""
     device = s.watchdog.device
     if device is DeviceState.STOPPED:
         return {"state": "idle", "why": "stopped", "device": device.value}
-    need = needs.of(feeding.facts(s, now))
+    need = needs.watchdog_need(feeding.gather_host_facts(s, now))
     return {"state": STATES[type(need)], "why": need.value, "device": device.value}

@@ -8,7 +8,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.vms.scope import VmsScope
 
 
-def waive(s: VmsScope) -> None:
+def advance_waiver(s: VmsScope) -> None:
     """Withdraw the watchdog as a proof while this node accepts no timeout about itself (safety rule 43).
 
     The settings of the other nodes may differ, or change while this node is cut off. So only this node's row binds them. Each
@@ -26,7 +26,7 @@ def waive(s: VmsScope) -> None:
         s.out.hello = True
 
 
-def recalled(s: VmsScope) -> None:
+def restore_waiver_step(s: VmsScope) -> None:
     """Continue at the step of the waiver that the former process has stored."""
     row = s.replica.ledger.known.get(s.me)
     if row is not None and not s.replica.doubt and s.config.xapi is None:
