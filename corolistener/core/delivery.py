@@ -162,7 +162,9 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             if (said := inventory.resolve_message(s, sender, message)) is not None:
                 inventory.on_member_inventory(s, sender, said)
                 s.group.inventoried(sender, said)
-                s.planning.reported(sender, message.inventory.by_name if isinstance(message, InventoryChange) else None)
+                s.planning.mark_report_unread(
+                    sender, message.inventory.by_name if isinstance(message, InventoryChange) else None
+                )
         case Definition() | Definitions():
             for key in s.definitions.delivered(message, sender == s.me, s.out):
                 s.instances.on_definition_replicated(key)
@@ -221,13 +223,13 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
             if replication.append_delivered(s, sender, message):
                 arrivals.track_new_incoming_moves(s, moving)
                 resignation.appended(s, message.rows)
-                s.planning.forget(message.rows.forgotten)
-                relocation.settle_alarm(s, message.rows, before)
+                s.planning.forget_vms(message.rows.forgotten)
+                relocation.log_and_clear_alarm(s, message.rows, before)
                 s.pace.count_news(adopted.rows_of_adoptions(message.rows), now)
         case Confirm():
             proofs.confirmed(s, message, now)
         case Alarm():
-            relocation.alarmed(s, message)
+            relocation.on_alarm_delivered(s, message)
         case OpenLedger():
             witnesses.ordered(s, message)
         case Recover():

@@ -252,7 +252,7 @@ class Core(Questions):
         replication.recalled(s, event)
         view_changes.recalled(s)
         service_limits.recalled(s)
-        disarming.recalled(s)
+        disarming.restore_stage_from_ledger(s)
         waiving.restore_waiver_step(s)
         permit.recalled(s)
 

@@ -101,7 +101,7 @@ def _xapi(s: State, now: Instant) -> Deadlines:
 
 def _arming(s: State, now: Instant) -> Deadlines:
     """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
-    disarming.proceed(s, now)
+    disarming.follow_arming_order(s, now)
     waiving.advance_waiver(s)
     timeouts.choose_timeout_and_announce(s)
     permit.announce(s)
@@ -267,9 +267,9 @@ def _recovery(s: State, now: Instant) -> Deadlines:
         rows = rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
         return rows or upkeeping.next_rows(s)
 
-    relocation.decide(s, now, asked, partial(tolerance.kept, s))
+    relocation.propose_next_change(s, now, asked, partial(tolerance.kept, s))
     resignation.proceed(s)
-    return (*migration.due(s), *voluntary.due(s), *s.requests.held.values()) if s.role.acting else ()
+    return (*migration.recheck_times(s), *voluntary.recheck_times(s), *s.requests.held.values()) if s.role.acting else ()
 
 
 def _disk(s: State, now: Instant) -> Deadlines:

@@ -14,7 +14,7 @@ WORK = (
     (reconciler, "_reconcile_instance"),
     (inventory, "_build_report"),
     (inventory, "send_whole_or_change"),
-    (adoption, "_read"),
+    (adoption, "_apply_instance_report"),
     (planner, "plan"),
 )
 
@@ -33,7 +33,7 @@ def test_the_work_for_a_lost_vm_does_not_depend_on_the_vms_that_stay_or_find_no_
         "_reconcile_instance": 40 * each,
         "_build_report": 20 * each,
         "send_whole_or_change": 2 * placed,
-        "_read": 5 * each,
+        "_apply_instance_report": 5 * each,
         "plan": 3,
     }
     assert {name: counts[name] for name in most if not 0 < counts[name] <= most[name]} == {}

@@ -14,7 +14,7 @@ WORK = (
     (reconciler, "_reconcile_instance"),
     (rogues, "_update_foreign_flag"),
     (inventory, "_build_report"),
-    (adoption, "_read"),
+    (adoption, "_apply_instance_report"),
 )
 """The pass, and the functions that a pass or an event calls once for each VM."""
 

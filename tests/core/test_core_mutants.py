@@ -83,11 +83,11 @@ def test_a_row_that_changes_in_this_pass_is_thawed_in_the_next_one() -> None:
     for peer in s.group.peers:
         s.group.peers[peer] = replace(s.group.peers[peer], inventory=replace(s.group.peers[peer].inventory, complete=True))
     draft, changed = adoption.Draft(s), replace(frozen, vm=replace(A, cpus=2))
-    draft.place(changed)
-    adoption._thaw(draft)
+    draft.put_row(changed)
+    adoption._thaw_resolved_vms(draft)
     assert draft.placed == {A.name: changed}
     draft = adoption.Draft(s)
-    adoption._thaw(draft)
+    adoption._thaw_resolved_vms(draft)
     assert draft.placed == {A.name: ROW}
 
 

@@ -35,7 +35,7 @@ def test_a_moving_vm_does_not_follow_its_user_before_its_nodes_were_asked_again(
     s.group.peers[ME] = replace(s.group.peers[ME], capacity=ROOM)
     reporting(s, me=Inventory((HERE,)), other=Inventory())
     draft = adoption.Draft(s)
-    adoption._thaw(draft)
+    adoption._thaw_resolved_vms(draft)
     assert draft.placed == {A.name: replace(moving, asked=True)}
 
 
@@ -46,7 +46,7 @@ def test_a_vm_that_does_not_move_follows_its_user_if_it_fits_there(room: Capacit
     s.group.peers[ME] = replace(s.group.peers[ME], capacity=room)
     reporting(s, me=Inventory((HERE,)), other=Inventory())
     draft = adoption.Draft(s)
-    adoption._thaw(draft)
+    adoption._thaw_resolved_vms(draft)
     if room is None:
         assert not draft.placed
     else:
@@ -55,7 +55,7 @@ def test_a_vm_that_does_not_move_follows_its_user_if_it_fits_there(room: Capacit
 
 def test_each_move_confirms_its_own_end() -> None:
     s = acting(ROW).state
-    assert not migration.move(s, replace(ROW, asked=True), OTHER, live=True).asked
+    assert not migration.begin_move(s, replace(ROW, asked=True), OTHER, live=True).asked
 
 
 def test_only_the_old_node_changes_the_policy_of_a_moving_vm() -> None:
@@ -63,13 +63,16 @@ def test_only_the_old_node_changes_the_policy_of_a_moving_vm() -> None:
     and forth forever."""
     moving = replace(ROW, node=ME, to=OTHER)
     report = Report(replace(A, cpus=7, definition="d"), VmState.RUNNING)
-    assert adoption._reported(moving, OTHER, report, begins=True) == moving
-    assert adoption._reported(moving, ME, report, begins=True).vm.cpus == 7
+    assert adoption._row_updated_from_report(moving, OTHER, report, begins=True) == moving
+    assert adoption._row_updated_from_report(moving, ME, report, begins=True).vm.cpus == 7
 
 
 def test_a_member_that_does_not_know_an_addition_does_not_erase_it() -> None:
     row = replace(ROW, vm=replace(A, later=OF_VM.decode((("preferred", "[2]"),))))
-    assert adoption._reported(row, ME, Report(replace(A, cpus=7), VmState.RUNNING), begins=True).vm.later == row.vm.later
+    assert (
+        adoption._row_updated_from_report(row, ME, Report(replace(A, cpus=7), VmState.RUNNING), begins=True).vm.later
+        == row.vm.later
+    )
 
 
 def test_a_member_without_a_hypervisor_has_no_instances_unless_the_ledger_has_some_there() -> None:

@@ -83,7 +83,7 @@ def test_a_kill_that_keeps_failing_is_reported(tell: Tell) -> None:
     ("where", "name", "instead", "finding"),
     [
         (possible_holders, "stopped_at", lambda *_: None, "the service is not started"),
-        (relocation, "_relocate", lambda *_: {}, r"v\d is not started"),
+        (relocation, "_relocate_lost_vms", lambda *_: {}, r"v\d is not started"),
     ],
     ids=["service", "vm"],
 )

@@ -23,10 +23,13 @@ def _runs(report: Report) -> bool:
 
 
 SABOTAGES = {
-    "is on a node that is not a member": ("not-during-a-panic-or-a-recovery", [(calm, "obstacle", lambda s: "")]),
-    "after the members have changed": ("failback", [(calm, "opens_at", lambda s: 0)]),
-    "by a restart": ("three-failures", [(voluntary, "unmovable", lambda s, row: ""), (migration, "can_migrate", _runs)]),
-    "after 3 failures": ("three-failures", [(homes, "marked", lambda row, marks: row)]),
+    "is on a node that is not a member": ("not-during-a-panic-or-a-recovery", [(calm, "why_not_calm", lambda s: "")]),
+    "after the members have changed": ("failback", [(calm, "hold_off_ends_at", lambda s: 0)]),
+    "by a restart": (
+        "three-failures",
+        [(voluntary, "why_not_migratable", lambda s, row: ""), (migration, "can_migrate", _runs)],
+    ),
+    "after 3 failures": ("three-failures", [(homes, "with_marks", lambda row, marks: row)]),
     "it swings": (
         "automatic-balance",
         [(balance, "_relief", _any_part)],

@@ -122,7 +122,8 @@ class Placed:
 
     @property
     def relocatable(self) -> bool:
-        """True if the VM must be relocated when its node is lost. False while the VM is moving (see `migration.ended`)."""
+        """True if the VM must be relocated when its node is lost. False while the VM is moving (see
+        `migration.conclude_moves`)."""
         return self.on and not self.frozen and not self.to
 
     @property

@@ -60,7 +60,7 @@ def _alarm(event: AlarmAsked) -> Alarm:
 def _against_panic(s: OperatorsScope, alarm: Alarm) -> str:
     if arming.order_of(s.replica.ledger.panic) is not None:
         return "the cluster is disarmed, which includes a panic: `corolistener arm` ends both"
-    if relocation.changes(alarm, s.replica.ledger.panic):
+    if relocation.would_change_panic(alarm, s.replica.ledger.panic):
         return ""
     return "there is no panic" if alarm.calm else "there is a panic already"
 
@@ -105,7 +105,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
     """Answer the requests that are committed or have timed out. Return the deadlines of the remaining requests."""
     for each in tuple(s.requests.uncommitted):
         committed = _applied(s, each.event) and replication.committed(s) >= s.replica.version.index
-        late = disarming.awaited(s, each.event.calm) if isinstance(each.event, AlarmAsked) and each.event.by else []
+        late = disarming.awaited_nodes(s, each.event.calm) if isinstance(each.event, AlarmAsked) and each.event.by else []
         if (committed and not late) or now >= each.until:
             s.requests.uncommitted.remove(each)
             s.out.do(_answer(each, committed, late))
@@ -130,7 +130,7 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
             needed = {*proofs.awaiting_recovery(s), *side.resisting(s), *s.guard.live}
             return node not in needed or s.replica.ledger.proven(node) is not None
         case AlarmAsked():
-            return not relocation.changes(_alarm(event), s.replica.ledger.panic)
+            return not relocation.would_change_panic(_alarm(event), s.replica.ledger.panic)
         case LedgerAsked():
             return s.replica.open
         case RecoveryAsked(nodes=nodes):

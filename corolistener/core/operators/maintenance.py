@@ -30,7 +30,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     found = s.replica.ledger.maintenance.get(node)
     if request.leaving and found is not None and not found.incarnation:
         # The node shuts down during an operator's maintenance. The row gets no incarnation, so that it outlasts the reboot.
-        s.planning.leaves(found.node, incarnation)
+        s.planning.mark_node_leaving(found.node, incarnation)
         if request.drain and not found.drained:
             return Rows(maintenance=(replace(found, drained=True),))
         return EMPTY
@@ -40,7 +40,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
         admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
     admission.warn(dependence.danger(s, node))
     for name in s.replica.ledger.at.get(node, ()):
-        s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
+        s.planning.cancel_back_off(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
     return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, _marks(s, request)),))
 
@@ -57,7 +57,7 @@ def _marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
 def _readmitted(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:
     """The maintenance of a shutdown ends by itself. So `stay` is also accepted after it, while VMs wait to return."""
     node = request.node
-    staying = homes.staying(homes.away_from(s, node)) if request.stay else ()
+    staying = homes.without_homes(homes.vms_away_from(s, node)) if request.stay else ()
     if node in s.replica.ledger.maintenance:
         s.out.note(NoteCode.READMITTED, node=node, by=by)
     elif not staying:

@@ -36,19 +36,21 @@ def moved(
             raise Refusal("no-room", f"{what} does not fit on {presence.called(s, to)}: {why}")
         admission.move(row, to, others)
     else:
-        planned = migration.elsewhere(s, row, live, others)
+        planned = migration.choose_other_node(s, row, live, others)
         if planned.owed:
             raise Refusal("no-room", f"no other node takes {name}: {inputs.shown(planned.owed[0].refusals)}")
         if others:  # they may be linked only by a VM on another node, and then be planned separately
             return moved(s, row, planned.placements[0].node, live, admission)
         admission.move(row, planned.placements[0].node)
         to = choices.chosen(s.out, planned.placements[0], "ordered")
-    return tuple(homes.ordered(s, migration.move(s, each, to, live or each is not row)) for each in (row, *taken))
+    return tuple(
+        homes.with_operator_hold(s, migration.begin_move(s, each, to, live or each is not row)) for each in (row, *taken)
+    )
 
 
 def _require_movable(s: OperatorsScope, name: VmName, companions: list[Placed]) -> None:
     for each in companions:
-        if why := voluntary.unmovable(s, each, ordered=True):
+        if why := voluntary.why_not_migratable(s, each, ordered=True):
             free = commands.about_vm("set --together ''", name)
             raise Refusal(
                 "immovable", f"{name} must be with {each.vm.name}, which cannot be migrated: {why}; `{free}` parts them"
@@ -65,7 +67,7 @@ def _goes_by_itself(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
 
 def followed(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Admission) -> tuple[Placed, ...]:
     """Like `moved`, for a migration that a user has begun (safety rule 53). Raises Refusal."""
-    if why := migration.busy(s, row) or inputs.immovable(s, row, job) or _unfollowed(s, row, to, job):
+    if why := migration.why_not_movable_yet(s, row) or inputs.immovable(s, row, job) or _unfollowed(s, row, to, job):
         raise Refusal("refused", why)
     if row.to:
         return (moves.with_job(row, job),)
@@ -95,12 +97,12 @@ def balanced(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:
     if not request.most:
         if not agenda.by:
             raise Refusal("refused", "there is nothing to cancel: no `corolistener balance` is in progress")
-        return Rows(extras=(agenda._replace(moves=agenda.moves[: agenda.begun]).row(),))
+        return Rows(extras=(agenda._replace(moves=agenda.moves[: agenda.begun]).to_row(),))
     if agenda.by:
         raise Refusal("busy", f"a balance by {agenda.by} is in progress; `corolistener balance --cancel` ends it")
-    if why := calm.obstacle(s) or ("an automatic move is in progress" if agenda.begun else ""):
+    if why := calm.why_not_calm(s) or ("an automatic move is in progress" if agenda.begun else ""):
         raise Refusal("busy", f"nothing is balanced now: {why}")
-    moves = voluntary.plan(s, request.most).moves
+    moves = voluntary.plan_for_operator(s, request.most).moves
     if not moves:
         raise Refusal("nothing-to-do", "no move would improve the placement")
-    return voluntary.ordered(s, Agenda(moves, by or "an operator", request.overcommit))
+    return voluntary.accept_operator_agenda(s, Agenda(moves, by or "an operator", request.overcommit))

@@ -111,4 +111,4 @@ def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
         return True
     if not inputs.immovable(s, row):
         return False
-    return each.stale_until is not None or bool(migration.busy(s, row))
+    return each.stale_until is not None or bool(migration.why_not_movable_yet(s, row))

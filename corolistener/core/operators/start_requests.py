@@ -35,7 +35,7 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
         admission.warn(f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps")
     _note_start(s, before, row)
     if row.node != before.node:
-        return homes.ordered(s, wishes.cleared(row))
+        return homes.with_operator_hold(s, wishes.cleared(row))
     return wishes.made(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.cleared(row)
 
 
@@ -46,7 +46,7 @@ def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admissio
     row = _started(s, replace(before, vm=needs.migrating(before.vm)), to)
     admission.start(before, row)
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
-    return homes.ordered(s, replace(row, vm=outside.marked(before.vm, outside.Mark.LEFT), on=False))
+    return homes.with_operator_hold(s, replace(row, vm=outside.marked(before.vm, outside.Mark.LEFT), on=False))
 
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
@@ -86,7 +86,7 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if here and member_reports.report_of(s, name, row.node) is not None:
         return row
     away = request.node not in (NodeId(0), row.node)
-    if here and away and adoption.edit_pending(s, row):
+    if here and away and adoption.is_edit_pending(s, row):
         raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
     if request.force:
         return _forced(s, row, request)

@@ -54,7 +54,7 @@ def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission
             raise AssertionError("only the VM's node writes a policy")
         case _:
             assert_never(request)
-    s.planning.retry_now(request.name)  # runs after the checks, because a refused request must not end the VM's back-off
+    s.planning.cancel_back_off(request.name)  # runs after the checks, because a refused request must not end the VM's back-off
     return Rows(placed=(row, *others)), row.to or row.node
 
 
@@ -95,7 +95,11 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
     instance = member_reports.report_of(s, name, row.node)
     if instance is not None and instance.unmanaged:
         raise start_requests.unmanaged(s, name, row.node, instance)
-    if live and (why := "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)):
+    if live and (
+        why := "its storage hangs"
+        if storage.hangs(s, row)
+        else migration.why_not_movable_yet(s, row) or inputs.immovable(s, row)
+    ):
         mend = commands.about_vm("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:
@@ -111,4 +115,4 @@ def _cancelled(s: OperatorsScope, row: Placed, by: str) -> Placed:
         raise Refusal("not-live", f"{name} is being shut down for a restart elsewhere; only a live migration can be cancelled")
     if not s.config.vms.migration.watched:
         raise Refusal("unsupported", f"the migration of {name} cannot be cancelled: this hypervisor cannot abort a migration")
-    return moves.cancel(voluntary.cancelled(s, row), by)
+    return moves.cancel(voluntary.row_after_cancel(s, row), by)

@@ -87,7 +87,7 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
     request = message.body
     _noticed(s, message, now)
     if isinstance(request, PolicyRequest) and (row := _left_to_its_node(s, request)):
-        voluntary.policy_changes(s, request, now)
+        voluntary.on_policy_request(s, request, now)
         if row.node == s.me:
             ticket = s.out.ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request

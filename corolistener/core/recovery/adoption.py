@@ -47,70 +47,72 @@ class Draft:
     again: set[NodeId] = field(default_factory=set)
     open: set[NodeId] = field(default_factory=set)
 
-    def named(self, name: VmName) -> Placed | None:
+    def row_by_name(self, name: VmName) -> Placed | None:
         """Return the row with this name, including the changes of this draft, or None."""
         row = self.placed.get(name)
         return row if row is not None or name in self.forgotten else self.s.replica.ledger.placements.get(name)
 
     def row_of(self, vm: Vm) -> Placed | None:
         """Return the row of this VM, including the changes of this draft, or None. A renamed VM is found by its UUID."""
-        row = self.named(vm.name)
+        row = self.row_by_name(vm.name)
         if row is not None and row.vm.is_same(vm.uuid):
             return row
         name = self.names.get(vm.uuid) or self.s.replica.ledger.names.get(vm.uuid)
-        return self.named(name) if name is not None else None
+        return self.row_by_name(name) if name is not None else None
 
-    def place(self, row: Placed) -> None:
+    def put_row(self, row: Placed) -> None:
         """Add this row, or replace the row with the same name."""
         self.placed[row.vm.name] = row
         if row.vm.uuid:
             self.names[row.vm.uuid] = row.vm.name
 
-    def forget(self, row: Placed, why: str) -> None:
+    def forget_row(self, row: Placed, why: str) -> None:
         """Remove this row."""
         self.forgotten.add(row.vm.name)
         self.placed.pop(row.vm.name, None)
         self.s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=why)
 
 
-def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
     """Mark the inventories of all members as unread, because each member sends a new inventory for a new view."""
     s.planning.unread = set(fact.formed.peers)
     s.planning.agreed.clear()
 
 
-def readmitted(s: RecoveryScope, fact: Readmitted, now: Instant) -> None:
+def on_readmitted(s: RecoveryScope, fact: Readmitted, now: Instant) -> None:
     """Mark the member's report as unread, because the report was ignored while the member was quarantined."""
-    s.planning.reported(fact.node)
+    s.planning.mark_report_unread(fact.node)
 
 
-def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
+def reconcile_reports(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
     """Return the new and changed rows, and the names of the rows to remove."""
     draft = Draft(s)
     for node in sorted(s.planning.unread & set(s.group.present)):
         peer, before = s.group.peers[node], len(draft.placed) + len(draft.forgotten)
         if not peer.disallowed:
-            _member(draft, node, peer)
+            _apply_inventory(draft, node, peer)
         if len(draft.placed) + len(draft.forgotten) == before and node not in draft.again:
             s.planning.unread.discard(node)
         if not (draft.placed or draft.forgotten or peer.disallowed or node in draft.again | draft.open):
             s.planning.agreed[node] = s.replica.version, set()
-    _thaw(draft)
+    _thaw_resolved_vms(draft)
     return draft.placed, draft.forgotten
 
 
 class MarksInputs(NamedTuple):
-    """Memo key: while it is unchanged, `marks` reads no report again."""
+    """Memo key: while it is unchanged, `missed_mark_changes` reads no report again."""
 
     ledger_version: Version
     epoch: Epoch
     news: int
 
 
-def marks(s: RecoveryScope, halted: bool) -> Rows:
-    """Return the change with the marks of safety rule 55 that `reconcile` misses. It must precede a thaw or a move's end.
+def missed_mark_changes(s: RecoveryScope, halted: bool) -> Rows:
+    """Return the change with the marks of safety rule 55 that `reconcile_reports` misses. It must precede a thaw or a move's
+    end.
 
-    `reconcile` does not run in a panic (`halted`), and ignores the report of a moving or frozen VM that has no instance.
+    `reconcile_reports` does not run in a panic (`halted`), and ignores the report of a moving or frozen VM that has no
+    instance.
     """
     ledger = s.replica.ledger
     names = ledger.placements.keys() if halted else ledger.moving | ledger.frozen
@@ -135,43 +137,43 @@ def _with_reported_mark(s: RecoveryScope, row: Placed) -> Placed | None:
     mark = outside.mark_of(row.vm)
     instance = said.instance_of(row.vm)
     if instance is not None:
-        mark = outside.mark_of(_reported(row, row.node, instance, begins=False).vm)
+        mark = outside.mark_of(_row_updated_from_report(row, row.node, instance, begins=False).vm)
     for report in said.edited:
         if report.vm.name == row.vm.name and member_reports.knows(s, row.vm.name, row.node):
             mark = outside.mark_of(report.vm) or mark
     return None if mark is outside.mark_of(row.vm) else replace(row, vm=outside.marked(row.vm, mark))
 
 
-def _unread(draft: Draft, node: NodeId) -> set[VmName] | None:
+def _pop_unread_vm_names(draft: Draft, node: NodeId) -> set[VmName] | None:
     """Return the member's VMs whose reports may disagree with the ledger, or None if any report may."""
     version, changed = draft.s.planning.agreed.pop(node, (None, None))
     return None if version != draft.s.replica.version or draft.placed or draft.forgotten else changed
 
 
-def _member(draft: Draft, node: NodeId, peer: Peer) -> None:
-    said, changed = peer.inventory, _unread(draft, node)
+def _apply_inventory(draft: Draft, node: NodeId, peer: Peer) -> None:
+    said, changed = peer.inventory, _pop_unread_vm_names(draft, node)
     for report in said.instances if changed is None else [said.by_name[name] for name in sorted(said.by_name.keys() & changed)]:
-        _read(draft, node, report)
+        _apply_instance_report(draft, node, report)
     for report in said.edited:
-        _edited(draft, node, report)
-    _ended(draft, node, peer)
+        _apply_edited_definition(draft, node, report)
+    _apply_stops_and_undefines(draft, node, peer)
     if changed is None:  # a ledger with which the member agreed has no inherited rows
-        _stored(draft, node)
+        _clear_stored_adoption_marks(draft, node)
 
 
-def _read(draft: Draft, node: NodeId, report: Report) -> None:
+def _apply_instance_report(draft: Draft, node: NodeId, report: Report) -> None:
     row, name = draft.row_of(report.vm), report.vm.name
     if name in draft.forgotten:
         return
     if row is not None and row.to == node:
         draft.again.add(node)  # the report counts when the move has ended, and the node may send no other
     if row is None or row.vm.name in draft.nodes:
-        if not report.unmanaged and _begins(draft, node, report):
+        if not report.unmanaged and _check_vm_should_run(draft, node, report):
             draft.open.add(node)
-            _adopt(draft, node, report, row)
+            _adopt_vm(draft, node, report, row)
     elif row.vm.name != name:
         draft.open.add(node)
-        _renamed(draft, row, node, report)
+        _on_vm_renamed(draft, row, node, report)
     else:
         _update_row(draft, row, node, report)
 
@@ -179,40 +181,44 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
 def _update_row(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
     """Apply a member's report to the row of the same VM and name."""
     if report.let_go and row.node == node and not row.to:
-        draft.forget(row, report.unmanaged)
+        draft.forget_row(row, report.unmanaged)
     elif report.brought and (node != row.node or origin.is_elsewhere(row.vm, node)):
-        _on_brought(draft, row, node, report)
-    elif (changed := _reported(row, node, report, _begins(draft, node, report), draft.s.in_force.nodes)) != row:
-        _freezes(draft, row, changed)
+        _on_brought_instance(draft, row, node, report)
+    elif (
+        changed := _row_updated_from_report(
+            row, node, report, _check_vm_should_run(draft, node, report), draft.s.in_force.nodes
+        )
+    ) != row:
+        _put_row_and_log_freeze(draft, row, changed)
 
 
-def _on_brought(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
+def _on_brought_instance(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
     """Handle an instance that its row does not describe yet (safety rule 56). The freeze is no fault, so it is not logged."""
     if node == row.node:
-        if (vm := _as_found(row, report)) != row.vm:
-            draft.place(replace(row, vm=vm))
+        if (vm := _vm_as_found(row, report)) != row.vm:
+            draft.put_row(replace(row, vm=vm))
     elif not row.frozen:
-        draft.place(replace(row, frozen=f"was found on {presence.called(draft.s, node)}"))
+        draft.put_row(replace(row, frozen=f"was found on {presence.called(draft.s, node)}"))
 
 
-def _edited(draft: Draft, node: NodeId, report: Report) -> None:
+def _apply_edited_definition(draft: Draft, node: NodeId, report: Report) -> None:
     """Record the definition of a VM that has no instance. A user may have changed, renamed or released the VM."""
     row = draft.row_of(report.vm)
-    if row is None or (vm := _as_edited(row, node, report)) is None:
+    if row is None or (vm := _vm_as_edited(row, node, report)) is None:
         return
     if report.let_go:
-        draft.forget(row, report.unmanaged)
+        draft.forget_row(row, report.unmanaged)
     elif holds.is_astray(draft.s, row):
         draft.again.add(node)  # the edit would end a tie that the node's keeper has not seen, and would cause again
     elif vm.name != row.vm.name:
-        if draft.named(vm.name) is None and not row.on:
-            draft.forget(row, f"it is called {vm.name} now")
-            draft.place(replace(row, vm=vm))
+        if draft.row_by_name(vm.name) is None and not row.on:
+            draft.forget_row(row, f"it is called {vm.name} now")
+            draft.put_row(replace(row, vm=vm))
     elif vm != row.vm:
-        draft.place(replace(row, vm=vm))
+        draft.put_row(replace(row, vm=vm))
 
 
-def _as_edited(row: Placed, node: NodeId, report: Report) -> Vm | None:
+def _vm_as_edited(row: Placed, node: NodeId, report: Report) -> Vm | None:
     """Return the VM as `node` has defined it. Return None if the report is outdated, or must not change the row now."""
     newer = origin.is_at(row.vm, node) or report.vm.definition == row.vm.definition
     if row.node != node or row.to or row.frozen or not newer:
@@ -220,13 +226,13 @@ def _as_edited(row: Placed, node: NodeId, report: Report) -> Vm | None:
     return replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
 
 
-def edit_pending(s: RecoveryScope, row: Placed) -> bool:
+def is_edit_pending(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the VM's node has reported a change of the definition that the row does not contain yet."""
     reports = (each for each in s.group.peers[row.node].inventory.edited if each.vm.name == row.vm.name)
-    return any(_as_edited(row, row.node, each) not in (None, row.vm) for each in reports)
+    return any(_vm_as_edited(row, row.node, each) not in (None, row.vm) for each in reports)
 
 
-def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
+def _check_vm_should_run(draft: Draft, node: NodeId, report: Report) -> bool:
     """Return whether the report shows that the user wants the VM to run.
 
     That is true if the VM is running. It is also true if the node suspended the VM for lack of a lease, provided that no other
@@ -241,15 +247,15 @@ def _begins(draft: Draft, node: NodeId, report: Report) -> bool:
     return alone
 
 
-def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> None:
+def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> None:
     """Add a running VM to the ledger on its current node, and mark the VM as frozen if it runs on several nodes.
 
     A VM is not adopted while its node reports a name conflict, because that node would let the VM run without a lease. The node
     reports again after it has stored the removal of the other VM.
     """
     s, name = draft.s, report.vm.name
-    if row is None and (other := draft.named(name)) is not None:
-        _name_conflict(draft, node, report, other)
+    if row is None and (other := draft.row_by_name(name)) is not None:
+        _resolve_name_conflict(draft, node, report, other)
     elif row is None and adopted.keeps_removed(s, node, name):
         draft.again.add(node)  # the VM began after the removal, so its node has seen no conflict
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
@@ -258,22 +264,22 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
         twice = f"runs on {presence.listed(s, nodes)}" if len(nodes) > 1 else ""
         s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
-        draft.place(replace(row, frozen=twice) if row is not None else adopted.marked(s, new))
+        draft.put_row(replace(row, frozen=twice) if row is not None else adopted.marked(s, new))
 
 
-def _name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
+def _resolve_name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
     """Handle a new VM that has the name of the ledger row `other`. Remove that row if its VM is gone; otherwise freeze it."""
     s = draft.s
     if member_reports.vacant(s, other):
-        draft.forget(other, f"another VM has its name, {report.vm.uuid}")
+        draft.forget_row(other, f"another VM has its name, {report.vm.uuid}")
     elif other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
         return  # the node will report again after the ledger has recorded the old VM's stop
     elif not other.frozen:
         why = f"has the name of another VM, {report.vm.uuid}, which runs on {presence.called(s, node)}"
-        _freezes(draft, other, replace(other, frozen=why))
+        _put_row_and_log_freeze(draft, other, replace(other, frozen=why))
 
 
-def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
+def _on_vm_renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
     """Handle a VM that is reported under a new name.
 
     If the report comes from the VM's own node, rename the ledger row. If the VM runs under the new name on another node, that
@@ -282,15 +288,17 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
     s, name = draft.s, report.vm.name
     if row.to or row.frozen or report.state is None:
         return
-    if node == row.node and draft.named(name) is None and row.vm.name not in s.group.peers[node].inventory.by_name:
-        draft.forget(row, f"it is called {name} now")
+    if node == row.node and draft.row_by_name(name) is None and row.vm.name not in s.group.peers[node].inventory.by_name:
+        draft.forget_row(row, f"it is called {name} now")
         vm = replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
-        draft.place(replace(row, vm=vm, on=row.on or report.state is VmState.RUNNING))
+        draft.put_row(replace(row, vm=vm, on=row.on or report.state is VmState.RUNNING))
     elif node not in row.holders and report.state is VmState.RUNNING:
-        _freezes(draft, row, replace(row, frozen=f"runs as {name} on {presence.called(s, node)}"))
+        _put_row_and_log_freeze(draft, row, replace(row, frozen=f"runs as {name} on {presence.called(s, node)}"))
 
 
-def _reported(row: Placed, node: NodeId, report: Report, begins: bool, nodes: Sequence[NodeEntry] = ()) -> Placed:
+def _row_updated_from_report(
+    row: Placed, node: NodeId, report: Report, begins: bool, nodes: Sequence[NodeEntry] = ()
+) -> Placed:
     """Return the placement, updated from a member's report about its instance. `nodes`: the nodelist."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
         return replace(row, on=True, frozen=f"was started by hand on {called(nodes, node)}")
@@ -300,13 +308,13 @@ def _reported(row: Placed, node: NodeId, report: Report, begins: bool, nodes: Se
     on, vm = row.on or begins, row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
-    if node == row.node and not _outdated(row, node, report):
+    if node == row.node and not _may_report_be_outdated(row, node, report):
         vm = report.vm if report.vm.definition and not report.unmanaged else replace(report.vm, definition=row.vm.definition)
         vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=needs.updated(row.vm.later, vm.later))
     return row if on is row.on and vm == row.vm else replace(row, vm=vm, on=on)
 
 
-def _outdated(row: Placed, node: NodeId, report: Report) -> bool:
+def _may_report_be_outdated(row: Placed, node: NodeId, report: Report) -> bool:
     """Return whether the report may describe an earlier instance, whose definition is older than the row's."""
     if report.state is None:
         return origin.recorded(row.vm)
@@ -314,41 +322,41 @@ def _outdated(row: Placed, node: NodeId, report: Report) -> bool:
     return (unlabelled or 0 < report.generation < row.generation) and origin.is_elsewhere(row.vm, node)
 
 
-def _freezes(draft: Draft, row: Placed, changed: Placed) -> None:
+def _put_row_and_log_freeze(draft: Draft, row: Placed, changed: Placed) -> None:
     if changed == row:
         return
-    draft.place(changed)
+    draft.put_row(changed)
     if changed.frozen and not row.frozen:
         draft.s.out.note(NoteCode.VM_FROZEN, vm=row.vm.name, why=changed.frozen)
 
 
-def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
+def _apply_stops_and_undefines(draft: Draft, node: NodeId, peer: Peer) -> None:
     """Update the ledger after user actions: mark shut-down VMs as off, and remove undefined VMs."""
     s = draft.s
     for name in peer.inventory.ended:
-        row = draft.named(name)
+        row = draft.row_by_name(name)
         if row is None or wishes.of(s, row) is not None:
             continue
         if row.frozen and outside.mark_of(row.vm):
-            continue  # it may have migrated to a member without the hook, and `_follow` places only a VM that is on
+            continue  # it may have migrated to a member without the hook, and `_place_where_found` places only a VM that is on
         if row.node == node and row.on and not row.to and member_reports.knows(s, name, node):
-            draft.place(replace(row, on=False))
+            draft.put_row(replace(row, on=False))
     for name in peer.inventory.undefined:
-        row = draft.named(name)
+        row = draft.row_by_name(name)
         if row is not None and row.node == node and member_reports.vacant(s, row) and not member_reports.defining(s, row):
-            draft.forget(row, "it was undefined")
+            draft.forget_row(row, "it was undefined")
 
 
-def _stored(draft: Draft, node: NodeId) -> None:
+def _clear_stored_adoption_marks(draft: Draft, node: NodeId) -> None:
     """Remove the marks of adoptions from earlier terms, once their node has stored the current term (core/ledger/adopted)."""
     for marked in adopted.inherited(draft.s, node):
         if not adopted.has_term(draft.s, node):
             draft.again.add(node)
-        elif (row := draft.named(marked.vm.name)) is not None:
-            draft.place(adopted.unmarked(row))
+        elif (row := draft.row_by_name(marked.vm.name)) is not None:
+            draft.put_row(adopted.unmarked(row))
 
 
-def _thaw(draft: Draft) -> None:
+def _thaw_resolved_vms(draft: Draft) -> None:
     """Unfreeze each VM whose conflict is resolved: it no longer runs twice, and no other VM has its name."""
     s = draft.s
     rows = s.replica.ledger.placements
@@ -359,25 +367,26 @@ def _thaw(draft: Draft) -> None:
     if not frozen or not all(member_reports.complete(s, node) for node in s.group.present):
         return
     for row in frozen:
-        if not _contested(row, [report for said in peers if (report := said.by_name.get(row.vm.name)) is not None]):
+        if not _is_name_contested(row, [report for said in peers if (report := said.by_name.get(row.vm.name)) is not None]):
             _thaw_if_single(draft, row)
 
 
 def _thaw_if_single(draft: Draft, row: Placed) -> None:
-    """Unfreeze a VM that has at most one instance. If a user started it on the wrong node, `_follow` may move the placement."""
+    """Unfreeze a VM that has at most one instance. If a user started it on the wrong node, `_place_where_found` may move the
+    placement."""
     s = draft.s
     found = [(node, s.group.peers[node].inventory.instance_of(row.vm)) for node in s.group.present]
     instances = [(node, report) for node, report in found if report is not None]
     if len(instances) <= 1 and not any(report.rogue for _, report in instances):
-        draft.place(replace(row, frozen=""))
+        draft.put_row(replace(row, frozen=""))
     elif len(instances) == 1:
         node, report = instances[0]
         if outside.mark_of(row.vm) and not report.generation and not report.brought:
             return  # only a migration brings a label; after a boot, the VM may also run outside (safety rule 55)
-        _follow(draft, row, node, report)
+        _place_where_found(draft, row, node, report)
 
 
-def _follow(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
+def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
     """Place the VM on the node where a user started it, with a new generation. Without this change, the VM would run nowhere.
 
     The VM must have no instance elsewhere. If the VM is moving, an instance can still arrive on a node that has reported no
@@ -388,23 +397,23 @@ def _follow(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
     free = all(member_reports.free(s, row, each, lost) for each in row.holders if each != node)
     if not free or not (report.brought or _may_boot(s, row, node)):
         return
-    if row.to and (asked := migration.asked(s, row, lost, s.pace.last_step)) is not row:
+    if row.to and (asked := migration.confirm_target_is_empty(s, row, lost, s.pace.last_step)) is not row:
         if asked is not None:
-            draft.place(asked)
+            draft.put_row(asked)
         return
     if report.brought:
-        draft.place(Placed(_as_found(row, report), node, row.generation + 1))
+        draft.put_row(Placed(_vm_as_found(row, report), node, row.generation + 1))
         s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why="it was found there")
         return
     here = replace(wishes.cleared(row), node=node, to=NodeId(0), live=True, asked=False)
     if outside.mark_of(row.vm):
         here = replace(here, vm=outside.marked(row.vm, None))  # it has migrated to a member without the hook
-    draft.place(replace(here, frozen="", tried=(), generation=row.generation + 1))
+    draft.put_row(replace(here, frozen="", tried=(), generation=row.generation + 1))
     why = "its user started it there"
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)
 
 
-def _as_found(row: Placed, report: Report) -> Vm:
+def _vm_as_found(row: Placed, report: Report) -> Vm:
     """Return the VM of a brought instance. Nothing of the old row counts, not even its copy (safety rule 56).
 
     A definition that the cluster has not stored stays the row's. The report's origin then keeps it from booting on other disks.
@@ -421,6 +430,6 @@ def _may_boot(s: RecoveryScope, row: Placed, node: NodeId) -> bool:
     return row.on and not inputs.fits(s, vm, node, there=True)
 
 
-def _contested(row: Placed, reports: Iterable[Report]) -> bool:
+def _is_name_contested(row: Placed, reports: Iterable[Report]) -> bool:
     """Return whether a member reports a different VM that has the same name and is also eligible for adoption."""
     return any(not row.vm.is_same(each.vm.uuid) and each.state is not None and not each.unmanaged for each in reports)

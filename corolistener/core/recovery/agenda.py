@@ -23,7 +23,7 @@ class Agenda(NamedTuple):
     overcommit: bool = False
     begun: bool = False
 
-    def row(self) -> Extra:
+    def to_row(self) -> Extra:
         """Return the ledger row. Without moves, it removes the agenda."""
         moves = [[each.vms, each.to, each.cause] for each in self.moves]
         return Extra(*KEY, json.dumps([moves, self.by, self.overcommit, self.begun], separators=(",", ":")) if moves else "")
@@ -35,11 +35,11 @@ NO_AGENDA = Agenda(())
 def agenda_of(ledger: Ledger) -> Agenda:
     """Return the agenda. It has no moves if there is none, or if its format is unknown."""
     row = ledger.extras.get(KEY)
-    return NO_AGENDA if row is None else _read(row.text)
+    return NO_AGENDA if row is None else _parse_agenda(row.text)
 
 
 @lru_cache(maxsize=4)
-def _read(text: str) -> Agenda:
+def _parse_agenda(text: str) -> Agenda:
     try:
         moves, by, overcommit, begun, *_ = json.loads(text)
         found = (GroupMove(tuple((VmName(vm), NodeId(at)) for vm, at in vms), NodeId(to), why) for vms, to, why, *_ in moves)

@@ -47,7 +47,7 @@ def _member_health(peer: Peer) -> MemberHealth:
     )
 
 
-def watch(s: RecoveryScope, halted: bool, now: Instant) -> None:
+def restart_hold_off_on_change(s: RecoveryScope, halted: bool, now: Instant) -> None:
     """Restart the hold-off if the view or the health of a member has changed. `halted`: no decisions about VMs are made."""
     pacing = s.planning.pacing
     if not s.role.acting or halted:
@@ -63,7 +63,7 @@ def watch(s: RecoveryScope, halted: bool, now: Instant) -> None:
         pacing.calm_since, pacing.waived = now, False
 
 
-def nodes_lost(s: RecoveryScope, fact: NodesLost, now: Instant) -> None:
+def on_nodes_lost(s: RecoveryScope, fact: NodesLost, now: Instant) -> None:
     """Count the losses of each node. Every member counts, because a node that keeps failing may be the master."""
     losses, forgotten_ms = s.planning.pacing.losses, s.config.vms.voluntary.hold_off_ms << (DOUBLINGS_MOST + 1)
     for node in fact.nodes:
@@ -71,7 +71,7 @@ def nodes_lost(s: RecoveryScope, fact: NodesLost, now: Instant) -> None:
         losses[node] = count + 1 if now < until else 1, Instant(now + forgotten_ms)
 
 
-def opens_at(s: RecoveryScope) -> Instant:
+def hold_off_ends_at(s: RecoveryScope) -> Instant:
     """Return when the hold-off ends."""
     pacing = s.planning.pacing
     counts = (count for node, (count, until) in pacing.losses.items() if node in s.group.peers and pacing.calm_since < until)
@@ -79,7 +79,7 @@ def opens_at(s: RecoveryScope) -> Instant:
     return pacing.calm_since if pacing.waived and agenda_of(s.replica.ledger).by else Instant(pacing.calm_since + wait_ms)
 
 
-def obstacle(s: RecoveryScope) -> str:
+def why_not_calm(s: RecoveryScope) -> str:
     """Return why no voluntary move may begin now, or ''. The hold-off and a panic are not part of the answer."""
     ledger, group = s.replica.ledger, s.group
     quarantined = any(group.peers[node].disallowed for node in group.present)
@@ -92,18 +92,18 @@ def obstacle(s: RecoveryScope) -> str:
             return f"a storage has failed on {presence.called(s, node)}"
     if ledger.moving:
         return f"{min(ledger.moving)} is moving"
-    return _vm_down(s)
+    return _describe_awaited_vm(s)
 
 
-def _vm_down(s: RecoveryScope) -> str:
+def _describe_awaited_vm(s: RecoveryScope) -> str:
     ledger = s.replica.ledger
-    down = min((name for name, row in ledger.placements.items() if row.on and _awaited(s, row)), default=None)
+    down = min((name for name, row in ledger.placements.items() if row.on and _is_start_awaited(s, row)), default=None)
     if down is not None and (node := ledger.placements[down].node) in held_nodes(s):
         return f"{presence.called(s, node)} has no working daemon"
     return f"{down} should run, and does not" if down is not None else ""
 
 
-def _awaited(s: RecoveryScope, row: Placed) -> bool:
+def _is_start_awaited(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the VM is down, and its start may still need the room. A VM that is down for good delays no move.
 
     The master relocates before it looks for voluntary moves. So a VM that stays on a node with a proof fits nowhere.

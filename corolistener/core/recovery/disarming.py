@@ -20,7 +20,7 @@ from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.ids import Instant, NodeId
 
 
-def recalled(s: RecoveryScope) -> None:
+def restore_stage_from_ledger(s: RecoveryScope) -> None:
     """Continue where the former process has stood down. It stored the end of the order before it announced any timeout."""
     ledger, row = s.replica.ledger, s.replica.ledger.known.get(s.me)
     if row is not None and arming.stood_down(row, ledger.panic) and not s.replica.doubt and s.config.xapi is None:
@@ -28,57 +28,59 @@ def recalled(s: RecoveryScope) -> None:
         s.arming.notice = arming.notice_of(row)
 
 
-def proceed(s: RecoveryScope, now: Instant) -> None:
+def follow_arming_order(s: RecoveryScope, now: Instant) -> None:
     """Follow the order in the ledger. xapi mode never stands down, because only xapi may end its fencing."""
     order = arming.order_of(s.replica.ledger.panic)
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING) or s.config.xapi is not None:
         return
     if order is not None:
-        _stand_down(s, order.token)
+        _advance_stand_down(s, order.token)
     elif s.arming.notice is not None:
-        _stand_up(s, now)
+        _advance_rearming(s, now)
 
 
-def _stand_down(s: RecoveryScope, token: str) -> None:
+def _advance_stand_down(s: RecoveryScope, token: str) -> None:
     mine, dog = s.arming, s.watchdog
     if mine.stage is not ArmingStage.DOWN:
-        _announce(s, Notice(arming.ASKED, token))
+        _announce_notice(s, Notice(arming.ASKED, token))
         if not admission.known(s, replication.committed(s)) or s.disk.promise.since is not None:
             mine.stage = ArmingStage.BOOTED if mine.stage is ArmingStage.BOOTED else ArmingStage.ASKING
             return
         mine.stage = ArmingStage.DOWN
         s.out.note(NoteCode.NODE_DISARMED)
     if not dog.timeout_ms or dog.device is DeviceState.STOPPED:
-        _announce(s, Notice(arming.DOWN, token))
+        _announce_notice(s, Notice(arming.DOWN, token))
     elif dog.resting and dog.switching is None:
-        _announce(s, Notice(arming.FED, token))
+        _announce_notice(s, Notice(arming.FED, token))
 
 
-def _stand_up(s: RecoveryScope, now: Instant) -> None:
-    """Wait for the lease and the admission first, because this node would otherwise suspend its VMs at once."""
+def _advance_rearming(s: RecoveryScope, now: Instant) -> None:
+    """Protect the VMs again after `arm`. Wait for the lease and the admission first, because this node would otherwise suspend
+    its VMs at once."""
     upto, index = replication.committed(s), s.replica.version.index
     if upto >= index and replication.is_stored(s, index) and s.lease.valid(now) and admission.admitted(s, upto):
         s.arming.stage = ArmingStage.WAKING
     if s.arming.stage is ArmingStage.WAKING and device.may_announce_watchdog(s):
         s.arming.stage = ArmingStage.ARMED
-        _announce(s, None)
+        _announce_notice(s, None)
         s.out.note(NoteCode.NODE_ARMED)
 
 
-def _announce(s: RecoveryScope, notice: Notice | None) -> None:
+def _announce_notice(s: RecoveryScope, notice: Notice | None) -> None:
     s.out.hello = s.out.hello or notice != s.arming.notice
     s.arming.notice = notice
 
 
-def missing(s: RecoveryScope) -> tuple[Known, ...]:
+def rows_for_missing_nodes(s: RecoveryScope) -> tuple[Known, ...]:
     """Return the rows with which `arm` rules out a timeout about each absent node, whatever that node has announced."""
     ledger = s.replica.ledger
-    absent = (row for node, row in sorted(ledger.known.items()) if _is_missing(s, node) and not ledger.proven(node))
+    absent = (row for node, row in sorted(ledger.known.items()) if _counts_as_missing(s, node) and not ledger.proven(node))
     return tuple(arming.with_notice(row, Notice(arming.MISSING)) for row in absent if arming.notice_of(row) is None)
 
 
-def _is_missing(s: RecoveryScope, node: NodeId) -> bool:
-    """A held node without a notice has never stood down, and its timeouts have not begun. `fence` needs its watchdog."""
+def _counts_as_missing(s: RecoveryScope, node: NodeId) -> bool:
+    """Return whether `arm` must rule out a timeout about this node. A held node without a notice has never stood down, and its
+    timeouts have not begun. `fence` needs its watchdog."""
     match state := state_of(s, node):
         case NodeState.MEMBER | NodeState.HELD | NodeState.OFF:
             return False
@@ -88,15 +90,15 @@ def _is_missing(s: RecoveryScope, node: NodeId) -> bool:
             assert_never(state)
 
 
-def awaited(s: RecoveryScope, armed: bool) -> list[NodeId]:
+def awaited_nodes(s: RecoveryScope, armed: bool) -> list[NodeId]:
     """Return the nodes that keep `arm` or `disarm` from succeeding."""
     members = {*s.group.peers, *s.group.pending}
     if armed:
         return [node for node in sorted(members) if arming.notice_of(s.replica.ledger.known.get(node)) is not None]
-    return [node for node in sorted(members.union(s.group.ring_nodes)) if _is_at_risk(s, node)]
+    return [node for node in sorted(members.union(s.group.ring_nodes)) if _are_vms_at_risk(s, node)]
 
 
-def _is_at_risk(s: RecoveryScope, node: NodeId) -> bool:
+def _are_vms_at_risk(s: RecoveryScope, node: NodeId) -> bool:
     """Return whether work on the network could still stop VMs that run on a node, now or under its next daemon."""
     row = s.replica.ledger.known.get(node)
     down = arming.stood_down(row, s.replica.ledger.panic)

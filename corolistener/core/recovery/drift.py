@@ -18,25 +18,25 @@ from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId
 
 
-def next_rows(s: RecoveryScope, now: Instant) -> Rows:
+def next_tie_changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return the change that ties or frees VMs. It must precede every decision that starts a VM."""
     ledger = s.replica.ledger
     drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.here(s, node)}
     heard = {node for node in drifts if holds.is_held(s, node, now)}
     names = {name for node in drifts if node in heard or drifts[node] != NO_DRIFT for name in ledger.at[node]}
     names.update(name for node, drift in s.hold.report.drifts if drift.astray for name in ledger.at.get(node, ()))
-    rows = (_changed(s, ledger.placements[name], drifts, heard) for name in sorted(names | ledger.drifted))
+    rows = (_row_with_new_ties(s, ledger.placements[name], drifts, heard) for name in sorted(names | ledger.drifted))
     return Rows(placed=tuple(filter(None, rows)))
 
 
-def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: set[NodeId]) -> Placed | None:
+def _row_with_new_ties(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: set[NodeId]) -> Placed | None:
     """Return the row with other ties, or None. `heard`: the nodes whose drift is current."""
     if needs.DRIFTED in needs.loses(row.vm).overruled:
-        return _after_force(s, row)
-    nodes = _unattended(s, row)
+        return _row_after_forced_start(s, row)
+    nodes = _absent_data_holders(s, row)
     if not nodes:
-        return _on_member(s, row)
-    ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
+        return _row_after_node_returned(s, row)
+    ties = {tie for node in nodes if (tie := _tie_for_drift(row, node, drifts[node]))}
     before = needs.OF_HOLDS.intersection(needs.own(row.vm))
     ties |= before & {needs.ENDED_ASTRAY}
     if needs.ASTRAY in before and any(tag_of(row.vm.name) in drifts[node].stopped for node in nodes):
@@ -52,7 +52,7 @@ def _with_ties(row: Placed, ties: Collection[Tie]) -> Placed:
     return replace(row, vm=needs.extended(needs.attended(row.vm), ties))
 
 
-def _after_force(s: RecoveryScope, row: Placed) -> Placed | None:
+def _row_after_forced_start(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row without the mark of `vm start --force`; None while the VM waits to leave a node that is off."""
     if presence.here(s, row.node):
         return _with_ties(row, ())
@@ -61,7 +61,7 @@ def _after_force(s: RecoveryScope, row: Placed) -> Placed | None:
     return _with_ties(row, {needs.DRIFTED})
 
 
-def _on_member(s: RecoveryScope, row: Placed) -> Placed | None:
+def _row_after_node_returned(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row with other ties, or None, if the VM's node is back and has no instance."""
     if row.node not in s.group.present or member_reports.report_of(s, row.vm.name, row.node) is not None:
         return None
@@ -77,12 +77,12 @@ def _on_member(s: RecoveryScope, row: Placed) -> Placed | None:
 
 def _has_nothing_newer(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a member will never report its stopped VM, because it has no definition, or only a leftover."""
-    if row.on or not member_reports.complete(s, row.node) or adoption.edit_pending(s, row):
+    if row.on or not member_reports.complete(s, row.node) or adoption.is_edit_pending(s, row):
         return False
     return row.node not in member_reports.defining(s, row) or not origin.is_at(row.vm, row.node)
 
 
-def _unattended(s: RecoveryScope, row: Placed) -> list[NodeId]:
+def _absent_data_holders(s: RecoveryScope, row: Placed) -> list[NodeId]:
     """Return the absent nodes that may have the VM's newest data. The target of a move gets it only by a live migration."""
     if presence.here(s, row.node) and member_reports.report_of(s, row.vm.name, row.node) is not None:
         return []
@@ -90,7 +90,7 @@ def _unattended(s: RecoveryScope, row: Placed) -> list[NodeId]:
     return [node for node in nodes if not presence.here(s, node)]
 
 
-def _tie(row: Placed, node: NodeId, drift: Drift) -> Tie | None:
+def _tie_for_drift(row: Placed, node: NodeId, drift: Drift) -> Tie | None:
     """Return the tie that follows from a node's drift, or None."""
     tag = tag_of(row.vm.name)
     if tag not in drift.changed:

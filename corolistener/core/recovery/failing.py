@@ -6,12 +6,12 @@ from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.recovery.migration import AGAIN_MS, move
+from corolistener.core.recovery.migration import AGAIN_MS, begin_move
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, VmName
 
 
-def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
+def relocate_failing_vm(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return a new placement for a VM that keeps failing on its node.
 
     If the VM has failed on all nodes, the VM stays on its current node, and that node tries to start it again later."""
@@ -21,21 +21,27 @@ def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
             row = rows.get(trouble.name)
             if row is None or row.node != node or not row.relocatable or wishes.ends(s, row):
                 continue
-            if trouble.elsewhere == row.generation and (anew := _taken_off(s, row, trouble.why, now)) is not None:
+            if (
+                trouble.elsewhere == row.generation
+                and (anew := _move_after_failed_resumes(s, row, trouble.why, now)) is not None
+            ):
                 return {trouble.name: anew}
             if trouble.given_up != row.generation:
                 continue
-            if member_reports.released(s, row, node) and (anew := _elsewhere(s, row, trouble.why, now)) is not None:
+            if (
+                member_reports.released(s, row, node)
+                and (anew := _place_elsewhere_or_retry(s, row, trouble.why, now)) is not None
+            ):
                 return {trouble.name: anew}
     return {}
 
 
-def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
+def _move_after_failed_resumes(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
     """Return a ledger row that relocates a VM after failed resumes. Return None if the VM fits on no untried node."""
     tried = (*row.tried, row.node)
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
-        return replace(move(s, row, choices.chosen(s.out, planned.placements[0], "given-up"), live=False), tried=tried)
+        return replace(begin_move(s, row, choices.chosen(s.out, planned.placements[0], "given-up"), live=False), tried=tried)
     s.tell(
         f"vm-{row.vm.name}",
         NoteCode.VM_NOT_MOVED,
@@ -46,7 +52,8 @@ def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
     return None
 
 
-def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
+def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
+    """Return the row that starts a given-up VM on another node, or again on its own after a back-off; None to wait."""
     tried, generation = (*row.tried, row.node), row.generation + 1
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
@@ -61,14 +68,14 @@ def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
     )
     if row.vm.name not in s.planning.retry_at:
         s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
-    if not _fits_again(s, row) and now < s.planning.retry_at[row.vm.name]:
+    if not _check_fits_again(s, row) and now < s.planning.retry_at[row.vm.name]:
         return None
     del s.planning.retry_at[row.vm.name]
     s.planning.unfit.pop(row.vm.name, None)
     return replace(row, generation=generation, tried=())
 
 
-def _fits_again(s: RecoveryScope, row: Placed) -> bool:
+def _check_fits_again(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the VM's node has got something that it lacked during this back-off, such as an active pool."""
     if inputs.fits(s, row.vm, row.node):
         s.planning.unfit[row.vm.name] = row.generation

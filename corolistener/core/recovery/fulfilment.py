@@ -11,18 +11,18 @@ from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import NodeId, VmName
 
 
-def fulfilled(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
+def rows_of_fulfilled_wishes(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     """Return the new rows of the VMs whose wish has ended. `lost`: the nodes that are proven to run nothing."""
     found = {}
     for name in sorted(s.replica.ledger.wished):
         row = s.replica.ledger.placements[name]
         wish = wishes.of(s, row)
-        if wish is not None and (after := _after(s, row, wish, lost)) is not None:
+        if wish is not None and (after := _row_after_wish(s, row, wish, lost)) is not None:
             found[name] = wishes.cleared(after)
     return found
 
 
-def _after(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]) -> Placed | None:
+def _row_after_wish(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]) -> Placed | None:
     """Return the row after the wish, or None while the wish lasts."""
     name = row.vm.name
     if row.node in lost:
@@ -39,7 +39,7 @@ def _after(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]) -> Plac
         return replace(row, on=False)  # a boot would discard the memory that a user has saved meanwhile
     if name in peer.inventory.ended:
         return None  # the node withdraws this report when the wish is committed
-    return _without_instance(row, wish.goal)
+    return _row_without_instance(row, wish.goal)
 
 
 def _leaves_nothing_to_do(report: Report, wish: Wish) -> bool:
@@ -50,7 +50,7 @@ def _leaves_nothing_to_do(report: Report, wish: Wish) -> bool:
     return report.state is VmState.RUNNING and report.pause != Pause.ASLEEP.value
 
 
-def _without_instance(row: Placed, goal: Goal) -> Placed:
+def _row_without_instance(row: Placed, goal: Goal) -> Placed:
     match goal:
         case Goal.RUN:
             return row

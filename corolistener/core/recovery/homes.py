@@ -14,12 +14,12 @@ STAY = ("stay", "true")
 """In `Maintenance.later`: the VMs that this maintenance moves away do not return."""
 
 
-def marked(row: Placed, marks: Marks) -> Placed:
+def with_marks(row: Placed, marks: Marks) -> Placed:
     """Return the row with these marks."""
     return row if marks == row.later.marks else replace(row, later=changed(row.later, marks=marks))
 
 
-def displaced(s: RecoveryScope, row: Placed) -> Placed:
+def with_home_if_drained(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM that must leave its node. If a maintenance is the cause, that node becomes its home.
 
     A VM that has a home already keeps it, because a rolling reboot may move a VM several times.
@@ -30,29 +30,29 @@ def displaced(s: RecoveryScope, row: Placed) -> Placed:
     home = marks.home if marks.home != row.node else NodeId(0)
     if not home and planned and s.config.vms.voluntary.returns:
         home = row.node
-    return marked(row, Marks(home, marks.held and bool(home)))
+    return with_marks(row, Marks(home, marks.held and bool(home)))
 
 
-def ordered(s: RecoveryScope, row: Placed) -> Placed:
+def with_operator_hold(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM that an operator sends to another node. No automatic move may undo that."""
     scores, failback = preferences.of(row.vm)
     second_best = failback and scores.get(row.to or row.node, 0) < max(scores.values(), default=0)
     held = second_best or s.config.vms.voluntary.balance == "memory"
-    return marked(row, Marks(held=held))
+    return with_marks(row, Marks(held=held))
 
 
-def away_from(s: RecoveryScope, node: NodeId) -> list[Placed]:
+def vms_away_from(s: RecoveryScope, node: NodeId) -> list[Placed]:
     """Return the VMs whose home is this node."""
     rows = (s.replica.ledger.placements[name] for name in sorted(s.replica.ledger.returning))
     return [row for row in rows if row.later.marks.home == node]
 
 
-def staying(rows: Iterable[Placed]) -> tuple[Placed, ...]:
+def without_homes(rows: Iterable[Placed]) -> tuple[Placed, ...]:
     """Return these rows without their homes."""
-    return tuple(marked(row, Marks()) for row in rows)
+    return tuple(with_marks(row, Marks()) for row in rows)
 
 
-def outdated(s: RecoveryScope) -> tuple[Placed, ...]:
+def rows_clearing_stale_homes(s: RecoveryScope) -> tuple[Placed, ...]:
     """Return new rows for the VMs that are at home, or on a node that they prefer to it, or whose home is no node any more."""
     found = []
     for name in sorted(s.replica.ledger.returning):
@@ -60,5 +60,5 @@ def outdated(s: RecoveryScope) -> tuple[Placed, ...]:
         home, held, failures = row.later.marks
         better = not held and preferences.score(row.vm, row.node) > preferences.score(row.vm, home)
         if home and not row.to and (home == row.node or better or s.entry(home) is None):
-            found.append(marked(row, Marks(held=held and home == row.node, failures=failures)))
+            found.append(with_marks(row, Marks(held=held and home == row.node, failures=failures)))
     return tuple(found)

@@ -49,24 +49,24 @@ FAILOVER_FIRST_MS = 120_000
 # -- ending moves
 
 
-def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
+def conclude_moves(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
     """Return the new rows of VMs whose move has ended or needs new reports. `lost`: nodes that are proven to run nothing."""
     ledger = s.replica.ledger
     s.planning.in_transit_since = {name: since for name, since in s.planning.in_transit_since.items() if name in ledger.moving}
     s.planning.failed_to = {name: nodes for name, nodes in s.planning.failed_to.items() if name in ledger.placements}
     s.planning.spare_attempts = {name: left for name, left in s.planning.spare_attempts.items() if name in ledger.placements}
     rows = {name: ledger.placements[name] for name in sorted(ledger.moving)}
-    found = {name: _ended(s, row, lost, now) for name, row in rows.items() if not row.frozen}
+    found = {name: _conclude_move(s, row, lost, now) for name, row in rows.items() if not row.frozen}
     return {name: row if row.to else moves.cleared(row) for name, row in found.items() if row is not None}
 
 
-def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the next row of a moving VM, or None to wait."""
     here = member_reports.report_of(s, row.vm.name, row.node)
     source = move_table.source_state(s, row, lost)
     destination = move_table.destination_state(s, row, lost)
     if source is not Source.GONE and not row.live:
-        return _not_shut_down(s, row, here, lost, now)
+        return _end_cold_move_if_target_lost(s, row, here, lost, now)
     if row.asked and here is not None and can_migrate(here) and not here.stuck:
         # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
@@ -75,35 +75,37 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
     if ending is Ending.WAIT:
         return None
     if ending is Ending.AT_TARGET:
-        return _told(s, replace(_on(row, row.to), vm=needs.attended(row.vm)))
+        return _log_move_and_clear_retries(s, replace(_with_move_ended_on(row, row.to), vm=needs.attended(row.vm)))
     if destination is Destination.SUSPENDED:
-        return _unresumed(s, row, lost, now)
-    if source is Source.GONE and (tied := _tied(s, row, lost, now)) is not None:
+        return _resolve_suspended_on_target(s, row, lost, now)
+    if source is Source.GONE and (tied := _restart_if_state_uncopied(s, row, lost, now)) is not None:
         return tied
-    if (again := asked(s, row, lost, now)) is not row:
+    if (again := confirm_target_is_empty(s, row, lost, now)) is not row:
         return again
     if source is Source.GONE:
-        return _vanished(s, row, lost, now)
+        return _place_vanished_vm(s, row, lost, now)
     assert here is not None
-    return _not_moved(s, row, here, ending, lost, now)
+    return _record_failed_move(s, row, here, ending, lost, now)
 
 
-def _not_shut_down(s: RecoveryScope, row: Placed, here: Report | None, lost: set[NodeId], now: Instant) -> Placed | None:
+def _end_cold_move_if_target_lost(
+    s: RecoveryScope, row: Placed, here: Report | None, lost: set[NodeId], now: Instant
+) -> Placed | None:
     """End a move that is not live if its target is lost before the guest has shut down."""
     if here is None or here.state is None or row.to not in lost:
         return None
-    return _not_moved(s, row, here, Ending.AT_SOURCE if here.state is VmState.RUNNING else Ending.BOOT, lost, now)
+    return _record_failed_move(s, row, here, Ending.AT_SOURCE if here.state is VmState.RUNNING else Ending.BOOT, lost, now)
 
 
-def _tied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the row that restarts a VM on its node, if it was shut down for a move and its last state cannot be copied."""
     if row.live or row.node in lost or not needs.state_of(row.vm):
         return None
     why = dict(s.group.peers[row.node].inventory.belongings.failed).get(row.vm.name)
-    return _not_moved(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now) if why else None
+    return _record_failed_move(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now) if why else None
 
 
-def _not_moved(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost: set[NodeId], now: Instant) -> Placed:
+def _record_failed_move(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost: set[NodeId], now: Instant) -> Placed:
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
     why = moves.cancelled(row) or here.stuck or f"{presence.called(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
@@ -112,14 +114,14 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost
     elif member_reports.fails_anywhere(s, row, here):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)
     elif row.to not in s.replica.ledger.maintenance:  # no back-off if the target is in maintenance: the retry uses another node
-        s.planning.back_off(row.vm.name, Instant(now + AGAIN_MS))
+        s.planning.delay_next_move(row.vm.name, Instant(now + AGAIN_MS))
     if row.to not in lost:
         s.planning.failed_to.setdefault(row.vm.name, set()).add(row.to)
     anew = row.generation + 1 if ending is Ending.BOOT else row.generation
     return replace(row, to=NodeId(0), live=True, asked=False, generation=anew)
 
 
-def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def confirm_target_is_empty(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Confirm that the target node of a move has no instance of the VM.
 
     Return `row` unchanged if that is confirmed. Return a changed row if the nodes must first be asked for new reports. Return
@@ -134,36 +136,36 @@ def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
     if not row.asked:
         s.planning.in_transit_since.pop(row.vm.name, None)
         return replace(row, asked=True)
-    return row if _waited(s, row, now) else None
+    return row if _wait_for_late_reports(s, row, now) else None
 
 
-def _unresumed(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+def _resolve_suspended_on_target(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the next row of a VM whose only instance is suspended on the target, or None to wait.
 
     That instance may have received only part of its memory. The master waits, because a complete instance starts to run soon.
     """
     there = member_reports.report_of(s, row.vm.name, row.to)
     assert there is not None
-    if moves.is_abandoned(row) or _is_users_again(s, row, there):
+    if moves.is_abandoned(row) or _is_paused_by_later_job(s, row, there):
         return None
     if row.node not in lost:
-        if not _waited(s, row, now):
+        if not _wait_for_late_reports(s, row, now):
             return None
-        if restarts.is_choosy(row) and (again := asked(s, row, lost, now)) is not row:
+        if restarts.has_node_bound_data(row) and (again := confirm_target_is_empty(s, row, lost, now)) is not row:
             return again  # the target then reports whether the VM has run there
-    elif there.pause not in PASSING and not _waited(s, row, now):
+    elif there.pause not in PASSING and not _wait_for_late_reports(s, row, now):
         return None  # the instance is complete, and its resume may be in flight
-    return _restarted_on_target(s, row) or _abandoned(s, row)
+    return _restart_on_target(s, row) or _abandon_move(s, row)
 
 
-def _is_users_again(s: RecoveryScope, row: Placed, there: Report) -> bool:
+def _is_paused_by_later_job(s: RecoveryScope, row: Placed, there: Report) -> bool:
     """Return whether a job keeps the instance paused after a user's migration has succeeded, such as a snapshot."""
     if not moves.job_of(row) or there.pause not in PASSING:
         return False
     return member_reports.has_handed_over(s, row)
 
 
-def _abandoned(s: RecoveryScope, row: Placed) -> Placed:
+def _abandon_move(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
     target = presence.called(s, row.to)
     why = f"{target} must destroy its suspended instance"
@@ -171,45 +173,50 @@ def _abandoned(s: RecoveryScope, row: Placed) -> Placed:
     return moves.abandon(row)
 
 
-def _vanished(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed:
+def _place_vanished_vm(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed:
     """Return the new row of a moving VM of which neither node has an instance."""
-    off = _shut_down(s, row)
+    off = _was_shut_down_by_user(s, row)
     if off and needs.own(row.vm) and row.to not in lost and restarts.may_boot_on_target(s, row):
-        return replace(_on(row, row.to), on=False)
+        return replace(_with_move_ended_on(row, row.to), on=False)
     if off or row.node in lost:
-        return replace(_on(row, row.node), on=not off)
+        return replace(_with_move_ended_on(row, row.node), on=not off)
     if row.to in lost:
-        node = row.to if restarts.source_has_deleted(s, row) or needs.has_drifted(row.vm) else row.node
-        return replace(_on(row, node), generation=row.generation + 1)
+        node = row.to if restarts.has_source_deleted_tpm_state(s, row) or needs.has_drifted(row.vm) else row.node
+        return replace(_with_move_ended_on(row, node), generation=row.generation + 1)
     why = f"its newest data has not reached {presence.called(s, row.to)}"
-    return _restarted_on_target(s, row) or _not_moved(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now)
+    return _restart_on_target(s, row) or _record_failed_move(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now)
 
 
-def _restarted_on_target(s: RecoveryScope, row: Placed) -> Placed | None:
+def _restart_on_target(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row that boots the VM on the target of its move, or None if it would lack data there."""
     if moves.is_abandoned(row) or not restarts.may_boot_on_target(s, row):
         return None
-    return _told(s, replace(_on(row, row.to), generation=row.generation + 1, on=row.on and not _shut_down(s, row)))
+    return _log_move_and_clear_retries(
+        s,
+        replace(
+            _with_move_ended_on(row, row.to), generation=row.generation + 1, on=row.on and not _was_shut_down_by_user(s, row)
+        ),
+    )
 
 
-def _on(row: Placed, node: NodeId) -> Placed:
+def _with_move_ended_on(row: Placed, node: NodeId) -> Placed:
     """Return the row that ends the move on `node`."""
     return replace(row, node=node, to=NodeId(0), live=True, asked=False)
 
 
-def _waited(s: RecoveryScope, row: Placed, now: Instant) -> bool:
-    """Return whether the master has waited IN_TRANSIT_MS for reports about this VM."""
+def _wait_for_late_reports(s: RecoveryScope, row: Placed, now: Instant) -> bool:
+    """Start the wait if it has not begun. Return whether the master has waited IN_TRANSIT_MS for reports about this VM."""
     return now >= s.planning.in_transit_since.setdefault(row.vm.name, now) + IN_TRANSIT_MS
 
 
-def _told(s: RecoveryScope, row: Placed) -> Placed:
+def _log_move_and_clear_retries(s: RecoveryScope, row: Placed) -> Placed:
     s.planning.failed_to.pop(row.vm.name, None)
     s.planning.spare_attempts.pop(row.vm.name, None)
     s.out.note(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
     return row
 
 
-def _shut_down(s: RecoveryScope, row: Placed) -> bool:
+def _was_shut_down_by_user(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a user shut the VM down during a live migration.
 
     The result is always False for a move that is not live. In such a move the daemon shuts the VM down itself, and a restarted
@@ -230,49 +237,54 @@ def can_migrate(report: Report) -> bool:
     return report.state is VmState.RUNNING or (report.state is VmState.SUSPENDED and report.pause == Pause.USER.value)
 
 
-def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
+def begin_move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     """Return the row that moves a VM to node `to`. A VM that cannot migrate, or whose storage hangs, is started on `to`."""
     instance = member_reports.report_of(s, row.vm.name, row.node)
     live = live and instance is not None and can_migrate(instance) and not storage.hangs(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
-    return replace(moves.cleared(homes.displaced(s, wishes.cleared(row))), to=to, live=live, asked=False, tried=())
+    return replace(moves.cleared(homes.with_home_if_drained(s, wishes.cleared(row))), to=to, live=live, asked=False, tried=())
 
 
-def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
+def begin_next_drain_moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move away from a node that is being drained."""
     ledger = s.replica.ledger
     left = {name for node, each in ledger.maintenance.items() if each.drained for name in ledger.at.get(node, ())}
     s.planning.hindered_since = {name: since for name, since in s.planning.hindered_since.items() if name in left}
     for node, maintenance in sorted(ledger.maintenance.items()):
-        if not maintenance.drained or node not in s.group.present or s.group.peers[node].disallowed or _back(s, maintenance):
+        if (
+            not maintenance.drained
+            or node not in s.group.present
+            or s.group.peers[node].disallowed
+            or _has_rejoined(s, maintenance)
+        ):
             continue
-        if found := _next_moves(s, node, now):
+        if found := _begin_moves_off_node(s, node, now):
             return found
     return {}
 
 
-def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
+def _begin_moves_off_node(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move away from `node`, within the limit of `PARALLEL_MOVES`."""
     ledger = s.replica.ledger
     rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
-    room = free_slots(s, [row for row in rows if row.to and row.node == node and not _killed(s, row)])
-    waiting = [row for row in rows if row.relocatable and _due(s, row, now) and _ready(s, row, now)]
-    if (lost := _yields_to(s, node, now)) is not None:
+    room = free_move_slots(s, [row for row in rows if row.to and row.node == node and not _does_source_kill_instance(s, row)])
+    waiting = [row for row in rows if row.relocatable and _is_back_off_over(s, row, now) and _check_ready_to_drain(s, row, now)]
+    if (lost := _lost_node_to_wait_for(s, node, now)) is not None:
         why = f"the VMs of {presence.called(s, lost)} await a proof, and are placed first"
         for row in waiting:
             s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
         return {}
-    return _off(s, waiting, room, now) if room > 0 and waiting else {}
+    return _plan_drain_moves(s, waiting, room, now) if room > 0 and waiting else {}
 
 
-def _yields_to(s: RecoveryScope, node: NodeId, now: Instant) -> NodeId | None:
+def _lost_node_to_wait_for(s: RecoveryScope, node: NodeId, now: Instant) -> NodeId | None:
     """Return a lost node whose VMs may need the room that the drain of `node` would take, or None."""
-    if _cannot_wait(s, node):
+    if _is_drain_urgent(s, node):
         return None
-    return next((lost for lost, until in _failovers(s).items() if now < until), None)
+    return next((lost for lost, until in _pending_failovers(s).items() if now < until), None)
 
 
-def _cannot_wait(s: RecoveryScope, node: NodeId) -> bool:
+def _is_drain_urgent(s: RecoveryScope, node: NodeId) -> bool:
     """Return whether a drained node shuts down or has itself fenced. Its VMs would lose their memory."""
     peer = s.group.peers[node]
     return bool(
@@ -282,16 +294,17 @@ def _cannot_wait(s: RecoveryScope, node: NodeId) -> bool:
     )
 
 
-def _failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
+def _pending_failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
     """Return the lost nodes whose VMs await a proof, each with the time until which drains wait."""
     if not s.replica.ledger.maintenance:
         return {}
     unproven = (node for node in proofs.awaiting_recovery(s) if s.replica.ledger.proven(node) is None)
-    return {node: _given_up_at(s, node) for node in unproven if node in s.fencing.gone}
+    return {node: _drain_waits_until(s, node) for node in unproven if node in s.fencing.gone}
 
 
-def _given_up_at(s: RecoveryScope, lost: NodeId) -> Instant:
-    """No proof comes about a held node. Its time is in the past, so that `due` wakes a drain that has begun to wait."""
+def _drain_waits_until(s: RecoveryScope, lost: NodeId) -> Instant:
+    """Return until when a drain waits for the proof about a lost node. No proof comes about a held node. Its time is in the
+    past, so that `recheck_times` wakes a drain that has begun to wait."""
     match state := state_of(s, lost):
         case NodeState.HELD if lost not in s.fencing.requested:
             return s.fencing.gone[lost]
@@ -303,37 +316,37 @@ def _given_up_at(s: RecoveryScope, lost: NodeId) -> Instant:
             assert_never(state)
 
 
-def free_slots(s: RecoveryScope, leaving: list[Placed]) -> int:
+def free_move_slots(s: RecoveryScope, leaving: list[Placed]) -> int:
     """Return how many more moves may begin beside these moves from one node. A hung migration sends nothing."""
     lags = [lag.lag for row in leaving if (lag := member_reports.lag_of(s, row)) is not None]
     return PARALLEL_MOVES - len(leaving) + lags.count(moves.HUNG) + min(lags.count(moves.SLOW), PASSED_MOST)
 
 
-def _killed(s: RecoveryScope, row: Placed) -> bool:
+def _does_source_kill_instance(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the source of this move kills the instance. That needs no bandwidth, and may last until a fence."""
     return (not row.live and bool(storage.lost(s, row.vm, row.node))) or storage.hangs(s, row)
 
 
-def _ready(s: RecoveryScope, row: Placed, now: Instant) -> bool:
+def _check_ready_to_drain(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     """Return whether a drain can move the VM now. If not, log why.
 
     After an outage, the storage may work again before the node has noticed it. A move would then kill a healthy guest.
     """
     returning = storage.hangs(s, row) and outages.reached_by_others_since(s, row.vm, row.node) is not None
     waits = returning and not outages.has_outage_exceeded(s, row.vm, row.node, outages.NOTICE_MS, now)
-    why = "its storage hangs, and may return soon" if waits else busy(s, row)
+    why = "its storage hangs, and may return soon" if waits else why_not_movable_yet(s, row)
     if why and not wishes.ends(s, row):
-        _hindered(s, row, why, now)
+        _log_drain_obstacle(s, row, why, now)
     return not why
 
 
-def _hindered(s: RecoveryScope, row: Placed, why: str, now: Instant) -> None:
+def _log_drain_obstacle(s: RecoveryScope, row: Placed, why: str, now: Instant) -> None:
     """Log that the VM's state holds up a drain. The first such report may be older than the request, so that log line waits."""
-    if _cannot_wait(s, row.node) or now >= s.planning.hindered_since.setdefault(row.vm.name, now) + REPORT_LAG_MS:
+    if _is_drain_urgent(s, row.node) or now >= s.planning.hindered_since.setdefault(row.vm.name, now) + REPORT_LAG_MS:
         s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
 
 
-def busy(s: RecoveryScope, row: Placed) -> str:
+def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
     """Return why the VM cannot be moved yet, or '' if it can. The cause is usually temporary."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if wishes.goal_of(s, row) is Goal.STOP:
@@ -341,20 +354,20 @@ def busy(s: RecoveryScope, row: Placed) -> str:
     if storage.hangs(s, row):
         return ""  # it is restarted, whatever its state
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
-        return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
+        return "its hypervisor has not reported its state yet"  # the VM may be running, and `begin_move` would shut it down
     if wishes.ends(s, row):
         return "it is being restarted"
-    if report is not None and (_resumes(s, row, report) or _is_woken(s, row, report)):
+    if report is not None and (_is_about_to_resume(s, row, report) or _has_resume_wish(s, row, report)):
         return "it is about to be resumed"
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
 
 
-def _is_woken(s: RecoveryScope, row: Placed, report: Report) -> bool:
+def _has_resume_wish(s: RecoveryScope, row: Placed, report: Report) -> bool:
     """A move would delete the wish of a `vm start`, and leave the VM paused."""
     return report.pause == Pause.USER.value and wishes.goal_of(s, row) is Goal.RUN
 
 
-def _resumes(s: RecoveryScope, row: Placed, report: Report) -> bool:
+def _is_about_to_resume(s: RecoveryScope, row: Placed, report: Report) -> bool:
     """Return whether the VM's node or an I/O error has suspended the instance, and the node still tries to resume it."""
     failing = any(
         each.name == row.vm.name and (each.given_up or each.elsewhere) for each in s.group.peers[row.node].inventory.troubles
@@ -364,7 +377,7 @@ def _resumes(s: RecoveryScope, row: Placed, report: Report) -> bool:
     return suspended and report.generation == row.generation and not failing
 
 
-def elsewhere(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Placed] = ()) -> Plan:
+def choose_other_node(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Placed] = ()) -> Plan:
     """Choose another node for a VM and its companions. A node to which a recent move has failed is the last resort."""
     failed = s.planning.failed_to.get(row.vm.name, set())
     planned = inputs.choose(s, [row, *companions], {row.node} | failed, live)
@@ -374,59 +387,62 @@ def elsewhere(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Pl
     return inputs.choose(s, [row, *companions], {row.node}, live)
 
 
-def _off(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
+def _plan_drain_moves(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. VMs whose last move failed come last, one at a time."""
     rows, failed = {row.vm.name: row for row in waiting}, s.planning.failed_to
     if fresh := [row for row in waiting if row.vm.name not in failed]:
         planned = inputs.choose(s, fresh, {row.node for row in fresh}, live=True)
-        if found := _begun(s, planned, rows, room, now):
+        if found := _begin_planned_moves(s, planned, rows, room, now):
             return found
     for row in [row for row in waiting if row.vm.name in failed]:
-        if found := _begun(s, elsewhere(s, row, live=True), rows, room, now):
+        if found := _begin_planned_moves(s, choose_other_node(s, row, live=True), rows, room, now):
             return found
     return {}
 
 
-def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
+def _begin_planned_moves(
+    s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant
+) -> dict[VmName, Placed]:
+    """Return the rows of the first `room` planned moves. Log and delay the VMs that fit nowhere."""
     for each in planned.owed:
         row = rows[each.vm.name]
         why = inputs.shown(each.refusals)
         # A VM that cannot be migrated gets no back-off, so that it moves as soon as its node reports that it can.
         if inputs.immovable(s, row):
-            _hindered(s, row, why, now)
+            _log_drain_obstacle(s, row, why, now)
             continue
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
         # Neither does a VM that no node has refused: a node that takes VMs may be booting. A mirror may be catching up.
         if each.refusals and all(why.obstacle is not Obstacle.MIRROR for why in each.refusals):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
-        each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)
-        for each in first_units(planned, room)
+        each.vm.name: begin_move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)
+        for each in first_placements_with_groups(planned, room)
     }
 
 
-def first_units(planned: Plan, room: int) -> list[Placement]:
+def first_placements_with_groups(planned: Plan, room: int) -> list[Placement]:
     """Return the first `room` placements, and those of the VMs that must be together with them: a group moves as one."""
     names = {name for each in planned.placements[:room] if each.reason is not None for name in each.reason.unit}
     return [each for each in planned.placements if each.vm.name in names]
 
 
-def due(s: RecoveryScope) -> list[Instant]:
+def recheck_times(s: RecoveryScope) -> list[Instant]:
     """Return when the master must recheck moves that have failed or are waiting for reports or for a failover."""
     in_transit = (Instant(since + IN_TRANSIT_MS) for since in s.planning.in_transit_since.values())
     hindered = (Instant(since + REPORT_LAG_MS) for since in s.planning.hindered_since.values())
-    return [*s.planning.retry_at.values(), *in_transit, *hindered, *_failovers(s).values()]
+    return [*s.planning.retry_at.values(), *in_transit, *hindered, *_pending_failovers(s).values()]
 
 
-def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
+def _is_back_off_over(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     return now >= s.planning.retry_at.get(row.vm.name, now)
 
 
-def returned(s: RecoveryScope) -> tuple[NodeId, ...]:
+def nodes_back_from_leave(s: RecoveryScope) -> tuple[NodeId, ...]:
     """Return the nodes that entered maintenance only for a graceful leave and have since rejoined with a new daemon process."""
-    return tuple(node for node, each in sorted(s.replica.ledger.maintenance.items()) if _back(s, each))
+    return tuple(node for node, each in sorted(s.replica.ledger.maintenance.items()) if _has_rejoined(s, each))
 
 
-def _back(s: RecoveryScope, maintenance: Maintenance) -> bool:
+def _has_rejoined(s: RecoveryScope, maintenance: Maintenance) -> bool:
     peer = s.group.peers.get(maintenance.node)
     return bool(maintenance.incarnation) and peer is not None and peer.incarnation != maintenance.incarnation

@@ -71,7 +71,7 @@ class Planning:
     """The daemons that leave during an operator's maintenance, as incarnations by node. The ledger does not record that."""
     pacing: Pacing = field(default_factory=Pacing)
 
-    def reported(self, sender: NodeId, changed: Iterable[VmName] | None = None) -> None:
+    def mark_report_unread(self, sender: NodeId, changed: Iterable[VmName] | None = None) -> None:
         """Record that a member has reported its VMs. `changed`: the instances whose reports are new, if that is known."""
         self.unread.add(sender)
         if changed is None:
@@ -79,30 +79,30 @@ class Planning:
         elif sender in self.agreed:
             self.agreed[sender][1].update(changed)
 
-    def leaves(self, node: NodeId, incarnation: str) -> None:
+    def mark_node_leaving(self, node: NodeId, incarnation: str) -> None:
         """Record that the drain of this node must not wait any longer."""
         self.leaving[node] = incarnation
         self.considered.clear()
 
-    def retry_now(self, name: VmName, attempts: int = 1) -> None:
+    def cancel_back_off(self, name: VmName, attempts: int = 1) -> None:
         """Cancel the VM's back-off for this number of attempts, because an operator has made a new request."""
         self.retry_at.pop(name, None)
         self.spare_attempts.pop(name, None)
         if attempts > 1:
             self.spare_attempts[name] = attempts - 1
 
-    def forget(self, names: Iterable[VmName]) -> None:
+    def forget_vms(self, names: Iterable[VmName]) -> None:
         """Keep the delays and failures of removed VMs from the next VMs with their names."""
         for name in names:
-            self.retry_now(name)
+            self.cancel_back_off(name)
             self.unfit.pop(name, None)
             self.failed_to.pop(name, None)
             self.pacing.back_off.pop(name, None)
             self.pacing.rests.pop(name, None)
 
-    def back_off(self, name: VmName, until: Instant) -> None:
+    def delay_next_move(self, name: VmName, until: Instant) -> None:
         """Delay the next move of a VM after a failed move, unless the VM has a spare attempt."""
         if spare := self.spare_attempts.get(name):
-            self.retry_now(name, spare)
+            self.cancel_back_off(name, spare)
         else:
             self.retry_at[name] = until

@@ -37,20 +37,24 @@ from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: voluntary.Keeps) -> None:
+def propose_next_change(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: voluntary.Keeps) -> None:
     """Propose the next change of the ledger, if this node is master. `asked` returns the next operator-requested change."""
     halted = s.replica.ledger.panic is not None
-    calm.watch(s, halted, now)
+    calm.restart_hold_off_on_change(s, halted, now)
     if not replication.may_propose(s):
         return
-    rows = _alarm(s) or adoption.marks(s, halted) or (EMPTY if halted else drift.next_rows(s, now))
-    rows = rows or asked() or (EMPTY if halted else _changes(s, now) or voluntary.next_rows(s, keeps, now))
-    rows = rows or _dismissed(s) or copies.next_rows(s)
+    rows = (
+        _pending_panic_change(s)
+        or adoption.missed_mark_changes(s, halted)
+        or (EMPTY if halted else drift.next_tie_changes(s, now))
+    )
+    rows = rows or asked() or (EMPTY if halted else _plan_vm_changes(s, now) or voluntary.advance_agenda(s, keeps, now))
+    rows = rows or _dismiss_unlisted_node(s) or copies.next_rows(s)
     if rows:
         replication.propose(s, rows)
 
 
-def _dismissed(s: RecoveryScope) -> Rows:
+def _dismiss_unlisted_node(s: RecoveryScope) -> Rows:
     """Return the change that removes a lost node from the ledger. The node must have no VMs and must not be in the nodelist.
 
     The node's votes count until it is removed. Only one node is removed at a time, after all earlier changes are committed.
@@ -70,7 +74,7 @@ def _dismissed(s: RecoveryScope) -> Rows:
         stays_out = node in out and node in ledger.known
         marks = () if stays_out else sync.removed(s, node)
         return Rows(dismissed=(node,), maintenance=_lasting_maintenance(s, node), extras=marks)
-    return _left_behind(s, listed)
+    return _retired_node_cleanup(s, listed)
 
 
 def _lasting_maintenance(s: RecoveryScope, node: NodeId) -> tuple[Maintenance, ...]:
@@ -81,7 +85,7 @@ def _lasting_maintenance(s: RecoveryScope, node: NodeId) -> tuple[Maintenance, .
     return (row,)
 
 
-def _left_behind(s: RecoveryScope, listed: set[NodeId]) -> Rows:
+def _retired_node_cleanup(s: RecoveryScope, listed: set[NodeId]) -> Rows:
     """End the maintenance and the drill results of a node that is removed for good. A new node may then get its id.
 
     A failed drill must count until the node is proven off.
@@ -108,39 +112,44 @@ class PlanningInputs(NamedTuple):
     without_disk: tuple[NodeId, ...]
 
 
-def _changes(s: RecoveryScope, now: Instant) -> Rows:
+def _plan_vm_changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
     proven = schedule.new_proofs(s, now)
-    placed, forgotten = adoption.reconcile(s)
+    placed, forgotten = adoption.reconcile_reports(s)
     key = PlanningInputs(
         ledger_version=s.replica.version,
         epoch=s.group.epoch,
         news=s.group.news,
         mirrors_turn=s.mirrors.turn,
         new_proofs=proven,
-        expired_timers=[at for at in (*migration.due(s), *outages.expiry_times(s)) if now >= at],
+        expired_timers=[at for at in (*migration.recheck_times(s), *outages.expiry_times(s)) if now >= at],
         without_disk=tuple(s.disk.apart),
     )
     if s.planning.considered.changed(key):
-        lost = _proven_lost(s, proven)
-        fulfilled = fulfilment.fulfilled(s, lost)
+        lost = _proven_lost_nodes(s, proven)
+        fulfilled = fulfilment.rows_of_fulfilled_wishes(s, lost)
         placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed
         # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
         adopts = bool(placed or forgotten)
-        going = {} if adopts else _next_group(s, lost, now)
-        placed = going | migration.ended(s, lost, now) | placed
+        going = {} if adopts else _move_most_urgent_vms(s, lost, now)
+        placed = going | migration.conclude_moves(s, lost, now) | placed
         if not adopts and not going:
             s.planning.retry_at = {name: at for name, at in s.planning.retry_at.items() if now < at}
     rows = tuple(placed[name] for name in sorted(placed))
-    return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.returned(s))
+    return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.nodes_back_from_leave(s))
 
 
-def _next_group(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
+def _move_most_urgent_vms(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the most urgent VMs that must leave their nodes."""
-    return _relocate(s, lost) or stranded.moves(s, now) or failing.given_up(s, now) or migration.drained(s, now)
+    return (
+        _relocate_lost_vms(s, lost)
+        or stranded.begin_next_moves(s, now)
+        or failing.relocate_failing_vm(s, now)
+        or migration.begin_next_drain_moves(s, now)
+    )
 
 
-def _proven_lost(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:
+def _proven_lost_nodes(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:
     """Return the lost nodes that run nothing, according to a proof in the ledger or a new proof in `proven`."""
     old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
     return {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
@@ -159,7 +168,7 @@ class RelocationInputs(NamedTuple):
     takers: list[Capacity]
 
 
-def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
+def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     """Return rows with new nodes for the VMs of lost nodes that are proven to run nothing."""
     rows = s.replica.ledger.placements
     names = {name for node in lost for name in s.replica.ledger.at.get(node, ())}
@@ -183,7 +192,7 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     found = {}
     for placement in planned.placements:
         row = owed_vms[placement.vm.name]
-        anew = replace(homes.displaced(s, row), node=placement.node, generation=row.generation + 1)
+        anew = replace(homes.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
         s.out.told.pop(f"vm-{placement.vm.name}", None)
         choices.chosen(s.out, placement, "node-lost")
@@ -194,34 +203,34 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
 # -- panic
 
 
-def _alarm(s: RecoveryScope) -> Rows:
+def _pending_panic_change(s: RecoveryScope) -> Rows:
     """Return the ledger change that starts or ends a panic, if an operator requested it and it is not applied yet."""
     alarm = s.planning.alarm
-    if alarm is None or not changes(alarm, s.replica.ledger.panic):
+    if alarm is None or not would_change_panic(alarm, s.replica.ledger.panic):
         return EMPTY
     if alarm.calm:
-        return Rows(calm=True, known=disarming.missing(s) if alarm.by else ())
+        return Rows(calm=True, known=disarming.rows_for_missing_nodes(s) if alarm.by else ())
     if alarm.by:
         return Rows(panic=arming.ordered(alarm.reason, alarm.by, alarm.at, s.replica.version))
     return Rows(panic=Panic(alarm.reason, "", alarm.at))
 
 
-def changes(alarm: Alarm, panic: Panic | None) -> bool:
+def would_change_panic(alarm: Alarm, panic: Panic | None) -> bool:
     """Return whether the request changes the ledger. `disarm` replaces a panic, and only `arm` ends it."""
     if alarm.by:
         return alarm.calm == (arming.order_of(panic) is not None)
     return arming.is_panic(panic) if alarm.calm else panic is None
 
 
-def alarmed(s: RecoveryScope, message: Alarm) -> None:
+def on_alarm_delivered(s: RecoveryScope, message: Alarm) -> None:
     """Store a request to begin or end a panic until the ledger records it.
 
     Every node stores the request, because the master may die before it changes the ledger.
     """
-    s.planning.alarm = message if changes(message, s.replica.ledger.panic) else None
+    s.planning.alarm = message if would_change_panic(message, s.replica.ledger.panic) else None
 
 
-def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
     """Drop a pending panic request if the cluster continued without this node. Otherwise resend the request for new members."""
     if s.planning.alarm is not None and s.me in fact.formed.left_behind:
         s.planning.alarm = None
@@ -229,7 +238,7 @@ def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
         s.out.do(Multicast(s.planning.alarm))
 
 
-def settle_alarm(s: RecoveryScope, rows: Rows, before: Panic | None) -> None:
+def log_and_clear_alarm(s: RecoveryScope, rows: Rows, before: Panic | None) -> None:
     """If this ledger change begins or ends a panic, log that and clear the pending request."""
     if rows.panic is not None and (order := arming.order_of(rows.panic)) is not None:
         s.out.note(NoteCode.DISARMED, by=order.by, reason=rows.panic.reason, at=rows.panic.at)

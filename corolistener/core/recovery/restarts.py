@@ -12,21 +12,21 @@ from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import move_table
 
 
-def is_choosy(row: Placed) -> bool:
+def has_node_bound_data(row: Placed) -> bool:
     """Return whether it matters to the VM's data on which node it boots."""
     return bool(needs.own(row.vm) or needs.state_of(row.vm))
 
 
 def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the target has the VM's data. The source must have no instance, or be proven off."""
-    if not is_choosy(row) or source_has_deleted(s, row):
+    if not has_node_bound_data(row) or has_source_deleted_tpm_state(s, row):
         return True
     if row.node in s.group.present and move_table.has_never_run_on_target(s, row):
         return False  # the source's files are newer than any copy, and QEMU writes the variables only when it resumes
     return not needs.own(row.vm) or _is_handed_over(s, row)
 
 
-def source_has_deleted(s: RecoveryScope, row: Placed) -> bool:
+def has_source_deleted_tpm_state(s: RecoveryScope, row: Placed) -> bool:
     """Return whether only the target is known to have the TPM state.
 
     A completed migration deletes it on a source with a libvirt before 8.9, and for a transient VM.

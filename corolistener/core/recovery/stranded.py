@@ -12,26 +12,26 @@ from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
+def begin_next_moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. A VM that no other member can take stays as it is."""
     for node in s.group.present:
-        if found := _next(s, node, now):
+        if found := _begin_moves_off_node(s, node, now):
             return found
     return {}
 
 
-def _next(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
+def _begin_moves_off_node(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
     rows = storage.stranded(s, node)
-    due = [row for row in rows if _due(s, row, now)]
-    planned = inputs.choose(s, [row for row in due if _may_migrate(s, row)], {node}, live=True)
+    due = [row for row in rows if _must_move_now(s, row, now)]
+    planned = inputs.choose(s, [row for row in due if _may_migrate_live(s, row)], {node}, live=True)
     names = {each.vm.name for each in planned.placements}
     live = [row for row in due if row.vm.name in names]
-    room = migration.free_slots(s, [row for row in rows if row.to and row.live])
+    room = migration.free_move_slots(s, [row for row in rows if row.to and row.live])
     cold = [row for row in due if row.vm.name not in names]
-    return _begin(s, node, cold, len(cold), live=False) or _begin(s, node, live, room, live=True)
+    return _plan_and_begin_moves(s, node, cold, len(cold), live=False) or _plan_and_begin_moves(s, node, live, room, live=True)
 
 
-def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
+def _must_move_now(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     """Return whether the VM must move now. A VM without an instance has no memory to lose, so it waits less."""
     report, limit_ms = member_reports.report_of(s, row.vm.name, row.node), s.config.vms.storage_ms
     if row.to or row.frozen or (report is not None and (report.unmanaged or report.pause == Pause.USER.value)):
@@ -42,7 +42,7 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     return outages.has_outage_exceeded(s, row.vm, row.node, min(limit_ms, outages.NOTICE_MS) if down else limit_ms, now)
 
 
-def _may_migrate(s: RecoveryScope, row: Placed) -> bool:
+def _may_migrate_live(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a live migration can work. It is tried once, because QEMU may fail to reopen the disks.
 
     A guest with a stale disk must boot again: it has lost writes, and the path may lead to other data by now.
@@ -54,7 +54,7 @@ def _may_migrate(s: RecoveryScope, row: Placed) -> bool:
     return runs and not storage.hangs(s, row) and row.vm.name not in s.planning.failed_to
 
 
-def _begin(s: RecoveryScope, node: NodeId, rows: list[Placed], most: int, live: bool) -> dict[VmName, Placed]:
+def _plan_and_begin_moves(s: RecoveryScope, node: NodeId, rows: list[Placed], most: int, live: bool) -> dict[VmName, Placed]:
     if not rows or most <= 0:
         return {}
     planned, named = inputs.choose(s, rows, {node}, live), {row.vm.name: row for row in rows}
@@ -62,6 +62,6 @@ def _begin(s: RecoveryScope, node: NodeId, rows: list[Placed], most: int, live: 
         why = f"its storage has failed; elsewhere: {inputs.shown(each.refusals)}"
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
     return {
-        each.vm.name: migration.move(s, named[each.vm.name], choices.chosen(s.out, each, "storage"), live)
-        for each in migration.first_units(planned, most)
+        each.vm.name: migration.begin_move(s, named[each.vm.name], choices.chosen(s.out, each, "storage"), live)
+        for each in migration.first_placements_with_groups(planned, most)
     }

@@ -45,17 +45,17 @@ class SearchInputs(NamedTuple):
     vms_resting: int
 
 
-def next_rows(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
+def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
     """Return the next change of the ledger for voluntary moves. The master calls this when it has nothing else to change."""
     ledger, pacing = s.replica.ledger, s.planning.pacing
     agenda = agenda_of(ledger)
     if agenda.begun:
-        return EMPTY if any(name in ledger.moving for name, _ in agenda.moves[0].vms) else _ended(s, agenda, now)
+        return EMPTY if any(name in ledger.moving for name, _ in agenda.moves[0].vms) else _retire_first_move(s, agenda, now)
     if pacing.released:
         names, pacing.released = pacing.released, set()
-        if rows := released(s, names):
+        if rows := reset_failures_and_holds(s, names):
             return Rows(placed=rows)
-    if not _in_use(s) or now < max(calm.opens_at(s), pacing.look_at):
+    if not _are_voluntary_moves_in_use(s) or now < max(calm.hold_off_ends_at(s), pacing.look_at):
         return EMPTY
     pacing.back_off, pacing.rests = (
         {vm: at for vm, at in each.items() if now < at} for each in (pacing.back_off, pacing.rests)
@@ -69,42 +69,46 @@ def next_rows(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
     )
     if not pacing.looked.changed(key):
         return EMPTY
-    found = _looked(s, agenda, keeps, now)
+    found = _plan_or_begin_move(s, agenda, keeps, now)
     if not found:
         pacing.look_at = Instant(now + LOOK_MS)
     return found
 
 
-def _in_use(s: RecoveryScope) -> bool:
+def _are_voluntary_moves_in_use(s: RecoveryScope) -> bool:
     ledger = s.replica.ledger
     return bool(ledger.returning or agenda_of(ledger).moves) or s.config.vms.voluntary.balance != "off"
 
 
-def due(s: RecoveryScope) -> list[Instant]:
+def recheck_times(s: RecoveryScope) -> list[Instant]:
     """Return when the master must look for voluntary moves again."""
     pacing = s.planning.pacing
-    return [calm.opens_at(s), pacing.look_at, *pacing.back_off.values(), *pacing.rests.values()] if _in_use(s) else []
+    return (
+        [calm.hold_off_ends_at(s), pacing.look_at, *pacing.back_off.values(), *pacing.rests.values()]
+        if _are_voluntary_moves_in_use(s)
+        else []
+    )
 
 
-def _looked(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows:
-    if outdated := homes.outdated(s):
+def _plan_or_begin_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows:
+    if outdated := homes.rows_clearing_stale_homes(s):
         return Rows(placed=outdated)
-    if not (agenda.moves or _wanted(s)) or calm.obstacle(s):
+    if not (agenda.moves or _may_find_moves(s)) or calm.why_not_calm(s):
         return EMPTY
     if agenda.moves:
-        return _begun(s, agenda, keeps, now)
+        return _begin_first_move(s, agenda, keeps, now)
     how = s.config.vms.voluntary.balance
-    residents = (_paced(s, row, each) for row, each in _residents(s))
-    chain = next(balance.chains(inputs.takers(s), residents, _goals(s, how != "off", how == "memory")), ())
-    if chain and not keeps(rows_after(s, chain)):
+    residents = (_with_pacing_limits(s, row, each) for row, each in _resident_vms(s))
+    chain = next(balance.chains(inputs.takers(s), residents, _balance_goals(s, how != "off", how == "memory")), ())
+    if chain and not keeps(rows_after_moves(s, chain)):
         for name, _ in chain[-1].vms:
             s.planning.pacing.back_off[name] = Instant(now + REST * s.config.vms.voluntary.hold_off_ms)
             s.tell(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, to=chain[-1].to, why=OVERCOMMITS)
         return EMPTY
-    return Rows(extras=(Agenda(chain).row(),)) if chain else EMPTY
+    return Rows(extras=(Agenda(chain).to_row(),)) if chain else EMPTY
 
 
-def _wanted(s: RecoveryScope) -> bool:
+def _may_find_moves(s: RecoveryScope) -> bool:
     """Return False if an automatic plan would certainly be empty. This is much cheaper than the plan."""
     for name in s.replica.ledger.returning:
         row = s.replica.ledger.placements[name]
@@ -117,35 +121,35 @@ def _wanted(s: RecoveryScope) -> bool:
 # -- plans
 
 
-def plan(s: RecoveryScope, most: int) -> Rebalancing:
+def plan_for_operator(s: RecoveryScope, most: int) -> Rebalancing:
     """Return the moves of `corolistener balance`. An operator's request overrides all waiting times, and earlier failures."""
-    return balance.plan(inputs.takers(s), (each for _, each in _residents(s)), _goals(s, True, True), most)
+    return balance.plan(inputs.takers(s), (each for _, each in _resident_vms(s)), _balance_goals(s, True, True), most)
 
 
-def _goals(s: RecoveryScope, rules: bool, memory: bool) -> Goals:
+def _balance_goals(s: RecoveryScope, rules: bool, memory: bool) -> Goals:
     work = min(balance.WORK, WORK_PER_MS * s.config.timing.heartbeat_ms)
     return Goals(rules, s.config.vms.voluntary.threshold_percent if memory else None, work)
 
 
-def _residents(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
+def _resident_vms(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
     """Yield the VMs that should run on members. A moving VM counts as arrived."""
     present = set(s.group.present)
     for row in s.replica.ledger.placements.values():
         if row.on and (node := row.to or row.node) in present:
             home, held, _ = row.later.marks
-            fixed = bool(unmovable(s, row))
+            fixed = bool(why_not_migratable(s, row))
             yield row, Resident(row.vm if fixed else inputs.leaving(s, row), node, fixed, False, row.tried, home, held)
 
 
-def _paced(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
+def _with_pacing_limits(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
     """Return the VM as an automatic plan sees it."""
     name, pacing = row.vm.name, s.planning.pacing
     waits = name in pacing.back_off or row.later.marks.failures >= FAILURES_MOST
     return resident._replace(fixed=resident.fixed or waits, rests=resident.held or name in pacing.rests)
 
 
-def unmovable(s: RecoveryScope, row: Placed, ordered: bool = False) -> str:
-    """Return why a VM cannot be migrated live now, or ''. `migration.move` would restart such a VM.
+def why_not_migratable(s: RecoveryScope, row: Placed, ordered: bool = False) -> str:
+    """Return why a VM cannot be migrated live now, or ''. `migration.begin_move` would restart such a VM.
 
     A paused VM moves only if that is `ordered`, because it can migrate only once before its next resume.
     """
@@ -154,12 +158,12 @@ def unmovable(s: RecoveryScope, row: Placed, ordered: bool = False) -> str:
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:
         return "it does not run"
-    why = "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)
+    why = "its storage hangs" if storage.hangs(s, row) else migration.why_not_movable_yet(s, row) or inputs.immovable(s, row)
     able = migration.can_migrate(report) if ordered else report.state is VmState.RUNNING
     return why or ("" if able else "it is suspended")
 
 
-def rows_after(s: RecoveryScope, moves: Sequence[GroupMove]) -> Rows:
+def rows_after_moves(s: RecoveryScope, moves: Sequence[GroupMove]) -> Rows:
     """Return the change of the ledger that these moves amount to."""
     rows = s.replica.ledger.placements
     return Rows(placed=tuple(replace(rows[name], to=each.to) for each in moves for name, _ in each.vms))
@@ -168,34 +172,36 @@ def rows_after(s: RecoveryScope, moves: Sequence[GroupMove]) -> Rows:
 # -- the agenda
 
 
-def _begun(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows:
+def _begin_first_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows:
     """Return the change that begins the first move of the agenda, or drops it if it is no longer possible."""
     first = agenda.moves[0]
-    if why := _against(s, first) or ("" if agenda.overcommit or keeps(rows_after(s, [first])) else OVERCOMMITS):
+    if why := _why_move_is_impossible(s, first) or (
+        "" if agenda.overcommit or keeps(rows_after_moves(s, [first])) else OVERCOMMITS
+    ):
         for name, source in first.vms:
             s.out.note(NoteCode.VM_NOT_MOVED, vm=name, node=source, to=first.to, why=why)
-        return _ended(s, agenda, now)
+        return _retire_first_move(s, agenda, now)
     rows = [s.replica.ledger.placements[name] for name, _ in first.vms]
     moving = []
     for row in rows:
         to = choices.chosen(s.out, Placement(row.vm, first.to), first.cause)
-        moved = replace(migration.move(s, row, to, live=True), tried=row.tried)
-        moving.append(homes.marked(moved, row.later.marks))
-    return Rows(placed=tuple(moving), extras=(agenda._replace(begun=True).row(),))
+        moved = replace(migration.begin_move(s, row, to, live=True), tried=row.tried)
+        moving.append(homes.with_marks(moved, row.later.marks))
+    return Rows(placed=tuple(moving), extras=(agenda._replace(begun=True).to_row(),))
 
 
-def _against(s: RecoveryScope, move: GroupMove) -> str:
+def _why_move_is_impossible(s: RecoveryScope, move: GroupMove) -> str:
     """Return why a planned move is not possible now, or ''."""
     rows = s.replica.ledger.placements
     for name, source in move.vms:
         if name not in rows or not rows[name].on or rows[name].node != source:
             return f"{name} has been moved or stopped since the plan was made"
-        if why := unmovable(s, rows[name]):
+        if why := why_not_migratable(s, rows[name]):
             return f"{name} cannot be migrated: {why}"
     return inputs.all_fit(s, [inputs.leaving(s, rows[name]) for name, _ in move.vms], move.to)
 
 
-def _ended(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
+def _retire_first_move(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
     """Return the change that takes the first move off the agenda, and counts its failure if it was automatic."""
     first, pacing, hold_off_ms = agenda.moves[0], s.planning.pacing, s.config.vms.voluntary.hold_off_ms
     changed = []
@@ -209,15 +215,15 @@ def _ended(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
         elif row.node == source:
             marks = marks._replace(failures=min(marks.failures + (not agenda.by), FAILURES_MOST))
             pacing.back_off[name] = Instant(now + (hold_off_ms << marks.failures))
-        if (new := homes.marked(row, marks)) is not row:
+        if (new := homes.with_marks(row, marks)) is not row:
             changed.append(new)
-    return Rows(placed=tuple(changed), extras=(agenda._replace(moves=agenda.moves[1:], begun=False).row(),))
+    return Rows(placed=tuple(changed), extras=(agenda._replace(moves=agenda.moves[1:], begun=False).to_row(),))
 
 
 # -- operators
 
 
-def policy_changes(s: RecoveryScope, request: PolicyRequest, now: Instant) -> None:
+def on_policy_request(s: RecoveryScope, request: PolicyRequest, now: Instant) -> None:
     """Wait for the rest of a `vm set` with several VMs. New preferences are a newer wish than an operator's earlier move."""
     pacing = s.planning.pacing
     pacing.look_at = Instant(now + LOOK_MS)
@@ -225,28 +231,29 @@ def policy_changes(s: RecoveryScope, request: PolicyRequest, now: Instant) -> No
         pacing.released.add(request.name)
 
 
-def cancelled(s: RecoveryScope, row: Placed) -> Placed:
+def row_after_cancel(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM whose migration an operator cancels. If the move was automatic, it is not tried again."""
     agenda = agenda_of(s.replica.ledger)
     automatic = agenda.begun and not agenda.by and row.vm.name in dict(agenda.moves[0].vms)
-    return homes.marked(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
+    return homes.with_marks(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
 
 
-def released(s: RecoveryScope, names: Iterable[VmName], keep_held: bool = False) -> tuple[Placed, ...]:
+def reset_failures_and_holds(s: RecoveryScope, names: Iterable[VmName], keep_held: bool = False) -> tuple[Placed, ...]:
     """Forget the failed moves of these VMs, and that an operator has placed them. Return the rows that change."""
     found = []
     for name in sorted(names):
         s.planning.pacing.back_off.pop(name, None)
         if (row := s.replica.ledger.placements.get(name)) is not None:
             marks = row.later.marks
-            if (new := homes.marked(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
+            if (new := homes.with_marks(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
                 found.append(new)
     return tuple(found)
 
 
-def ordered(s: RecoveryScope, agenda: Agenda) -> Rows:
+def accept_operator_agenda(s: RecoveryScope, agenda: Agenda) -> Rows:
     """Return the change that records an operator's agenda. It begins without a hold-off."""
     s.planning.pacing.waived, s.planning.pacing.look_at = True, Instant(0)
     return Rows(
-        placed=released(s, {name for each in agenda.moves for name, _ in each.vms}, keep_held=True), extras=(agenda.row(),)
+        placed=reset_failures_and_holds(s, {name for each in agenda.moves for name, _ in each.vms}, keep_held=True),
+        extras=(agenda.to_row(),),
     )

@@ -46,7 +46,11 @@ def preview(s: StatusScope, most: int) -> Balance:
     """Return the rest of an operator's agenda, or else a new plan. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
     agenda = agenda_of(s.replica.ledger)
-    plan = Rebalancing(agenda.moves if agenda.by else (), more=False) if agenda.by or not most else voluntary.plan(s, most)
+    plan = (
+        Rebalancing(agenda.moves if agenda.by else (), more=False)
+        if agenda.by or not most
+        else voluntary.plan_for_operator(s, most)
+    )
     after = _there(s, {name: each.to for each in plan.moves for name, _ in each.vms})
     return {
         "moves": [
@@ -56,10 +60,10 @@ def preview(s: StatusScope, most: int) -> Balance:
         ],
         "more": plan.more,
         "by": agenda.by,
-        "waits": "" if agenda.begun else calm.obstacle(s),
+        "waits": "" if agenda.begun else calm.why_not_calm(s),
         "misplaced": sorted(breaches.breaches(after)),
         "loads": _loads(s, after),
-        "overcommits": bool(plan.moves) and not agenda.by and not tolerance.kept(s, voluntary.rows_after(s, plan.moves)),
+        "overcommits": bool(plan.moves) and not agenda.by and not tolerance.kept(s, voluntary.rows_after_moves(s, plan.moves)),
     }
 
 

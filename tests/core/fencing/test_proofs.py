@@ -147,10 +147,10 @@ def test_whatever_falls_due_is_considered() -> None:
     s = acting().state
     first, second = VmName("x"), VmName("y")
     s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}
-    relocation._changes(s, NOW)
+    relocation._plan_vm_changes(s, NOW)
     considered = s.planning.considered.inputs
     assert s.planning.retry_at == {second: NOW + 1}
-    relocation._changes(s, Instant(NOW + 1))
+    relocation._plan_vm_changes(s, Instant(NOW + 1))
     assert s.planning.considered.inputs != considered
 
 

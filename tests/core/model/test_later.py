@@ -17,7 +17,7 @@ WEB = Vm(VmName("web"), 1024, 1, later=OF_VM.decode((*pairs_of(needs.stored(["it
 
 def test_the_report_of_an_older_node_replaces_only_the_keys_that_it_knows() -> None:
     reported = replace(WEB, later=needs.stored(["bridge vmbr0"]))
-    row = adoption._reported(Placed(WEB, NodeId(1), 1), NodeId(1), Report(reported, VmState.RUNNING, 1), True)
+    row = adoption._row_updated_from_report(Placed(WEB, NodeId(1), 1), NodeId(1), Report(reported, VmState.RUNNING, 1), True)
     assert pairs_of(row.vm.later) == (*pairs_of(reported.later), UNKNOWN)
 
 

@@ -13,7 +13,7 @@ from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING, Need
 from corolistener.core.placement import holds
 from corolistener.core.placement.planner import plan
-from corolistener.core.recovery.adoption import _as_edited, _reported
+from corolistener.core.recovery.adoption import _row_updated_from_report, _vm_as_edited
 from corolistener.core.vms import written
 from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
@@ -43,8 +43,8 @@ def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> li
 def test_an_edit_is_reported_only_by_the_origin_and_only_until_it_is_recorded() -> None:
     assert edited(row(N2), seen("new")) == edited(row(N1), seen("old")) == []
     (vm,) = edited(row(N1), seen("new"))
-    assert _as_edited(row(N2), N1, Report(vm, None)) is None, "the report is older than the VM's visit to N2"
-    recorded = _as_edited(row(N1), N1, Report(vm, None))
+    assert _vm_as_edited(row(N2), N1, Report(vm, None)) is None, "the report is older than the VM's visit to N2"
+    recorded = _vm_as_edited(row(N1), N1, Report(vm, None))
     assert recorded is not None
     assert (recorded.definition, origin.is_at(recorded, N1)) == ("new", True)
     assert edited(replace(row(N1), vm=recorded), seen("new")) == []
@@ -57,14 +57,16 @@ def test_a_row_of_an_older_daemon_gets_an_origin_unless_the_definition_here_is_a
 
 
 def test_an_older_daemon_that_changes_the_definition_voids_the_origin() -> None:
-    changed = _reported(replace(row(N1), node=N2), N2, Report(Vm(WEB, 1, definition="new"), VmState.RUNNING, 2), True)
+    changed = _row_updated_from_report(
+        replace(row(N1), node=N2), N2, Report(Vm(WEB, 1, definition="new"), VmState.RUNNING, 2), True
+    )
     assert origin.of(changed.vm) is None
 
 
 @pytest.mark.parametrize(("state", "generation"), [(VmState.SUSPENDED, 1), (None, 0)])
 def test_an_old_instance_does_not_bring_its_definition_back(state: VmState | None, generation: int) -> None:
     report = written.report_with_origin(Report(seen("former"), state, generation), row(N2), N1)
-    assert _reported(row(N2), N1, report, False) == row(N2)
+    assert _row_updated_from_report(row(N2), N1, report, False) == row(N2)
 
 
 @pytest.mark.parametrize(("disks", "needed"), [("a", ()), ("b", (Tie(needs.NEWEST),))])

@@ -41,7 +41,7 @@ def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
 
 def drained(s: State) -> Placed | None:
     s.replica.ledger.take(Rows(maintenance=(Maintenance(SOURCE, True, "root"),)))
-    return migration.drained(s, NOW).get(A.name)
+    return migration.begin_next_drain_moves(s, NOW).get(A.name)
 
 
 def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
@@ -52,8 +52,8 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
     assert answer.why == f"a cannot be migrated: {SNAPSHOTS}; or `corolistener vm relocate a`, which restarts it"
     assert drained(s) is None
     assert s.out.take() == [], "the report may be older than the drain"
-    assert migration.drained(s, NOW + REPORT_LAG_MS) == {}
-    assert migration.drained(s, NOW + REPORT_LAG_MS) == {}
+    assert migration.begin_next_drain_moves(s, NOW + REPORT_LAG_MS) == {}
+    assert migration.begin_next_drain_moves(s, NOW + REPORT_LAG_MS) == {}
     (note,) = [each for each in s.out.take() if isinstance(each, Note)]
     assert (note.code, dict(note.fields)["why"]) == (NoteCode.VM_NOT_MOVED, f"it cannot be migrated: {SNAPSHOTS}")
     (planned,) = inputs.what_if(s, [SOURCE], drained=True).owed
@@ -66,9 +66,9 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
 def test_a_vm_that_did_not_arrive_on_one_node_goes_to_another_next() -> None:
     s = line(replace(ROW, asked=True), source=has(Report(A, RUNNING, 4, stuck="no such cpu")))
     s.planning.in_transit_since[A.name] = type(NOW)(NOW - migration.IN_TRANSIT_MS)
-    back = migration.ended(s, set(), NOW)[A.name]
+    back = migration.conclude_moves(s, set(), NOW)[A.name]
     s.replica.ledger.take(Rows(placed=(back,)))
-    s.planning.retry_now(A.name)
+    s.planning.cancel_back_off(A.name)
     assert s.planning.failed_to == {A.name: {TARGET}}
     s.group.peers[SOURCE] = replace(s.group.peers[SOURCE], inventory=has(Report(A, RUNNING, 4)))
     moves = drained(s)
@@ -86,7 +86,7 @@ def test_a_vm_that_did_not_arrive_delays_no_other_vm() -> None:
     s.replica.ledger.take(Rows(placed=(replace(HOME, vm=other),)))
     s.planning.failed_to[A.name] = {TARGET}
     assert drained(s) is None
-    assert [*migration.drained(s, NOW)] == [other.name]
+    assert [*migration.begin_next_drain_moves(s, NOW)] == [other.name]
 
 
 @pytest.mark.parametrize(("result", "failures"), [(Result.FAILED, 1), (Result.REFUSED, 3)])

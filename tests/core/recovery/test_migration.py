@@ -48,7 +48,7 @@ def instance(state: VmState | None, generation: int = 4, stuck: str = "") -> Rep
 
 
 def outcome(s: State, lost: set[NodeId] | None = None, now: Instant = NOW) -> Placed | None:
-    return migration.ended(s, lost or set(), now).get(A.name)
+    return migration.conclude_moves(s, lost or set(), now).get(A.name)
 
 
 LATE = Instant(NOW + migration.IN_TRANSIT_MS)
@@ -151,10 +151,10 @@ def test_giving_up_is_a_promise_for_one_generation_by_the_node_of_the_placement(
     for generation, promised in ((4, True), (3, False), (0, False)):
         s = line(row, source=has(troubles=(Trouble(A.name, "it crashed", generation),)))
         assert member_reports.released(s, row, SOURCE) is promised
-        assert list(failing.given_up(s, NOW)) == [A.name] * promised
+        assert list(failing.relocate_failing_vm(s, NOW)) == [A.name] * promised
     s = line(row, target=has(troubles=(Trouble(A.name, "it crashed", 4),)))
     assert not member_reports.released(s, row, TARGET)
-    assert failing.given_up(s, NOW) == {}
+    assert failing.relocate_failing_vm(s, NOW) == {}
 
 
 def test_what_is_shut_down_is_released_by_who_has_none() -> None:
@@ -176,7 +176,7 @@ def test_waiting_begins_anew_with_every_move() -> None:
     s = line(ASKED)
     assert outcome(s) is None
     s.replica.ledger.take(Rows(placed=(replace(ROW, to=NodeId(0)),)))
-    assert migration.ended(s, set(), LATE) == {}
+    assert migration.conclude_moves(s, set(), LATE) == {}
     s.replica.ledger.take(Rows(placed=(ASKED,)))
     assert outcome(s, now=LATE) is None
-    assert migration.due(s) == [Instant(LATE + migration.IN_TRANSIT_MS)]
+    assert migration.recheck_times(s) == [Instant(LATE + migration.IN_TRANSIT_MS)]

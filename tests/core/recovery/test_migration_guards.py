@@ -199,10 +199,10 @@ def test_the_name_of_a_moving_vm_is_not_free():
     ids=["unlisted", "in-doubt", "in-a-job", "suspended-by-its-node"],
 )
 def test_a_drain_waits_for_a_guest_that_it_would_have_to_shut_down(source):
-    assert migration.busy(line(BACK, source=source), BACK)
+    assert migration.why_not_movable_yet(line(BACK, source=source), BACK)
 
 
 @pytest.mark.parametrize(("found", "live"), [(Report(A, RUNNING, 4), True), (paused(Pause.IO_ERROR), False)])
 def test_a_new_move_is_unasked_and_live_only_if_the_guest_can_migrate(found, live):
     row = replace(BACK, asked=True)
-    assert migration.move(line(row, source=has(found)), row, TARGET, live=True) == replace(ROW, live=live)
+    assert migration.begin_move(line(row, source=has(found)), row, TARGET, live=True) == replace(ROW, live=live)
