@@ -145,7 +145,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
 
 
 def _heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> None:
-    replication.heartbeat_delivered(s, sender, message.stored)
+    replication.on_heartbeat_delivered(s, sender, message.stored)
     health.heard(s, sender, message.duties)
     if s.config.xapi is not None:
         liveset.heard(s, sender, now)
@@ -166,11 +166,11 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
                     sender, message.inventory.by_name if isinstance(message, InventoryChange) else None
                 )
         case Definition() | Definitions():
-            for key in s.definitions.delivered(message, sender == s.me, s.out):
+            for key in s.definitions.on_definitions_delivered(message, sender == s.me, s.out):
                 s.instances.on_definition_replicated(key)
                 s.pace.count_news(1, now)
         case DefinitionRequest():
-            s.definitions.lacking(message, s.me)
+            s.definitions.on_definition_request(message, s.me)
         case RequestForwarded():
             vm_requests.delivered(s, sender, message, now)
         case Granted():
@@ -216,24 +216,24 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
     """Handle ledger changes, and operator requests that lead to ledger changes."""
     match message:
         case Term():
-            replication.term_delivered(s, sender, message)
+            replication.on_term_delivered(s, sender, message)
         case Append():
             before = s.replica.ledger.panic
             moving = frozenset(s.replica.ledger.moving)
-            if replication.append_delivered(s, sender, message):
+            if replication.on_append_delivered(s, sender, message):
                 arrivals.track_new_incoming_moves(s, moving)
-                resignation.appended(s, message.rows)
+                resignation.log_nodes_taken_out(s, message.rows)
                 s.planning.forget_vms(message.rows.forgotten)
                 relocation.log_and_clear_alarm(s, message.rows, before)
-                s.pace.count_news(adopted.rows_of_adoptions(message.rows), now)
+                s.pace.count_news(adopted.count_adoption_rows(message.rows), now)
         case Confirm():
             proofs.confirmed(s, message, now)
         case Alarm():
             relocation.on_alarm_delivered(s, message)
         case OpenLedger():
-            witnesses.ordered(s, message)
+            witnesses.on_open_ledger_order(s, message)
         case Recover():
-            if proven := recovered.ordered(s, message):
+            if proven := recovered.on_recover_order(s, message):
                 replication.open_term(s, proven)
         case _:
             assert_never(message)

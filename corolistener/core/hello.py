@@ -73,7 +73,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         view=tuple(sorted(s.group.peers)),
         met=() if s.fencing.outage else tuple(sorted(s.fencing.met)),
         doubted=bool(s.replica.doubt),
-        heard=witnesses.heard(s),
+        heard=witnesses.heard_versions(s),
         relied_on=s.config.relied_on,
         hypervisor=s.config.vms.hypervisor,
         arrival=s.group.peers[s.me].arrival if s.me in s.group.peers else None,
@@ -82,7 +82,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         fences=s.config.vms.fences,
         agents_by_name=s.config.vms.agents_by_name,
         protocol=s.config.protocol,
-        abstains=abstention.announced(s),
+        abstains=abstention.may_announce(s),
         leaving=s.replica.resigns_until is not None,
         without=tuple(tuple(sorted(nodes)) for nodes in s.replica.without),
     )

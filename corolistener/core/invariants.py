@@ -112,7 +112,7 @@ def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -
         return f"{action} while this node may not run VMs, or not this one"
     if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
         return None
-    if row is None or not replication.is_committed(s, row.vm.name, replication.committed(s)):
+    if row is None or not replication.is_committed(s, row.vm.name, replication.committed_index(s)):
         return f"{action}, placed {row}"
     has_kept_memory = instance is not None and instance.move.memory is SourceMemory.KEPT
     return (
@@ -150,7 +150,9 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
             here = [node for node in (each.node for each in rows.proven) if presence.here(s, node)]
             if here:
                 return f"a proof was proposed for node {here[0]}, although the node is present"
-            if why := replica.unlawful(ledger, rows, lambda row, node: member_reports.released(s, row, node)):
+            if why := replica.why_change_is_forbidden(
+                ledger, rows, lambda row, node: member_reports.has_released_vm(s, row, node)
+            ):
                 return why
     return None
 

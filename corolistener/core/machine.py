@@ -233,7 +233,7 @@ class Core(Questions):
         s = self.state
         match event:
             case Defined():
-                s.definitions.defined(event, s.out)
+                s.definitions.on_local_definition(event, s.out)
                 s.pace.count_news(1, now)
             case BelongingsChanged():
                 custody.on_belongings_changed(s, event)
@@ -247,9 +247,9 @@ class Core(Questions):
             permit.seen(s, event)
             return
         if isinstance(event, DefinitionsListed):
-            s.definitions.recalled(event)
+            s.definitions.on_definitions_listed(event)
             return
-        replication.recalled(s, event)
+        replication.on_ledger_recalled(s, event)
         view_changes.recalled(s)
         service_limits.recalled(s)
         disarming.restore_stage_from_ledger(s)
@@ -315,7 +315,7 @@ class Core(Questions):
                 keeper.found(s, event)
             case Probed():
                 ability.probed(s, event, now)
-                state_disk.probed(s, event)
+                state_disk.on_probed(s, event)
             case SelfChecked():
                 ability.self_checked(s, event)
             case CorosyncConfigVersion():

@@ -24,7 +24,7 @@ from corolistener.ids import Instant, Ticket
 
 
 def _definitions(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    return s.definitions.finished(ticket, outcome, now, s.config.timing.retry_most_ms, s.out)
+    return s.definitions.on_action_finished(ticket, outcome, now, s.config.timing.retry_most_ms, s.out)
 
 
 def _local_file(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -34,8 +34,8 @@ def _local_file(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
 OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.CONNECTIVITY: connectivity.finished,
     Owner.DISK: beats.finished,
-    Owner.REPLICA: writing.written,
-    Owner.ABSTENTION: abstention.finished,
+    Owner.REPLICA: writing.on_write_finished,
+    Owner.ABSTENTION: abstention.on_note_finished,
     Owner.DEFINITIONS: _definitions,
     Owner.AGENTS: agents.fenced,
     Owner.VM_WITNESS: vm_witness.finished,

@@ -117,7 +117,9 @@ def changes_nothing(s: State, event: Event) -> bool:
 
 def _is_routine(s: State, ticket: Ticket, outcome: Outcome) -> bool:
     awaited = s.instances.waiting or s.replica.behind
-    return ticket in (s.watchdog.feeding, s.disk.ticket) or (s.definitions.expected(ticket, outcome) and not awaited)
+    return ticket in (s.watchdog.feeding, s.disk.ticket) or (
+        s.definitions.is_routine_write_outcome(ticket, outcome) and not awaited
+    )
 
 
 def _reads_holds(s: State) -> bool:
@@ -194,7 +196,7 @@ def _of_adoption(s: State, event: Event) -> bool:
         case TimePassed() | HoldSeen() | Speaking() | Defined() | DefinitionSeen():
             return True
         case Delivered(message=Append(rows=rows)):
-            return adopted.rows_of_adoptions(rows) > 0
+            return adopted.count_adoption_rows(rows) > 0
         case Delivered(message=message):
             return isinstance(message, Heartbeat | Inventory | InventoryChange | Definition | Definitions)
         case InstanceChanged(_, observed) if observed is not None:

@@ -143,7 +143,7 @@ class Questions:
             return False
         beats = now < s.hold.report.heard_upto + s.lease.duration_ms
         confirms = beats and bool(holds.held(s, now))
-        return admission.admitted(s, replication.committed(s)) and not confirms
+        return admission.admitted(s, replication.committed_index(s)) and not confirms
 
     def to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""

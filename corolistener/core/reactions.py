@@ -43,15 +43,15 @@ from corolistener.ids import Instant
 Reaction = Callable[[State, Any, Instant], None]
 
 REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
-    RingLeft: (replication.ring_left,),
+    RingLeft: (replication.on_ring_left,),
     CorosyncGone: (
         vm_requests.corosync_gone,
-        replication.corosync_gone,
+        replication.on_corosync_gone,
         coordinator.corosync_gone,
         mastership.corosync_gone,
     ),
     MessagesLost: (
-        replication.messages_lost,
+        replication.on_messages_lost,
         coordinator.messages_lost,
         shared_settings.messages_lost,
         reconciler.on_messages_lost,
@@ -60,7 +60,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         mastership.messages_lost,
         xapi.report_again,
     ),
-    VotesChanged: (replication.votes_changed,),
+    VotesChanged: (replication.on_votes_changed,),
     QuorumLost: (change_requests.quorum_lost, coordinator.quorum_lost, shared_settings.quorum_lost),
     LeaseExpired: (reconciler.on_lease_expired, proofs.lease_expired, possible_holders.lease_expired, beats.lease_expired),
     NodesLost: (proofs.nodes_lost, possible_holders.nodes_lost, coordinator.nodes_lost, calm.on_nodes_lost),
@@ -69,7 +69,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     ServiceReleased: (possible_holders.released,),
     Readmitted: (adoption.on_readmitted,),
     ViewFormed: (
-        replication.view_formed,
+        replication.on_view_formed,
         adoption.on_view_formed,
         proofs.view_formed,
         reconciler.on_view_formed,
@@ -79,7 +79,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         knowledge.view_formed,
         possible_holders.view_formed,
         coordinator.view_formed,
-        witnesses.view_formed,
+        witnesses.on_view_formed,
         eviction.view_formed,
         mastership.view_formed,
         relocation.on_view_formed,

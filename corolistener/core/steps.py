@@ -81,7 +81,7 @@ def _departure(s: State, now: Instant) -> Deadlines:
 def _arbiter(s: State, now: Instant) -> Deadlines:
     """Decide between two halves. This step runs before membership, because the quorum depends on it."""
     before = s.arbiter.won, s.arbiter.refusal
-    arbiter.proceed(s, sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
+    arbiter.proceed(s, sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
     if before != (s.arbiter.won, s.arbiter.refusal):
         reactions.take(s, view_changes.weigh(s), now)
     return arbiter.deadline(s)
@@ -178,9 +178,14 @@ def _announcements(s: State, now: Instant) -> Deadlines:
 
 def _ledger(s: State, now: Instant) -> Deadlines:
     """Replicate the ledger. This step runs before the VM step, so that new placements are written to disk early."""
-    replication.keep(s, now)
-    sweep.proceed(s, now)
-    return *replication.deadline(s), *abstention.deadline(s), *s.definitions.deadline(), s.definitions.sweep_at
+    replication.maintain_replica(s, now)
+    sweep.start_if_due(s, now)
+    return (
+        *replication.next_deadlines(s),
+        *abstention.next_deadlines(s),
+        *s.definitions.next_deadlines(),
+        s.definitions.sweep_at,
+    )
 
 
 def _belongings(s: State, now: Instant) -> Deadlines:
@@ -261,14 +266,14 @@ def _recovery(s: State, now: Instant) -> Deadlines:
 
     def asked() -> Rows:
         judge = partial(tolerance.objection, s)
-        rows = resignation.next_rows(s) or deciding.next_rows(s) or recovered.next_rows(s)
+        rows = resignation.next_sync_change(s) or deciding.next_rows(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
         rows = rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
         return rows or upkeeping.next_rows(s)
 
     relocation.propose_next_change(s, now, asked, partial(tolerance.kept, s))
-    resignation.proceed(s)
+    resignation.propose_as_leaving_master(s)
     return (*migration.recheck_times(s), *voluntary.recheck_times(s), *s.requests.held.values()) if s.role.acting else ()
 
 

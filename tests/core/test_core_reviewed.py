@@ -77,11 +77,11 @@ def test_a_member_that_does_not_know_an_addition_does_not_erase_it() -> None:
 
 def test_a_member_without_a_hypervisor_has_no_instances_unless_the_ledger_has_some_there() -> None:
     s = acting(ROW).state
-    assert not member_reports.complete(s, OTHER), "nothing was reported yet"
+    assert not member_reports.is_inventory_complete(s, OTHER), "nothing was reported yet"
     s.group.peers[OTHER] = replace(s.group.peers[OTHER], hypervisor=False)
-    assert member_reports.complete(s, OTHER)
+    assert member_reports.is_inventory_complete(s, OTHER)
     s.group.peers[ME] = replace(s.group.peers[ME], hypervisor=False)
-    assert not member_reports.complete(s, ME)
+    assert not member_reports.is_inventory_complete(s, ME)
 
 
 def test_a_node_that_was_removed_and_added_again_has_no_old_proof_on_disk() -> None:

@@ -149,8 +149,8 @@ def test_the_other_keys_of_a_vm():
 
 
 def test_the_keys_of_a_row():
-    row = copies._in_a_series(SCOPE, homes.with_marks(adopted.marked(SCOPE, ROW), Marks(3, True, 2)))
-    row = moves.with_job(moves.abandon(moves.cancel(wishes.made(SCOPE, row, Goal.STOP, True), 'o"p')), "17")
+    row = copies._with_series(SCOPE, homes.with_marks(adopted.with_adoption_mark(SCOPE, ROW), Marks(3, True, 2)))
+    row = moves.with_job(moves.abandon(moves.cancel(wishes.with_wish(SCOPE, row, Goal.STOP, True), 'o"p')), "17")
     assert of_row(row) == [
         ("abandoned", "[1, 2]"),
         ("adopted", "[8, 2, 5]"),
@@ -163,8 +163,10 @@ def test_the_keys_of_a_row():
     read = row_with(of_row=of_row(row))
     assert read == row
     assert (moves.is_abandoned(read), moves.job_of(read), moves.cancelled(read)) == (True, "17", 'it was cancelled by o"p')
-    assert (wishes.of(SCOPE, read), copies.series_of(read)) == (Wish(Goal.STOP, True, False), '"8.2.5"')
-    assert of_row(homes.with_marks(adopted.unmarked(wishes.cleared(moves.cleared(read))), Marks())) == [("series", '"8.2.5"')]
+    assert (wishes.wish_of(SCOPE, read), copies.copy_series_of(read)) == (Wish(Goal.STOP, True, False), '"8.2.5"')
+    assert of_row(homes.with_marks(adopted.without_adoption_mark(wishes.without_wish(moves.cleared(read))), Marks())) == [
+        ("series", '"8.2.5"')
+    ]
 
 
 # -- what a stored sentence means

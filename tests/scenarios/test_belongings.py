@@ -99,7 +99,7 @@ def test_a_guest_that_writes_in_a_loop_is_tied_until_it_calms_down():
 def test_the_ledger_names_no_copy_that_only_one_node_has(monkeypatch):
     steps = "hang n1 copies; vm suspend a on n2; advance 2s; kill n2; advance 60s"
     assert "runs on n1" in played(steps, PAIR)
-    monkeypatch.setattr(copies, "enough", lambda s, nodes: True)
+    monkeypatch.setattr(copies, "is_safe_on", lambda s, nodes: True)
     assert "runs on n1" not in played(steps, PAIR)
 
 

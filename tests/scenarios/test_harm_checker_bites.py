@@ -72,7 +72,7 @@ CASES = {
     "the last host of a shutdown loses its quorum": Case(
         "nodes 3; vms agents locks",
         "fault host-shuts-down n1; advance 3s; fault host-shuts-down n3; advance 3s; fault host-shuts-down n2; advance 70s",
-        (resignation, "_strands", lambda s: False),
+        (resignation, "_must_stayers_go_on_alone", lambda s: False),
         "node 2 is shut down, and its guest a is not",
     ),
 }

@@ -47,9 +47,9 @@ def test_settings_are_in_doubt_until_a_newer_ledger_has_arrived():
     teller.play(["nodes 3", "boot", "settle", "share n1", "settle"])
     s = teller.w.daemons[1].pump.core.state
     s.replica.close()
-    assert not settings_row.outdated(s)
+    assert not settings_row.are_settings_outdated(s)
     s.group.peers[2] = replace(s.group.peers[2], ledger=replace(s.replica.version, seq=s.replica.version.seq + 4))
-    assert settings_row.outdated(s)
+    assert settings_row.are_settings_outdated(s)
 
 
 @pytest.mark.parametrize("later_ms", range(2, 6))

@@ -53,7 +53,7 @@ class Scene:
         return list(self.teller.w.vm_world.executions.now.get(VmName(name), ()))
 
     def out_of_sync(self) -> frozenset[NodeId]:
-        return sync.marked(self.teller.w.daemons[self.well].pump.core.state.replica.ledger, sync.OUT, sync.RETURNING)
+        return sync.nodes_in_state(self.teller.w.daemons[self.well].pump.core.state.replica.ledger, sync.OUT, sync.RETURNING)
 
     def gaps(self, lost: NodeId) -> list[failover.Gap]:
         return failover.gaps(self.teller.w.daemons[self.well].pump.core.state, frozenset({lost}))

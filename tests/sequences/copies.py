@@ -43,7 +43,7 @@ class Copies:
     def goes_on_alone(self, host: int) -> bool:
         """A mirror's permit does not show that: it also follows a failed disk or link."""
         ledger = self.room.world.machines[host].memory.ledger
-        return bool(sync.marked(ledger, sync.OUT) - {host})
+        return bool(sync.nodes_in_state(ledger, sync.OUT) - {host})
 
     def is_frozen(self, name: str) -> bool:
         """Return whether the VM's guest executes, and waits for its disk."""

@@ -230,7 +230,7 @@ def _goal(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | No
 
 def _eligible(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> list[ConfigId]:
     """Return the members' files that may come into force: not those of nodes that a recovery has gone on without."""
-    named = sync.named(s.replica.ledger)
+    named = sync.nodes_named_in_recovery(s.replica.ledger)
     return [file for node, file in files.items() if node not in named]
 
 
@@ -257,7 +257,7 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
             s.transaction.roll_forward(s.local_file.cluster, agreed, files, now, s.config.timing, s.out)
         case Meaning.DIVERGED:
             _begin(s, Request(Cause.DIVERGED, BumpVersion()))
-        case Meaning.IN_FORCE if agreed.version < (least := recovered.file_version(s.replica.ledger)):
+        case Meaning.IN_FORCE if agreed.version < (least := recovered.required_config_version(s.replica.ledger)):
             s.changes.highest_version = max(s.changes.highest_version, least - 1)
             _begin(s, Request(Cause.RECOVERED, BumpVersion()))
         case Meaning.IN_FORCE:

@@ -38,7 +38,7 @@ OfSettings = SettingsOffer | SettingsVote | SettingsReport
 
 def current(s: ConfigurationScope) -> ConfigId:
     """Return the version that a change must start from: the ledger's, or this node's while the ledger has no row."""
-    return s.config.shared.id if (recorded := settings_row.recorded(s)) == NO_SETTINGS else recorded
+    return s.config.shared.id if (recorded := settings_row.recorded_version(s)) == NO_SETTINGS else recorded
 
 
 def obstacle(s: ConfigurationScope) -> str:
@@ -63,7 +63,7 @@ def asked(s: ConfigurationScope, event: SettingsAsked, now: Instant) -> None:
     if event.base != current(s):
         _conflict(s, event.request)
     else:
-        s.shared.proposals[event.request] = Proposal(event.config, settings_row.recorded(s))
+        s.shared.proposals[event.request] = Proposal(event.config, settings_row.recorded_version(s))
 
 
 def delivered(s: ConfigurationScope, sender: NodeId, message: OfSettings, now: Instant) -> None:
@@ -79,7 +79,7 @@ def delivered(s: ConfigurationScope, sender: NodeId, message: OfSettings, now: I
 def _offered(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: Instant) -> None:
     shared, own = s.shared, s.config.shared.id
     _prune(s, now)
-    if (offer.term, offer.base) != (_term(s), settings_row.recorded(s)):
+    if (offer.term, offer.base) != (_term(s), settings_row.recorded_version(s)):
         return
     if offer.config in shared.polls or len(shared.polls) >= POLLS_MOST:
         return
@@ -148,20 +148,20 @@ def next_rows(s: ConfigurationScope) -> Rows:
     These members must be enough to commit. Then every later quorum has a node with the text.
     """
     for config, poll in s.shared.polls.items():
-        valid = (poll.term, poll.base) == (_term(s), settings_row.recorded(s))
-        if valid and poll.accepted.issuperset(s.group.present) and replication.enough(s, poll.accepted):
-            return Rows(extras=(settings_row.row(config),))
+        valid = (poll.term, poll.base) == (_term(s), settings_row.recorded_version(s))
+        if valid and poll.accepted.issuperset(s.group.present) and replication.can_commit(s, poll.accepted):
+            return Rows(extras=(settings_row.row_for_version(config),))
     return EMPTY
 
 
 def proceed(s: ConfigurationScope, now: Instant) -> list[Instant]:
     """Follow the ledger's row, and advance this node's requests. Return the deadlines."""
-    shared, recorded = s.shared, settings_row.recorded(s)
+    shared, recorded = s.shared, settings_row.recorded_version(s)
     if recorded == s.config.shared.id == shared.agreed == NO_SETTINGS and not shared.proposals and not shared.polls:
         shared.unsure = False
         return []
     _prune(s, now)
-    term = _term(s) if replication.committed(s) >= s.replica.version.index and s.group.settled else None
+    term = _term(s) if replication.committed_index(s) >= s.replica.version.index and s.group.settled else None
     if term is not None and recorded != shared.agreed:
         shared.agreed, shared.failures, shared.why, shared.retry_at = recorded, 0, "", now
     _install(s, now)
@@ -176,7 +176,7 @@ def proceed(s: ConfigurationScope, now: Instant) -> list[Instant]:
 
 
 def _prune(s: ConfigurationScope, now: Instant) -> None:
-    valid = _term(s), settings_row.recorded(s)
+    valid = _term(s), settings_row.recorded_version(s)
     polls = s.shared.polls.items()
     s.shared.polls = {config: poll for config, poll in polls if now < poll.until and (poll.term, poll.base) == valid}
 
@@ -187,7 +187,7 @@ def _install(s: ConfigurationScope, now: Instant) -> None:
     if shared.agreed in (NO_SETTINGS, s.config.shared.id):
         shared.failures, shared.why = 0, ""
         s.out.told.pop("shared", None)
-    elif shared.installing is None and now >= shared.retry_at and shared.agreed == settings_row.recorded(s):
+    elif shared.installing is None and now >= shared.retry_at and shared.agreed == settings_row.recorded_version(s):
         others = [node for node in s.group.present if node != s.me]
         users = [node for node in others if node in shared.reports and shared.reports[node].uses.id == shared.agreed]
         shared.installing = s.out.ticket(Owner.SETTINGS)

@@ -20,7 +20,7 @@ def wanted(s: ConfigurationScope) -> bool:
 
 def obstacle(s: ConfigurationScope, now: Instant) -> str:
     """Return why corosync.conf cannot follow `wanted` now, or ''."""
-    behind = sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING)
+    behind = sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING)
     for node in sorted(arbiter.every(s)):
         if node not in s.group.present or node in behind or s.replica.committed < 0:
             return f"{presence.called(s, node)} is not a member in sync"

@@ -102,7 +102,7 @@ def _hindrance(s: StatusScope, now: Instant) -> str:
     """Return why this node must not go down now, or ''."""
     if why := prospect.refusal(s, s.me) or _occupied(s):
         return why
-    if s.mode is not Mode.RUNNING or not s.lease.valid(now) or replication.committed(s) < s.replica.version.index:
+    if s.mode is not Mode.RUNNING or not s.lease.valid(now) or replication.committed_index(s) < s.replica.version.index:
         return "the members have not settled"
     if prospect.gaps(s, s.me):
         return "the cluster could not bear its loss"

@@ -23,15 +23,15 @@ def proceed(s: FencingScope, now: Instant) -> None:
     cancel_needless(s, now)
     _drop_disproved(s)
     _drop_overtaken(s)
-    if replication.stranded(s) and _vote_is_open(s):
+    if replication.is_quorate_but_cannot_commit(s) and _vote_is_open(s):
         return  # an agent's success must outlast that moment
-    if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
+    if not (alone.leads(s, now) if replication.is_quorate_but_cannot_commit(s) else s.role.acting):
         s.fencing.stop_waiting()
-    elif (sync.halves(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
+    elif (sync.can_half_be_quorate(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
         return  # the master keeps its lease until the new ring has been counted, but may be the part that loses
     elif _too_few(s):
         return
-    elif s.replica.ledger.panic is None and not settings_row.outdated(s):
+    elif s.replica.ledger.panic is None and not settings_row.are_settings_outdated(s):
         fence_lost(s, now)
 
 
@@ -60,9 +60,9 @@ def _drop_overtaken(s: FencingScope) -> None:
 
 def _too_few(s: FencingScope) -> bool:
     """Return whether the members could not commit a proof. A quorum also counts a device, and nodes without a daemon."""
-    if replication.stranded(s):
+    if replication.is_quorate_but_cannot_commit(s):
         return not s.quorum.holds({*s.group.present, *s.group.pending})
-    return not replication.enough(s, s.group.present)
+    return not replication.can_commit(s, s.group.present)
 
 
 def deadline(s: FencingScope) -> list[Instant]:

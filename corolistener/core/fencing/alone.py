@@ -18,7 +18,7 @@ from corolistener.ids import Instant, NodeId
 def leads(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
     running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
-    half = running and s.elected.master == s.me and replication.stranded(s)
+    half = running and s.elected.master == s.me and replication.is_quorate_but_cannot_commit(s)
     return half and not s.quorum.awaits_count and verdict.on_ledger(side.members_of(s)) == verdict.ACTS
 
 
@@ -42,13 +42,13 @@ def proceed(s: FencingScope, now: Instant) -> None:
     outvoted = s.quorum.without and s.matched and not s.quorate
     if outvoted and now >= _met_at(s) and (why := side_text.obstacle(s, now)):
         s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
-    if not replication.stranded(s) or any(presence.here(s, node) for node in sync.missing(s)):
+    if not replication.is_quorate_but_cannot_commit(s) or any(presence.here(s, node) for node in sync.absent_in_sync_nodes(s)):
         return
     if leads(s, now):
         _go_on(s, now)
     elif s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided:
         why = barred(s)
-        if why and sync.missing(s):  # a node that joins is a member before its vote counts
+        if why and sync.absent_in_sync_nodes(s):  # a node that joins is a member before its vote counts
             s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
 
 
@@ -58,7 +58,7 @@ def _met_at(s: FencingScope) -> Instant:
 
 
 def _go_on(s: FencingScope, now: Instant) -> None:
-    found = {node: proof_about(s, node, now) for node in sync.missing(s)}
+    found = {node: proof_about(s, node, now) for node in sync.absent_in_sync_nodes(s)}
     unproven = tuple(node for node, proof in found.items() if proof is None)
     for node in unproven:
         if node in s.fencing.gone and start_grace.over(s, node, now):
@@ -69,7 +69,7 @@ def _go_on(s: FencingScope, now: Instant) -> None:
 
 def _open_term(s: FencingScope, proven: tuple[Proven, ...], held: tuple[NodeId, ...]) -> None:
     idle = s.replica.opening != s.group.epoch and not s.replica.proposing
-    if idle and witnesses.has_newest(s):
+    if idle and witnesses.has_newest_ledger(s):
         for proof in proven:
             if s.replica.ledger.proven(proof.node) is None:
                 proofs.log(s, proof)

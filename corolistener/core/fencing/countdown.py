@@ -25,8 +25,8 @@ def wait_ends_by(s: FencingScope, waits: Waits, now: Instant) -> Instant | None:
 def proven_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | None:
     """Return by when the master has a proof about a lost node. A half records the proofs about all missing nodes at once."""
     nodes = {node}
-    if replication.stranded(s):
-        nodes.update(each for each in sync.missing(s) if alone.proof_about(s, each, now) is None)
+    if replication.is_quorate_but_cannot_commit(s):
+        nodes.update(each for each in sync.absent_in_sync_nodes(s) if alone.proof_about(s, each, now) is None)
     limits = [_timed_out_by(s, each, now) for each in nodes]
     return None if None in limits else max(filter(None, limits))
 
@@ -71,8 +71,8 @@ def _counts_like(s: FencingScope, master: NodeId, node: NodeId) -> bool:
 
 
 def _records_proofs(s: FencingScope, now: Instant) -> bool:
-    if replication.stranded(s):
+    if replication.is_quorate_but_cannot_commit(s):
         return alone.leads(s, now)
     if verdict.on_ledger(side.members_of(s)) != verdict.ACTS:
         return False
-    return replication.committed(s) >= 0 and s.replica.ledger.panic is None
+    return replication.committed_index(s) >= 0 and s.replica.ledger.panic is None

@@ -55,7 +55,7 @@ def end(s: FencingScope, now: Instant) -> None:
     if not s.role.acting or s.config.vms.disallowed is EvictionPolicy.HOLD or s.replica.ledger.panic is not None:
         s.fencing.cleanup_awaited_since.clear()  # a member destroys nothing in a panic, so its time begins afterwards
         return
-    if not s.group.settled or replication.committed(s) < 0:
+    if not s.group.settled or replication.committed_index(s) < 0:
         return
     for node, since in _track_cleanups(s, now).items():
         if now >= since + s.config.timing.reconcile_ms and may_be_ended(s, node) and s.lease.ends is not None:

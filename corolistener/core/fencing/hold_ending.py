@@ -101,10 +101,10 @@ def _stands_still(s: FencingScope, row: Placed, held: NodeId) -> bool:
 
 def _waits_for_source(s: FencingScope, row: Placed) -> bool:
     """Return whether a VM runs neither on its held source nor on its target."""
-    report = member_reports.report_of(s, row.vm.name, row.to)
+    report = member_reports.instance_report(s, row.vm.name, row.to)
     if report is not None:
         return row.live and report.state is VmState.SUSPENDED
-    return member_reports.complete(s, row.to) and _keeper_sees_it_stopped(s, row)
+    return member_reports.is_inventory_complete(s, row.to) and _keeper_sees_it_stopped(s, row)
 
 
 def _keeper_sees_it_stopped(s: FencingScope, row: Placed) -> bool:
@@ -114,14 +114,14 @@ def _keeper_sees_it_stopped(s: FencingScope, row: Placed) -> bool:
 
 def _stops_on_source(s: FencingScope, row: Placed) -> bool:
     """Return whether a moving VM no longer runs on its source, or that node shuts down. Its user's stop is no loss."""
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     ended = row.vm.name in s.group.peers[row.node].inventory.ended
     if row.live and (ended or (report is not None and report.pause == Pause.USER.value)):
         return False
     maintenance = s.replica.ledger.maintenance.get(row.node)
     if maintenance is not None and maintenance.incarnation:
         return True
-    if not member_reports.complete(s, row.node):
+    if not member_reports.is_inventory_complete(s, row.node):
         return False
     return report is None or report.state is not VmState.RUNNING
 

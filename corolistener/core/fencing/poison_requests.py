@@ -53,7 +53,7 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
 
 def _unconfirmed(s: FencingScope) -> bool:
     """Return whether the members have yet to show that they can commit. One may hang, and a request cannot be taken back."""
-    return replication.committed(s) < 0 and not replication.stranded(s) and s.config.xapi is None
+    return replication.committed_index(s) < 0 and not replication.is_quorate_but_cannot_commit(s) and s.config.xapi is None
 
 
 def new_token(s: FencingScope) -> str:

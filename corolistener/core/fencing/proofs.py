@@ -52,7 +52,7 @@ def count_absence(s: FencingScope, now: Instant) -> None:
 
 def waited_for(s: FencingScope) -> set[NodeId]:
     """Return the absent nodes about which a VM, the service, a drill or a half of the cluster needs a proof."""
-    half = sync.missing(s) if replication.stranded(s) else []
+    half = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
     hosts = s.guard.fenceable & s.guard.live.union(half) if s.config.xapi is not None else half
     nodes = (*s.holders.unattended, *hosts, *s.drill.struck)
     return {*awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
@@ -93,7 +93,7 @@ def _suitable(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
     disarmed = arming.notice_of(s.replica.ledger.known[node]) is not None
-    if settings_row.outdated(s):
+    if settings_row.are_settings_outdated(s):
         usable = kinds.for_disarmed(s.config.vms) if disarmed else s.config.vms.proofs
         return tuple(kind for kind in usable if kind in (ProofKind.FAREWELL, ProofKind.OPERATOR))
     if disarmed:
@@ -101,7 +101,7 @@ def _suitable(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     weak = s.replica.ledger.known[node].weak
     if s.config.xapi is not None:
         return kinds.for_xapi(s.config.vms, s.replica.ledger.known[node])
-    return kinds.accepted(s.config.vms, weak, member_reports.incoming(s, node), bool(adopted.unstored(s, node)))
+    return kinds.accepted(s.config.vms, weak, member_reports.has_incoming_vm(s, node), bool(adopted.unstored_rows(s, node)))
 
 
 def remind(s: FencingScope, node: NodeId, now: Instant) -> None:
@@ -157,9 +157,9 @@ def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     """Record a graceful leave as evidence that the node runs nothing. The evidence is valid only if the node has reported all
     of its instances, all of them are suspended, and no VM may be on its way to the node."""
     sender, peer = fact.node, s.group.peers.get(fact.node)
-    if peer is None or not sync.farewell_counts(s, sender):
+    if peer is None or not sync.does_farewell_count(s, sender):
         return
-    if not member_reports.incoming(s, sender) and _at_rest(s, sender, peer.inventory):
+    if not member_reports.has_incoming_vm(s, sender) and _at_rest(s, sender, peer.inventory):
         s.fencing.observed(Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}"))
 
 
@@ -171,8 +171,8 @@ def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
     rows = s.replica.ledger
     if not rows.at.get(node):
         return True
-    omitted = (row for row in adopted.unstored(s, node) if inventory.instance_of(row.vm) is None)
-    if not all(member_reports.knows(s, row.vm.name, node) for row in omitted):
+    omitted = (row for row in adopted.unstored_rows(s, node) if inventory.instance_of(row.vm) is None)
+    if not all(member_reports.has_seen_current_row(s, row.vm.name, node) for row in omitted):
         return False
     mine = [each for each in inventory.instances if rows.row_of(each.vm) is not None]
     return inventory.complete and all(each.state is VmState.SUSPENDED for each in mine)

@@ -63,7 +63,12 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     found = []
     ledger = s.replica.ledger
     wanted = {*proofs.awaiting_recovery(s), *s.fencing.requested, *s.guard.live, *s.drill.struck}
-    useful = {*proofs.out_of_sight(s), *s.holders.unattended, *sync.marked(ledger, sync.OUT), *_confirmed_mirror_hosts(s)}
+    useful = {
+        *proofs.out_of_sight(s),
+        *s.holders.unattended,
+        *sync.nodes_in_state(ledger, sync.OUT),
+        *_confirmed_mirror_hosts(s),
+    }
     for node in sorted(wanted | useful):
         if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
             continue
@@ -115,7 +120,8 @@ def _with_waits(s: FencingScope, node: NodeId, half: bool, now: Instant) -> Loss
 
 
 def given_up_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
-    """Return the time by which a lost node has stopped counting itself as current (`sync.watch`), whatever its settings."""
+    """Return the time by which a lost node has stopped counting itself as current (`sync.update_unproven_flag`), whatever its
+    settings."""
     known = proofs.announced(s, node)
     waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
     return Instant(s.fencing.gone.get(node, now) + waits_ms)
@@ -190,7 +196,7 @@ def needless(s: FencingScope, node: NodeId) -> bool:
     if not rows or inputs.choose(s, smallest, sure=True).placements or inputs.choose(s, rows, sure=True).placements:
         return False
     own = (row for member in s.group.present for row in _to_run_on(s, member))
-    return not replication.stranded(s) or all(_runs(s, row) and not mirrors_of(row.vm) for row in own)
+    return not replication.is_quorate_but_cannot_commit(s) or all(_runs(s, row) and not mirrors_of(row.vm) for row in own)
 
 
 def _to_run_on(s: FencingScope, node: NodeId) -> list[Placed]:
@@ -211,6 +217,6 @@ def deadline(s: FencingScope, now: Instant) -> list[Instant | None]:
     for node in fencing.gone:
         if s.replica.ledger.proven(node) is None:
             at.append(due(s, node))
-        if sync.halves(s):
+        if sync.can_half_be_quorate(s):
             at += (_turn_at(s, node), given_up_at(s, node, now))
     return at

@@ -15,9 +15,9 @@ from corolistener.ids import Instant, NodeId
 def verdict_of(s: FencingScope, now: Instant) -> Verdict:
     """Return whether this node's side may act. A view that is still forming has no verdict of its own."""
     counted = votes_of(s, now)
-    restarting = any(presence.here(s, node) for node in sync.missing(s))
+    restarting = any(presence.here(s, node) for node in sync.absent_in_sync_nodes(s))
     if s.group.joined and counted.corosync and (restarting or not s.group.settled or s.me not in s.group.peers):
-        if not s.quorate or replication.stranded(s) or not s.lease.valid(now):
+        if not s.quorate or replication.is_quorate_but_cannot_commit(s) or not s.lease.valid(now):
             return Waits(Wait.RING, Instant(now + s.config.timing.restart_ms))
         return verdict.ACTS
     half = start_grace.is_half(s)
@@ -33,7 +33,7 @@ def votes_of(s: FencingScope, now: Instant) -> Votes:
     return replace(
         found,
         corosync=found.corosync and s.group.joined,
-        half=sync.halves(s) and all(2 * whole.of(s.group.present) == whole.all for whole in quorum.wholes),
+        half=sync.can_half_be_quorate(s) and all(2 * whole.of(s.group.present) == whole.all for whole in quorum.wholes),
         ballot_ends=_ballot_ends(s, now),
         left_out=tuple(ahead),
     )
@@ -57,21 +57,21 @@ def _ballot_ends(s: FencingScope, now: Instant) -> Instant | None:
 
 def members_of(s: FencingScope) -> Members:
     """Return the facts about the members. Only their master must be current."""
-    missing = tuple(sync.missing(s))
-    if not replication.stranded(s):
-        writing = set(s.group.present).difference(state_disk.unwritable(s))
-        stores = not proofs.awaiting_recovery(s) or writing == set(s.group.present) or replication.enough(s, writing)
+    missing = tuple(sync.absent_in_sync_nodes(s))
+    if not replication.is_quorate_but_cannot_commit(s):
+        writing = set(s.group.present).difference(state_disk.unwritable_members(s))
+        stores = not proofs.awaiting_recovery(s) or writing == set(s.group.present) or replication.can_commit(s, writing)
         return Members(missing=missing, voted=voted(s), stores=stores, commits=True)
-    intact = [node for node, version in witnesses.versions(s).items() if version != witnesses.NOTHING]
+    intact = [node for node, version in witnesses.member_versions(s).items() if version != witnesses.NOTHING]
     leading = s.elected.master == s.me
     return Members(
         missing=missing,
         voted=voted(s),
-        stores=not (leading and state_disk.failing(s)),
+        stores=not (leading and state_disk.is_failing(s)),
         commits=False,
         joined=not newcomers(s),
-        complete=replication.told(s, intact),
-        current=not leading or sync.current(s),
+        complete=replication.intersects_every_quorum(s, intact),
+        current=not leading or sync.is_ledger_current(s),
     )
 
 
@@ -82,7 +82,7 @@ def voted(s: FencingScope) -> bool:
 
 def newcomers(s: FencingScope) -> bool:
     """Return whether all missing nodes have only just been listed. That is the normal course of a `join`."""
-    return s.me in s.replica.ledger.known and s.replica.ledger.known.keys().isdisjoint(sync.missing(s))
+    return s.me in s.replica.ledger.known and s.replica.ledger.known.keys().isdisjoint(sync.absent_in_sync_nodes(s))
 
 
 def absence(s: FencingScope, node: NodeId, master: NodeId | None, half: bool, now: Instant) -> Absence:

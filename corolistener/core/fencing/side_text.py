@@ -13,7 +13,7 @@ def obstacle(s: FencingScope, now: Instant) -> str:
     found = side.verdict_of(s, now)
     if isinstance(found, Acts) or not found.nodes or found.why is Need.TOO_FEW:
         return ""
-    return sentence(s, found) if not s.quorate or replication.stranded(s) else ""
+    return sentence(s, found) if not s.quorate or replication.is_quorate_but_cannot_commit(s) else ""
 
 
 def sentence(s: FencingScope, found: Verdict) -> str:

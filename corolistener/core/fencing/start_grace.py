@@ -40,10 +40,10 @@ def watch(s: FencingScope, now: Instant) -> Instant | None:
         return None
     if fencing.inquorate_since is None:
         fencing.inquorate_since = now
-    outage_at = Instant(fencing.inquorate_since + (s.config.timing.lease_ms if sync.halves(s) else MOMENT_MS))
+    outage_at = Instant(fencing.inquorate_since + (s.config.timing.lease_ms if sync.can_half_be_quorate(s) else MOMENT_MS))
     if now >= outage_at and not fencing.outage:
         fencing.outage = True
-        fencing.unsaid = sync.halves(s)  # a vote may bring the quorum without a new view
+        fencing.unsaid = sync.can_half_be_quorate(s)  # a vote may bring the quorum without a new view
     if fencing.unsaid:
         s.out.hello = True  # again in each pass, because a view may form from an earlier Hello
     return outage_at
@@ -110,7 +110,7 @@ def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
 
 def is_half(s: FencingScope) -> bool:
     """Return whether the members may be quorate without being able to commit."""
-    return sync.halves(s) and not replication.enough(s, s.group.present)
+    return sync.can_half_be_quorate(s) and not replication.can_commit(s, s.group.present)
 
 
 def _doubts(s: FencingScope, node: NodeId) -> bool:

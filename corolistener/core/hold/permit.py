@@ -45,7 +45,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     voters = _voters(s)
     until = shortened(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
     allowed = _allowed(s, voters)
-    admitted = allowed and s.lease.valid(now) and admission.admitted(s, replication.committed(s))
+    admitted = allowed and s.lease.valid(now) and admission.admitted(s, replication.committed_index(s))
     granted = admitted or (allowed and _goes_on(s, until, now))
     hold.until = until if granted else NEVER
     hold.lease_ends = s.lease.ends

@@ -28,32 +28,33 @@ PROBED_FAILURES = 6
 """This many failed writes take longer than the other members need to probe their disks, and to report a problem."""
 
 
-def proceed(s: LedgerScope, enough: Enough, told: Enough, now: Instant) -> None:
-    """Begin or end this node's abstention. `enough` and `told` are those of core/ledger/replication."""
+def update_abstention(s: LedgerScope, enough: Enough, told: Enough, now: Instant) -> None:
+    """Begin or end this node's abstention. `enough` and `told` are `can_commit` and `intersects_every_quorum` of
+    replication."""
     mine, peer = s.replica.abstention, s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
-    if state_disk.failing(s):
-        if not mine.binds and _suffice(s, _storing(s), enough, told):
+    if state_disk.is_failing(s):
+        if not mine.binds and _is_half_needing_abstention(s, _others_with_working_disks(s), enough, told):
             mine.binds = True
-    elif mine.binds and _withdrawn(s):
+    elif mine.binds and _has_stored_withdrawal(s):
         mine.binds = False
     if mine.noted != mine.binds and mine.ticket is None and now >= mine.retry_at:
         mine.ticket, mine.noted = s.out.ticket(Owner.ABSTENTION), None
         mine.noting = mine.binds
         s.out.do(NoteAbstention(mine.ticket, mine.binds))
-    if peer.abstains != announced(s) and s.group.sent is None:
+    if peer.abstains != may_announce(s) and s.group.sent is None:
         s.out.hello = True
 
 
-def deadline(s: LedgerScope) -> list[Instant]:
+def next_deadlines(s: LedgerScope) -> list[Instant]:
     """Return when to look again while an abstention begins or ends. It waits for beats and heartbeats, which cause no pass."""
     mine, peer = s.replica.abstention, s.group.peers.get(s.me)
-    changing = mine.binds and peer is not None and not (peer.abstains and state_disk.failing(s))
+    changing = mine.binds and peer is not None and not (peer.abstains and state_disk.is_failing(s))
     return [mine.retry_at, Instant(s.pace.last_step + s.config.timing.heartbeat_ms)] if changing else [mine.retry_at]
 
 
-def finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_note_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Handle the outcome of `NoteAbstention`. Return False after a failure, so that the caller logs it."""
     mine = s.replica.abstention
     mine.ticket = None
@@ -64,46 +65,46 @@ def finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> 
     return outcome.result is Result.DONE
 
 
-def announced(s: LedgerScope) -> bool:
+def may_announce(s: LedgerScope) -> bool:
     """Return whether this node's Hello may say that it abstains."""
     mine = s.replica.abstention
-    return bool(mine.binds and mine.noted) and state_disk.failing(s) and arbiter.bars_itself(s)
+    return bool(mine.binds and mine.noted) and state_disk.is_failing(s) and arbiter.bars_itself(s)
 
 
-def _withdrawn(s: LedgerScope) -> bool:
+def _has_stored_withdrawal(s: LedgerScope) -> bool:
     """Return whether this node has stored every term that its abstention can have caused."""
     silent = not s.group.peers[s.me].abstains and s.group.sent is None and not s.out.hello
-    return silent and s.replica.committed >= 0 and adopted.has_term(s, s.me)
+    return silent and s.replica.committed >= 0 and adopted.has_stored_term(s, s.me)
 
 
-def _storing(s: LedgerScope) -> set[NodeId]:
+def _others_with_working_disks(s: LedgerScope) -> set[NodeId]:
     """Return the other members whose disks work. If all disks have failed, no node should give up its rights."""
     replica = s.replica
     stored = {node for node in s.group.present if node != s.me and replica.open and replica.acks.get(node) == replica.version}
     if replica.stored != replica.version:
         return stored
-    return stored - state_disk.unwritable(s).keys() if replica.failures >= PROBED_FAILURES else set()
+    return stored - state_disk.unwritable_members(s).keys() if replica.failures >= PROBED_FAILURES else set()
 
 
-def _suffice(s: LedgerScope, nodes: Collection[NodeId], enough: Enough, told: Enough) -> bool:
+def _is_half_needing_abstention(s: LedgerScope, nodes: Collection[NodeId], enough: Enough, told: Enough) -> bool:
     """Return whether these members are a half that is in sync, and that could commit only if the other members abstained."""
-    if not sync.halves(s) or sync.missing(s):
+    if not sync.can_half_be_quorate(s) or sync.absent_in_sync_nodes(s):
         return False
-    rest = set(nodes) - sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING)
+    rest = set(nodes) - sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING)
     return told(s, rest) and not enough(s, rest)
 
 
-def to_take_out(s: LedgerScope, enough: Enough, told: Enough) -> tuple[NodeId, ...]:
+def members_to_take_out(s: LedgerScope, enough: Enough, told: Enough) -> tuple[NodeId, ...]:
     """Return the members that the term which this node opens takes out of sync."""
     nodes = tuple(node for node in s.group.present if s.group.peers[node].abstains)
-    return nodes if nodes and _suffice(s, set(s.group.present).difference(nodes), enough, told) else ()
+    return nodes if nodes and _is_half_needing_abstention(s, set(s.group.present).difference(nodes), enough, told) else ()
 
 
-def taken_out(s: LedgerScope, nodes: Collection[NodeId]) -> Rows:
+def take_out_of_sync(s: LedgerScope, nodes: Collection[NodeId]) -> Rows:
     """Return and log the change with which a term takes these members, or held nodes, out of sync."""
     for node in nodes:
         if s.group.includes(node):
             s.out.note(NoteCode.ABSTAINS, node=node)
         else:
             s.out.note(NoteCode.ALONE, without=node)
-    return Rows(extras=tuple(sync.row(node, sync.OUT) for node in nodes))
+    return Rows(extras=tuple(sync.state_row(node, sync.OUT) for node in nodes))

@@ -32,7 +32,7 @@ WRITE_MOST = 64
 """Maximum number of new definitions that one action writes."""
 
 
-def key_of(text: Definition) -> Key:
+def definition_key(text: Definition) -> Key:
     """Return the key of a VM definition: the VM's name and the definition's SHA-256."""
     return text.name, text.definition
 
@@ -81,18 +81,18 @@ class DefinitionStore:
     sweep_at: Instant | None = None
     sweeping: SweepDefinitions | None = None
 
-    def expected(self, ticket: Ticket, outcome: Outcome) -> bool:
+    def is_routine_write_outcome(self, ticket: Ticket, outcome: Outcome) -> bool:
         """Return True if the action `ticket` has written definitions successfully, and none of them must be multicast."""
         written = self.writing.get(ticket)
         return written is not None and outcome.result is Result.DONE and self.to_multicast.isdisjoint(written)
 
-    def recalled(self, event: DefinitionsListed) -> None:
+    def on_definitions_listed(self, event: DefinitionsListed) -> None:
         """Load the list of definitions on disk. Do not send them again, because they were multicast when first stored."""
         self.on_disk |= set(event.definitions)
         self.missing -= self.on_disk
         self.replicated |= set(event.definitions)
 
-    def defined(self, event: Defined, out: Out) -> None:
+    def on_local_definition(self, event: Defined, out: Out) -> None:
         """Store and multicast a VM definition reported by the local hypervisor, if the definition is new and not too large."""
         key = event.name, event.definition
         if len(event.text) > TEXT_MOST:
@@ -107,12 +107,12 @@ class DefinitionStore:
         if key not in self.replicated:
             self.to_multicast.add(key)
             self.own[key] = text
-        self._keep(text)
-        self._work(out)
+        self._queue_for_writing(text)
+        self._write_next_batch(out)
 
-    def delivered(self, message: Definition | Definitions, mine: bool, out: Out) -> list[Key]:
+    def on_definitions_delivered(self, message: Definition | Definitions, mine: bool, out: Out) -> list[Key]:
         """Store definitions that were sent to all members. Return those that are new to the group."""
-        texts = {key_of(each): each for each in (message.texts if isinstance(message, Definitions) else (message,))}
+        texts = {definition_key(each): each for each in (message.texts if isinstance(message, Definitions) else (message,))}
         news = [key for key in texts if key not in self.replicated]
         if mine:
             self.on_its_way.difference_update(texts)
@@ -120,13 +120,13 @@ class DefinitionStore:
         self.to_multicast.difference_update(texts)
         for key, text in texts.items():
             self.own.pop(key, None)
-            self._keep(text)
-        self._work(out)
+            self._queue_for_writing(text)
+        self._write_next_batch(out)
         if self.awaited and self.missing.isdisjoint(self.awaited):
             self.awaited, self.ask_at = (), Instant(0)
         return news
 
-    def _keep(self, message: Definition) -> None:
+    def _queue_for_writing(self, message: Definition) -> None:
         key = message.name, message.definition
         self.missing.discard(key)
         self.recent.add(key)
@@ -134,16 +134,16 @@ class DefinitionStore:
             self.failed.pop(key, None)
             self.unwritten[key] = message
 
-    def absent(self, keys: Iterable[Key]) -> set[Key]:
+    def absent_keys(self, keys: Iterable[Key]) -> set[Key]:
         """Return the definitions in `keys` that are not on the disk, not being written, and not queued for writing."""
         there = (self.on_disk, self.unwritten, self.failed, *self.writing.values())
         return {key for key in keys if not any(key in some for some in there)}
 
-    def named(self, keys: Iterable[Key]) -> None:
+    def track_missing(self, keys: Iterable[Key]) -> None:
         """Record which definitions are missing: ledger rows refer to them, but this node does not have them."""
-        self.missing |= self.absent(keys)
+        self.missing |= self.absent_keys(keys)
 
-    def _work(self, out: Out) -> None:
+    def _write_next_batch(self, out: Out) -> None:
         """Write the next batch of definitions to disk. Local definitions come first, because other members wait for them."""
         if not self.unwritten or self.writing:
             return
@@ -155,12 +155,12 @@ class DefinitionStore:
         self.writing[ticket] = texts
         out.do(KeepDefinitions(ticket, tuple(texts.values())))
 
-    def lacking(self, message: DefinitionRequest, me: NodeId) -> None:
+    def on_definition_request(self, message: DefinitionRequest, me: NodeId) -> None:
         """Handle a request for definitions. If this node is the addressee, queue the stored definitions for multicast."""
         if message.of == me:
             self.to_multicast |= self.on_disk & set(message.definitions)
 
-    def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, retry_ms: int, out: Out) -> bool:
+    def on_action_finished(self, ticket: Ticket, outcome: Outcome, now: Instant, retry_ms: int, out: Out) -> bool:
         """Handle the outcome of an action on definitions. Return False if the ticket belongs to another action."""
         if (written := self.writing.pop(ticket, None)) is not None:
             if outcome.result is Result.DONE:
@@ -169,31 +169,31 @@ class DefinitionStore:
                 for name, _ in written:
                     self.refused.pop(name, None)
             else:
-                self._not_written(tuple(written.values()), outcome, Instant(now + retry_ms), out)
-            self._work(out)
+                self._on_write_failed(tuple(written.values()), outcome, Instant(now + retry_ms), out)
+            self._write_next_batch(out)
             return True
         if (found := self.reading.pop(ticket, None)) is not None:
             if outcome.result is Result.DONE:
                 self.on_its_way.add(found)
                 out.do(Multicast(Definition(*found, outcome.text)))
             else:
-                self._gone(found, outcome.why or outcome.result.value, Instant(now + ASK_AGAIN_MS), out)
+                self._recover_lost_file(found, outcome.why or outcome.result.value, Instant(now + ASK_AGAIN_MS), out)
             return True
         if self.sweeping is not None and self.sweeping.ticket == ticket:
             if outcome.result is Result.DONE:
-                self._swept(set(self.sweeping.needed), outcome, now, out)
+                self._on_sweep_finished(set(self.sweeping.needed), outcome, now, out)
             self.sweeping = None
             return True
         return False
 
-    def _swept(self, needed: set[Key], outcome: Outcome, now: Instant, out: Out) -> None:
+    def _on_sweep_finished(self, needed: set[Key], outcome: Outcome, now: Instant, out: Out) -> None:
         intact = needed.difference(outcome.facts)
         self.on_disk |= intact
         self.missing -= intact
         for key in sorted((needed - intact) & self.on_disk):
-            self._gone(key, "its file is missing or damaged", now, out)
+            self._recover_lost_file(key, "its file is missing or damaged", now, out)
 
-    def _gone(self, key: Key, why: str, again: Instant, out: Out) -> None:
+    def _recover_lost_file(self, key: Key, why: str, again: Instant, out: Out) -> None:
         """Get a definition again whose file is lost: from the local hypervisor's text, or else from a member."""
         name, definition = key
         out.note(NoteCode.DEFINITION, vm=name, why=why)
@@ -206,17 +206,17 @@ class DefinitionStore:
             self.missing.add(key)
             self.asking = True
 
-    def _not_written(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
+    def _on_write_failed(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
         """Handle a failed write. A batch is retried immediately, one definition at a time, to isolate a faulty definition."""
-        self.alone.update(map(key_of, texts))
+        self.alone.update(map(definition_key, texts))
         if len(texts) > 1:
-            self.unwritten.update({key_of(each): each for each in texts})
+            self.unwritten.update({definition_key(each): each for each in texts})
             return
-        self.failed[key_of(texts[0])] = texts[0], again
+        self.failed[definition_key(texts[0])] = texts[0], again
         self.refused[texts[0].name] = outcome.why or outcome.result.value
         out.note(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
 
-    def tell(self, now: Instant, out: Out, burst: bool = False) -> None:
+    def send_and_retry_writes(self, now: Instant, out: Out, burst: bool = False) -> None:
         """Send definitions, or read them for that, and retry failed writes when they are due.
 
         Local definitions are sent together in a burst, or if they are many.
@@ -226,17 +226,17 @@ class DefinitionStore:
         ready = sorted((self.to_multicast & self.on_disk) - self.on_its_way - set(self.reading.values()))
         own = [key for key in ready if key in self.own]
         if len(own) > (0 if burst else WORK_MOST):
-            self._send_together(own, out)
+            self._send_batch(own, out)
             ready = [key for key in ready if key not in self.own]
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:
             self.reading[ticket := out.ticket(Owner.DEFINITIONS)] = key
             out.do(ReadDefinition(ticket, *key))
         for message, at in list(self.failed.values()):
             if now >= at:
-                self._keep(message)
-        self._work(out)
+                self._queue_for_writing(message)
+        self._write_next_batch(out)
 
-    def _send_together(self, keys: list[Key], out: Out) -> None:
+    def _send_batch(self, keys: list[Key], out: Out) -> None:
         """Send as many local definitions as fit into a message. Wait while many are in flight."""
         if len(self.on_its_way) > WORK_MOST:
             return
@@ -245,7 +245,9 @@ class DefinitionStore:
         self.on_its_way.update(fitting)
         out.do(Multicast(Definitions(tuple(self.own[key] for key in fitting))))
 
-    def ask(self, wanted: dict[Key, NodeId], present: tuple[NodeId, ...], me: NodeId, now: Instant, out: Out) -> None:
+    def request_missing(
+        self, wanted: dict[Key, NodeId], present: tuple[NodeId, ...], me: NodeId, now: Instant, out: Out
+    ) -> None:
         """Request the missing definitions from one member. The requests go alternately to the VM's node and to other members.
 
         `wanted`: the missing definitions that ledger rows still refer to, each with its VM's node.
@@ -261,15 +263,15 @@ class DefinitionStore:
         self.awaited = tuple(missing[:ASK_MOST]) if len(missing) > ASK_MOST else ()
         out.do(Multicast(DefinitionRequest(whom, tuple(missing[:ASK_MOST]))))
 
-    def report(self, names: set[VmName]) -> None:
+    def set_reported_missing(self, names: set[VmName]) -> None:
         """Set the VMs whose definitions are reported as missing. A long list is not sent again after each batch of answers."""
         if len(names) <= ASK_MOST or not names.issubset(self.requested):
             self.requested = tuple(sorted(names))
 
-    def lost(self) -> None:
+    def requeue_in_flight(self) -> None:
         """Queue all definitions in flight for resending, because their messages were lost."""
         self.to_multicast |= self.on_its_way
         self.on_its_way.clear()
 
-    def deadline(self) -> list[Instant]:
+    def next_deadlines(self) -> list[Instant]:
         return [at for _, at in self.failed.values()] + [self.ask_at] * bool(self.missing)

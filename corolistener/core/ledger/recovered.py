@@ -18,12 +18,15 @@ from corolistener.core.protocol.messages import Recover, Term
 from corolistener.ids import NodeId
 
 
-def file_version(ledger: Ledger) -> int:
+def required_config_version(ledger: Ledger) -> int:
     """Return the config_version that corosync.conf must reach, so that it is newer than the files of the named nodes."""
-    return max((json.loads(ledger.extras[sync.NAMED, str(node)].text)["file"] for node in sync.named(ledger)), default=0)
+    return max(
+        (json.loads(ledger.extras[sync.NAMED, str(node)].text)["file"] for node in sync.nodes_named_in_recovery(ledger)),
+        default=0,
+    )
 
 
-def ordered(s: LedgerScope, message: Recover) -> tuple[Proven, ...]:
+def on_recover_order(s: LedgerScope, message: Recover) -> tuple[Proven, ...]:
     """Take in an operator's order. Return the proofs with which this node must open a term, if it has the newest ledger.
 
     The order is void if the view has changed since the operator gave it.
@@ -32,55 +35,55 @@ def ordered(s: LedgerScope, message: Recover) -> tuple[Proven, ...]:
     if (message.ring, message.members) != (s.group.ring, s.group.present) or not s.group.settled:
         return ()
     replica.recovery, replica.trusted = message, True
-    versions = witnesses.versions(s)
+    versions = witnesses.member_versions(s)
     if s.me != max(sorted(versions), key=versions.__getitem__):
         return ()
     boots = ((node, ledger.known[node].boot if node in ledger.known else "") for node in message.nodes)
     return tuple(ledger.proven(node) or Proven(node, boot, ProofKind.OPERATOR, message.by) for node, boot in boots)
 
 
-def carried_out(s: LedgerScope, message: Term) -> Recover | None:
+def pop_order_for_term(s: LedgerScope, message: Term) -> Recover | None:
     """Return the order that this term carries out, or None."""
     order, s.replica.recovery = s.replica.recovery, None
     return order if message.proven else None
 
 
-def seq(s: LedgerScope, base: Version, order: Recover | None) -> int:
+def next_term_seq(s: LedgerScope, base: Version, order: Recover | None) -> int:
     """Return `Version.seq` of the next term. A recovery is numbered by its time: if two nodes were each recovered without the
     other, the operator's later word counts."""
     recovery = base.recovery if order is None else max(base.recovery + 1, order.wall_s)
     return max(base.seq, s.group.ring.seq + recovery * RINGS)
 
 
-def sync_rows(s: LedgerScope, message: Term, order: Recover | None) -> tuple[Extra, ...]:
+def log_and_build_sync_rows(s: LedgerScope, message: Term, order: Recover | None) -> tuple[Extra, ...]:
     """Return and log what the term changes about the nodes that are in sync."""
     without = [each.node for each in message.proven]
     if order is not None:
         s.out.note(NoteCode.WITHOUT, nodes=",".join(map(str, order.nodes)), by=order.by)
-        return _at_term(s, order)
+        return _recovery_sync_rows(s, order)
     if without:
         s.out.note(NoteCode.ALONE, without=",".join(map(str, without)))
-    return sync.at_term(s, without)
+    return sync.rows_for_new_term(s, without)
 
 
-def _at_term(s: LedgerScope, order: Recover) -> tuple[Extra, ...]:
+def _recovery_sync_rows(s: LedgerScope, order: Recover) -> tuple[Extra, ...]:
     """Return the changes with which the term of a recovery begins. All members are in sync from then on."""
     text = json.dumps({"by": order.by, "file": order.file})
-    out = (row for node in order.nodes for row in (sync.row(node, sync.OUT), Extra(sync.NAMED, str(node), text)))
-    return *out, *(row for node in s.group.present for row in sync.removed(s, node))
+    out = (row for node in order.nodes for row in (sync.state_row(node, sync.OUT), Extra(sync.NAMED, str(node), text)))
+    return *out, *(row for node in s.group.present for row in sync.row_removals(s, node))
 
 
-def missed_by_survivor(s: LedgerScope) -> bool:
+def has_survivor_missed_recovery(s: LedgerScope) -> bool:
     """Return whether a member lacks the last recovery, although it was not named: it has failed before storing the term.
 
     Such a member confirms no lease until it has received the ledger, so the next term cannot wait for a lease.
     """
-    survivors = set(s.group.present) - sync.named(s.replica.ledger)
+    survivors = set(s.group.present) - sync.nodes_named_in_recovery(s.replica.ledger)
     versions = (s.group.peers[node].ledger for node in survivors)
     return s.replica.overruled and any(Version() < each and each.recovery < s.replica.version.recovery for each in versions)
 
 
-def next_rows(s: LedgerScope) -> Rows:
+def rows_for_returning_nodes(s: LedgerScope) -> Rows:
     """Return the master's change that makes named nodes *returning*: those that are readmitted and have stored the ledger.
 
     From then on the others may need such a node for their quorum. A quarantined node may yet be evicted.
@@ -88,10 +91,12 @@ def next_rows(s: LedgerScope) -> Rows:
     replica = s.replica
     if not replica.overruled:
         return EMPTY
-    members = sync.named(replica.ledger) & sync.marked(replica.ledger, sync.OUT) & set(s.group.present)
-    return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(members) if _up_to_date(s, node)))
+    members = (
+        sync.nodes_named_in_recovery(replica.ledger) & sync.nodes_in_state(replica.ledger, sync.OUT) & set(s.group.present)
+    )
+    return Rows(extras=tuple(sync.state_row(node, sync.RETURNING) for node in sorted(members) if _is_ready_to_return(s, node)))
 
 
-def _up_to_date(s: LedgerScope, node: NodeId) -> bool:
+def _is_ready_to_return(s: LedgerScope, node: NodeId) -> bool:
     peer = s.group.peers[node]
-    return not peer.disallowed and adopted.has_term(s, node) and peer.file == s.local_file.file
+    return not peer.disallowed and adopted.has_stored_term(s, node) and peer.file == s.local_file.file

@@ -1,4 +1,4 @@
-"""Holds this node's copy of the ledger (the replica), and the rules for allowed ledger changes (`unlawful`)."""
+"""Holds this node's copy of the ledger (the replica), and the rules for allowed ledger changes (`why_change_is_forbidden`)."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -32,7 +32,7 @@ class Replica:
     - `changed`: for each VM, the index in this term at which its row last changed.
     - `acks`: the version that each member has reported as stored on its disk.
     - `stored`: the version on this node's disk.
-    - `committed`: the committed index in this term (see `replication.committed`).
+    - `committed`: the committed index in this term (see `replication.committed_index`).
     """
 
     ledger: Ledger = field(default_factory=Ledger)
@@ -113,26 +113,28 @@ class Replica:
         self.acks.clear()
         self.changed.clear()
 
-    def take(self, rows: Rows, whole: bool = False) -> None:
+    def apply_rows(self, rows: Rows, whole: bool = False) -> None:
         """Apply rows to the ledger and queue them for the disk. If `whole` is True, the rows replace the whole ledger."""
         if whole:
             self.ledger = Ledger()
-            self.nothing_unwritten()
+            self.clear_write_queue()
         self.ledger.take(rows)
         self.unshelved.update(each.vm.name for each in rows.placed)
         self.whole = self.whole or whole
-        self.to_write(rows)
+        self.queue_for_writing(rows)
 
-    def to_write(self, rows: Rows) -> None:
+    def queue_for_writing(self, rows: Rows) -> None:
         self.unwritten.append(rows)
         self.naming.update((each.vm.name, each.vm.definition) for each in rows.placed)
 
-    def nothing_unwritten(self) -> None:
+    def clear_write_queue(self) -> None:
         self.unwritten = []
         self.naming.clear()
 
 
-def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bool] = lambda row, node: False) -> str:
+def why_change_is_forbidden(
+    ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bool] = lambda row, node: False
+) -> str:
     """Return why the ledger change `rows` is not allowed; '' if it is allowed. The rules are:
 
     - A VM may be relocated to another node only with a higher generation.
@@ -149,7 +151,7 @@ def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bo
         if before is None:
             continue
         name = each.vm.name
-        if why := _still_held(before, each, after, ledger.panic is not None, released):
+        if why := _why_vm_must_stay(before, each, after, ledger.panic is not None, released):
             return why
         if each.node not in before.holders and each.generation <= before.generation:
             return f"{name} moved to node {each.node} in generation {each.generation}"
@@ -158,7 +160,9 @@ def unlawful(ledger: Ledger, rows: Rows, released: Callable[[Placed, NodeId], bo
     return ""
 
 
-def _still_held(before: Placed, row: Placed, after: Ledger, panic: bool, released: Callable[[Placed, NodeId], bool]) -> str:
+def _why_vm_must_stay(
+    before: Placed, row: Placed, after: Ledger, panic: bool, released: Callable[[Placed, NodeId], bool]
+) -> str:
     """Return why the VM must not leave its nodes in `before`, as the new `row` demands; '' if it may.
 
     `after` is the ledger after the change, which contains the proofs.

@@ -24,7 +24,7 @@ from corolistener.ids import Instant, NodeId, VmName
 NOTHING = Version()
 
 
-def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
+def on_ledger_recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     """Initialize the replica at startup with the ledger that was read from the disk."""
     s.replica.ledger.take(event.rows)
     s.replica.sure = frozenset(s.replica.ledger.known)
@@ -34,97 +34,99 @@ def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
     s.replica.removed_from = s.local_file.file if event.removed else None
     s.replica.abstention.binds = s.replica.abstention.noted = event.abstains
-    sync.track(s)
+    sync.refresh_out_of_sync_nodes(s)
     if event.doubt:
         s.out.note(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
 
 
-def majority(s: LedgerScope) -> int:
+def votes_for_majority(s: LedgerScope) -> int:
     """Return the votes that form a majority, 0 if unknown. A quorum device does not count, because it has no disk."""
     device = max(s.quorum.device, s.quorum.offered)
     return (s.quorum.expected - device) // 2 + 1 if s.quorum.expected else 0
 
 
-def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
+def can_commit(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     """Return True if these nodes can commit, and so overlap with all other nodes that can: they have a majority of all votes,
     or include all nodes that are in sync."""
-    sets = sync.voters(s)
+    sets = sync.joint_voter_sets(s)
     return (
-        all(each and (each.issubset(nodes) or _most(s, each.intersection(nodes))) for each in sets) if sets else _most(s, nodes)
+        all(each and (each.issubset(nodes) or _has_majority(s, each.intersection(nodes))) for each in sets)
+        if sets
+        else _has_majority(s, nodes)
     )
 
 
-def _most(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
+def _has_majority(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     votes = sum(s.quorum.votes.get(node, 0) for node in nodes)
-    return 0 < majority(s) <= votes and all(whole.kept(nodes) for whole in s.quorum.wholes)
+    return 0 < votes_for_majority(s) <= votes and all(whole.kept(nodes) for whole in s.quorum.wholes)
 
 
-def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
+def intersects_every_quorum(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     """Return True if no commit is possible without one of `nodes`. Every committed change is then on the disk of at least one
     of them. If the total number of votes is even, exactly half of the votes is enough."""
-    if sets := sync.voters(s):
-        return all(not each.isdisjoint(nodes) and not _most(s, each.difference(nodes)) for each in sets)
+    if sets := sync.joint_voter_sets(s):
+        return all(not each.isdisjoint(nodes) and not _has_majority(s, each.difference(nodes)) for each in sets)
     device = max(s.quorum.device, s.quorum.offered)
     others = s.quorum.expected - device - sum(s.quorum.votes.get(node, 0) for node in nodes)
-    return others < majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
+    return others < votes_for_majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
 
 
-def stranded(s: LedgerScope) -> bool:
+def is_quorate_but_cannot_commit(s: LedgerScope) -> bool:
     """Return True if the members have a quorum, but are too few to commit (core/fencing/alone). A term may still be open."""
-    if not sync.halves(s) or not s.quorate or not s.group.settled or s.me not in s.group.peers:
+    if not sync.can_half_be_quorate(s) or not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return False
-    return not enough(s, {*s.group.present, *s.group.pending})
+    return not can_commit(s, {*s.group.present, *s.group.pending})
 
 
-def committed(s: LedgerScope) -> int:
+def committed_index(s: LedgerScope) -> int:
     """Return the committed index in this term; -1 if the start of the term is not committed yet."""
     return s.replica.committed
 
 
-def count(s: LedgerScope) -> None:
+def advance_committed_index(s: LedgerScope) -> None:
     """Update the committed index after acknowledgements or votes have changed."""
     replica = s.replica
     if not replica.open:
         return
     version, least = replica.version, replica.committed  # acknowledgements up to this index cannot advance the committed index
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and same_term(ack, version)]
-    if not acks or not enough(s, {node for _, node in acks}):
+    if not acks or not can_commit(s, {node for _, node in acks}):
         return
     on_disk = set[NodeId]()
     for index, node in sorted(acks, reverse=True):
         on_disk.add(node)
-        if enough(s, on_disk):
+        if can_commit(s, on_disk):
             replica.committed = index
             if index == version.index:
                 replica.sure = frozenset(replica.ledger.known)
             return
 
 
-def ring_left(s: LedgerScope, fact: RingLeft, now: Instant) -> None:
+def on_ring_left(s: LedgerScope, fact: RingLeft, now: Instant) -> None:
     """Close the replica. A member opens the next term when a view is formed."""
     s.replica.close()
 
 
-def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
     """Close the replica, because the new view can have a different master even if the ring is unchanged."""
     s.replica.close()
 
 
-def corosync_gone(s: LedgerScope, fact: CorosyncGone, now: Instant) -> None:
+def on_corosync_gone(s: LedgerScope, fact: CorosyncGone, now: Instant) -> None:
     """Close the replica, and forget the messages in flight."""
     s.replica.close()
-    s.definitions.lost()
+    s.definitions.requeue_in_flight()
 
 
-def messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
+def on_messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
     """Allow a lost `Term` or `Append` to be sent again, and send lost definitions again."""
     s.replica.opening, s.replica.proposing = None, False
-    s.definitions.lost()
+    s.definitions.requeue_in_flight()
 
 
-def votes_changed(s: LedgerScope, fact: VotesChanged, now: Instant) -> None:
+def on_votes_changed(s: LedgerScope, fact: VotesChanged, now: Instant) -> None:
     """Recompute the committed index, because changed votes can change which nodes form a majority."""
-    count(s)
+    advance_committed_index(s)
 
 
 def is_committed(s: LedgerScope, name: VmName, upto: int) -> bool:
@@ -140,15 +142,15 @@ def is_stored(s: LedgerScope, index: int) -> bool:
 # -- delivered messages
 
 
-def heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None:
+def on_heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None:
     if stored > s.replica.acks.get(sender, NOTHING):
         s.replica.acks[sender] = stored
         if sender != s.me and stored > s.replica.heard.get(sender, NOTHING):
             s.replica.heard[sender] = stored
-        count(s)
+        advance_committed_index(s)
 
 
-def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
+def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     """Open a new term: all members of this view continue from the version that the message names.
 
     Proofs that a node runs nothing are removed for all present members. The boot ids and timeouts in their Hellos become rows
@@ -164,36 +166,41 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
         return
-    order = recovered.carried_out(s, message)
+    order = recovered.pop_order_for_term(s, message)
     if replica.open:  # the missing nodes have left the view, but not the ring
         replica.close()
-    base, seq = message.base, recovered.seq(s, message.base, order)
+    base, seq = message.base, recovered.next_term_seq(s, message.base, order)
     replica.version = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
     if message.whole:
-        replica.take(message.rows, whole=True)
+        replica.apply_rows(message.rows, whole=True)
     replica.sure = frozenset(replica.ledger.known)
-    present = _voided(s)
-    rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=recovered.sync_rows(s, message, order))
-    replica.take(_owned(s, rows, message.opener))
-    replica.take(abstention.taken_out(s, message.abstaining))
-    replica.take(wishes.inherited(s, base))
-    sync.track(s)
+    present = _check_proofs_about_members(s)
+    rows = Rows(
+        known=_new_node_announcements(s),
+        proven=message.proven,
+        voided=present,
+        extras=recovered.log_and_build_sync_rows(s, message, order),
+    )
+    replica.apply_rows(_with_cluster_owner(s, rows, message.opener))
+    replica.apply_rows(abstention.take_out_of_sync(s, message.abstaining))
+    replica.apply_rows(wishes.renewals_for_new_term(s, base))
+    sync.refresh_out_of_sync_nodes(s)
     if replica.doubt:
         replica.doubt, replica.whole = "", True
         replica.removed_from = None
-        replica.nothing_unwritten()
-        replica.to_write(replica.ledger.rows())
+        replica.clear_write_queue()
+        replica.queue_for_writing(replica.ledger.rows())
     replica.open = True
     replica.concerned += 1
     s.out.told.pop("ledger-waits", None)
-    count(s)
+    advance_committed_index(s)
     owner, owned = replica.ledger.cluster, replica.ledger.owned
     s.group.ledger_opened(replica.version, owner, owned)
     s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
 
 
-def _voided(s: LedgerScope) -> tuple[NodeId, ...]:
-    """Return the members about which the ledger still has a proof."""
+def _check_proofs_about_members(s: LedgerScope) -> tuple[NodeId, ...]:
+    """Return the members about which the ledger still has a proof. Log each proof that the member's return refutes."""
     present = tuple(node for node in s.group.present if node in s.replica.ledger.proofs)
     for node in present:
         proof = s.replica.ledger.proofs[node]
@@ -203,7 +210,7 @@ def _voided(s: LedgerScope) -> tuple[NodeId, ...]:
     return present
 
 
-def _owned(s: LedgerScope, rows: Rows, opener: str) -> Rows:
+def _with_cluster_owner(s: LedgerScope, rows: Rows, opener: str) -> Rows:
     """Return the rows with the ledger's owner. A new ledger is named after the daemon that opens its first term.
 
     A ledger that protocol level 1 has stored has no owner. It gets the owner that the other members know. Otherwise
@@ -218,7 +225,7 @@ def _owned(s: LedgerScope, rows: Rows, opener: str) -> Rows:
     return replace(rows, cluster=owner, owned=owned)
 
 
-def _announced(s: LedgerScope) -> tuple[Known, ...]:
+def _new_node_announcements(s: LedgerScope) -> tuple[Known, ...]:
     """Return the node announcements (boot id and timeouts) from this view's Hellos that are not in the ledger yet."""
     found = []
     for node in s.group.present:
@@ -228,7 +235,7 @@ def _announced(s: LedgerScope) -> tuple[Known, ...]:
     return tuple(found)
 
 
-def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
+def on_append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
     """Apply a ledger change from the master. Return False if it is ignored because an earlier message made it stale."""
     replica = s.replica
     if sender == s.me:
@@ -240,16 +247,16 @@ def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
         row = replica.ledger.placements.get(vm.name)
         if row is None or row.vm.definition != vm.definition:
             replica.new_texts.add((vm.name, vm.definition))
-    replica.take(message.rows)
+    replica.apply_rows(message.rows)
     if message.rows.extras:
-        sync.track(s)
+        sync.refresh_out_of_sync_nodes(s)
     if message.rows.owned:
         s.group.ledger_owned()
-    _track_changed(s, message.rows)
+    _track_changed_vms(s, message.rows)
     return True
 
 
-def _track_changed(s: LedgerScope, rows: Rows) -> None:
+def _track_changed_vms(s: LedgerScope, rows: Rows) -> None:
     """Record the ledger index at which each VM changed, and count the changes that concern this node."""
     replica = s.replica
     uuids = {instance.vm.uuid for instance in s.instances.vms.values()}
@@ -263,7 +270,7 @@ def _track_changed(s: LedgerScope, rows: Rows) -> None:
 # -- sending
 
 
-def propose(s: LedgerScope, rows: Rows) -> None:
+def propose_change(s: LedgerScope, rows: Rows) -> None:
     """Send the master's next ledger change. Only one change is in flight at a time.
 
     The first change also makes the ledger's owner (the cluster id) final. This is safe because the master sends changes only
@@ -281,16 +288,16 @@ def may_propose(s: LedgerScope) -> bool:
     The start of the term must be committed first. Every later majority then knows this term, and opens a term with a higher
     number.
     """
-    return s.role.acting and s.group.settled and not s.replica.proposing and committed(s) >= 0
+    return s.role.acting and s.group.settled and not s.replica.proposing and committed_index(s) >= 0
 
 
-def keep(s: LedgerScope, now: Instant) -> None:
+def maintain_replica(s: LedgerScope, now: Instant) -> None:
     """Maintain the replica: open a term if necessary, exchange VM definitions, and write pending changes to disk."""
-    sync.watch(s, now)
-    abstention.proceed(s, enough, told, now)
-    _open(s, now)
+    sync.update_unproven_flag(s, now)
+    abstention.update_abstention(s, can_commit, intersects_every_quorum, now)
+    _open_term_if_due(s, now)
     _exchange_definitions(s, now)
-    writing.proceed(s, now)
+    writing.start_write_if_due(s, now)
 
 
 def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
@@ -298,10 +305,10 @@ def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
     definitions, rows = s.definitions, s.replica.ledger.placements
     if not s.group.settled:
         return
-    definitions.tell(now, s.out, now < s.pace.burst_until)
+    definitions.send_and_retry_writes(now, s.out, now < s.pace.burst_until)
     if s.replica.unshelved:
         named = [rows[name].vm for name in s.replica.unshelved if name in rows]
-        definitions.named((vm.name, vm.definition) for vm in named if vm.definition)
+        definitions.track_missing((vm.name, vm.definition) for vm in named if vm.definition)
         s.replica.unshelved.clear()
     _request_definitions(s, now)
 
@@ -314,24 +321,28 @@ def _request_definitions(s: LedgerScope, now: Instant) -> None:
         wanted = {(row.vm.name, key): row.node for row, key in missing if row.vm.definition == key}
         # A node that only catches up has its answer in milliseconds. The rows of a closed ledger are not new to this node.
         if definitions.asking or not s.replica.open:
-            definitions.report({name for name, _ in wanted})
-        definitions.ask(wanted, s.group.present, s.me, now, s.out)
+            definitions.set_reported_missing({name for name, _ in wanted})
+        definitions.request_missing(wanted, s.group.present, s.me, now, s.out)
     if not definitions.missing:
         definitions.requested = ()
         definitions.asking = False
 
 
-def _open(s: LedgerScope, now: Instant) -> None:
+def _open_term_if_due(s: LedgerScope, now: Instant) -> None:
     replica, group = s.replica, s.group
     if replica.open or replica.opening == group.epoch or not group.settled or s.me not in group.peers:
         return
-    if not s.quorate or not (s.lease.valid(now) or recovered.missed_by_survivor(s)) or stranded(s):
+    if (
+        not s.quorate
+        or not (s.lease.valid(now) or recovered.has_survivor_missed_recovery(s))
+        or is_quorate_but_cannot_commit(s)
+    ):
         return
-    if why := witnesses.obstacle(s, enough, told):
+    if why := witnesses.why_ledger_must_stay_closed(s, can_commit, intersects_every_quorum):
         if s.me == min(group.present):
             s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
         return
-    versions = witnesses.versions(s)
+    versions = witnesses.member_versions(s)
     newest = max(versions.values())
     if s.me == min(node for node, version in versions.items() if version == newest):
         open_term(s)
@@ -342,20 +353,20 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeI
 
     The term takes out of sync the nodes about which `proven` has a proof, and the `held` nodes.
     """
-    replica, whole = s.replica, _differ(s, witnesses.versions(s))
+    replica, whole = s.replica, _member_ledgers_differ(s, witnesses.member_versions(s))
     replica.opening = s.group.epoch
-    rows = _owned(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
-    abstaining = held or abstention.to_take_out(s, enough, told)
+    rows = _with_cluster_owner(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
+    abstaining = held or abstention.members_to_take_out(s, can_commit, intersects_every_quorum)
     s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven, abstaining)))
 
 
-def _differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:
+def _member_ledgers_differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:
     """Return True if the members' ledgers differ. If level 1 has written one, it lacks the owner and fields of rows."""
     peers = s.group.peers
     owners = {peers[node].owner for node in versions if versions[node] != NOTHING}
     return len(set(versions.values())) > 1 or len(owners) > 1
 
 
-def deadline(s: LedgerScope) -> list[Instant | None]:
+def next_deadlines(s: LedgerScope) -> list[Instant | None]:
     replica = s.replica
     return [(replica.texts_until or replica.retry_at) if replica.behind else None, replica.resigns_until]

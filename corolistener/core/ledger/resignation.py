@@ -14,49 +14,51 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 
-def resign(s: LedgerScope, now: Instant) -> bool:
+def announce_leave(s: LedgerScope, now: Instant) -> bool:
     """Announce that this node is leaving. Return True if its farewell need not wait any longer."""
     replica = s.replica
     if replica.resigns_until is None:
-        if not _matters(s):
+        if not _must_announce_leave(s):
             return True
         replica.resigns_until = Instant(now + s.config.timing.lease_ms)
     if s.me not in s.group.peers or not s.group.peers[s.me].leaving:
         s.out.hello = True  # again in each pass, because a view may form from an earlier Hello
-    return _released(s) or len(s.group.present) < 2 or now >= replica.resigns_until
+    return _is_vote_handed_back(s) or len(s.group.present) < 2 or now >= replica.resigns_until
 
 
-def _matters(s: LedgerScope) -> bool:
+def _must_announce_leave(s: LedgerScope) -> bool:
     """Return whether the others must know of the leave. Every node announces it, because another may leave at the same time.
 
     With two_node, the next daemon of this boot would otherwise fence a node that has gone on alone.
     """
     if len(s.group.present) < 2:
         return False
-    if not s.quorum.exclusive and sync.current(s):
+    if not s.quorum.exclusive and sync.is_ledger_current(s):
         return True
-    return s.quorate and (sync.halves(s) or bool(s.replica.ledger.placements))
+    return s.quorate and (sync.can_half_be_quorate(s) or bool(s.replica.ledger.placements))
 
 
-def _released(s: LedgerScope) -> bool:
+def _is_vote_handed_back(s: LedgerScope) -> bool:
     """Return whether the members know that this node is leaving, and need its vote no longer."""
     peer = s.group.peers.get(s.me)
-    if peer is None or not peer.leaving or not s.group.settled or not sync.farewell_counts(s, s.me):
+    if peer is None or not peer.leaving or not s.group.settled or not sync.does_farewell_count(s, s.me):
         return False
-    return not _strands(s) and (s.me not in sync.marked(s.replica.ledger, sync.OUT) or _all_committed(s))
+    return not _must_stayers_go_on_alone(s) and (
+        s.me not in sync.nodes_in_state(s.replica.ledger, sync.OUT) or _is_all_committed(s)
+    )
 
 
-def _all_committed(s: LedgerScope) -> bool:
+def _is_all_committed(s: LedgerScope) -> bool:
     return s.replica.committed == s.replica.version.index
 
 
-def _staying(s: LedgerScope) -> frozenset[NodeId]:
+def _staying_voters(s: LedgerScope) -> frozenset[NodeId]:
     """Return the members with a vote that are neither leaving nor out of sync, and can store the ledger."""
-    members = {node for node in s.group.present if not s.group.peers[node].leaving}.difference(state_disk.unwritable(s))
-    return (sync.voting(s) - sync.marked(s.replica.ledger, sync.OUT)) & members.union(s.group.pending)
+    members = {node for node in s.group.present if not s.group.peers[node].leaving}.difference(state_disk.unwritable_members(s))
+    return (sync.voting_nodes(s) - sync.nodes_in_state(s.replica.ledger, sync.OUT)) & members.union(s.group.pending)
 
 
-def _strands(s: LedgerScope) -> bool:
+def _must_stayers_go_on_alone(s: LedgerScope) -> bool:
     """Return whether the leaving members would leave too few behind, and it is worth that these go on alone.
 
     The other nodes then cannot go on without them. So less than half of the votes goes on alone only for the sake of a VM.
@@ -64,51 +66,51 @@ def _strands(s: LedgerScope) -> bool:
     peers = s.group.peers
     if not any(peer.leaving for peer in peers.values()):
         return False
-    staying = _staying(s)
-    half = sync.halves(s) and all(whole.met(staying) for whole in s.quorum.wholes)
+    staying = _staying_voters(s)
+    half = sync.can_half_be_quorate(s) and all(whole.met(staying) for whole in s.quorum.wholes)
     hosts = any(peers[node].inventory.instances for node in staying if node in peers)
-    return (half or hosts) and not replication.enough(s, staying)
+    return (half or hosts) and not replication.can_commit(s, staying)
 
 
-def next_rows(s: LedgerScope) -> Rows:
+def next_sync_change(s: LedgerScope) -> Rows:
     """Return the master's next change of the nodes that are in sync. Each change waits for the commit of the last."""
-    if not _strands(s):
-        return sync.next_rows(s) or _votes_returned(s)
-    if not _all_committed(s):
+    if not _must_stayers_go_on_alone(s):
+        return sync.next_in_sync_change(s) or _rows_to_count_absent_nodes(s)
+    if not _is_all_committed(s):
         return EMPTY
-    ledger, staying = s.replica.ledger, _staying(s)
-    undecided = sync.marked(ledger, sync.RETURNING)
+    ledger, staying = s.replica.ledger, _staying_voters(s)
+    undecided = sync.nodes_in_state(ledger, sync.RETURNING)
     if undecided & staying:
-        return sync.brought_in(s, undecided & staying)
-    if others := sync.voting(s) - staying - sync.marked(ledger, sync.OUT, sync.RETURNING):
-        return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(others)))
-    return Rows(extras=tuple(sync.row(node, sync.OUT) for node in sorted(undecided)))
+        return sync.bring_into_sync(s, undecided & staying)
+    if others := sync.voting_nodes(s) - staying - sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING):
+        return Rows(extras=tuple(sync.state_row(node, sync.RETURNING) for node in sorted(others)))
+    return Rows(extras=tuple(sync.state_row(node, sync.OUT) for node in sorted(undecided)))
 
 
-def _votes_returned(s: LedgerScope) -> Rows:
+def _rows_to_count_absent_nodes(s: LedgerScope) -> Rows:
     """Return the change that makes absent nodes count again, once the members that stay are a majority without them.
 
     Otherwise such a node could not stand in for a member that dies. A node that an operator has named must return itself.
     """
     ledger = s.replica.ledger
-    absent = sync.marked(ledger, sync.OUT) - sync.named(ledger) - set(s.group.peers)
-    if not absent or sync.halves(s) or not _all_committed(s):
+    absent = sync.nodes_in_state(ledger, sync.OUT) - sync.nodes_named_in_recovery(ledger) - set(s.group.peers)
+    if not absent or sync.can_half_be_quorate(s) or not _is_all_committed(s):
         return EMPTY
-    if not all(whole.kept(_staying(s)) for whole in s.quorum.wholes):
+    if not all(whole.kept(_staying_voters(s)) for whole in s.quorum.wholes):
         return EMPTY
-    return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(absent) if s.entry(node) is not None))
+    return Rows(extras=tuple(sync.state_row(node, sync.RETURNING) for node in sorted(absent) if s.entry(node) is not None))
 
 
-def proceed(s: LedgerScope) -> None:
-    """Propose these changes on a master that is leaving itself, and so has stopped acting."""
+def propose_as_leaving_master(s: LedgerScope) -> None:
+    """Propose `next_sync_change` on a master that is leaving itself, and so has stopped acting."""
     replica = s.replica
     if s.mode is not Mode.LEAVING or s.elected.master != s.me or s.role.farewell_at is not None:
         return
-    if s.group.settled and not replica.proposing and _strands(s) and (rows := next_rows(s)):
-        replication.propose(s, rows)
+    if s.group.settled and not replica.proposing and _must_stayers_go_on_alone(s) and (rows := next_sync_change(s)):
+        replication.propose_change(s, rows)
 
 
-def appended(s: LedgerScope, rows: Rows) -> None:
+def log_nodes_taken_out(s: LedgerScope, rows: Rows) -> None:
     """Log the nodes that a change takes out of sync."""
     if without := [each.key for each in rows.extras if (each.kind, each.text) == (sync.KIND, sync.OUT)]:
         s.out.note(NoteCode.ALONE, without=",".join(without))

@@ -8,12 +8,12 @@ from corolistener.core.model.later import Extra
 KIND, KEY = "settings", "shared"
 
 
-def row(config: ConfigId) -> Extra:
+def row_for_version(config: ConfigId) -> Extra:
     """Return the row that puts this version into force."""
     return Extra(KIND, KEY, f"{config.version} {config.sha256}")
 
 
-def recorded(s: LedgerScope) -> ConfigId:
+def recorded_version(s: LedgerScope) -> ConfigId:
     """Return the version that this node's ledger names. The row may not be committed yet."""
     found = s.replica.ledger.extras.get((KIND, KEY))
     if found is None:
@@ -22,15 +22,17 @@ def recorded(s: LedgerScope) -> ConfigId:
     return ConfigId(int(version), sha256)
 
 
-def outdated(s: LedgerScope) -> bool:
+def are_settings_outdated(s: LedgerScope) -> bool:
     """Return whether this node must not rely on its fence agents and timeouts until it has other settings (safety rule 36).
 
     A half that is left alone is exempt. It needs a proof before it can commit the row, and may have no node to fetch from.
     """
-    return (recorded(s) not in (NO_SETTINGS, s.config.shared.id) or _may_be_replaced(s)) and not replication.stranded(s)
+    return (
+        recorded_version(s) not in (NO_SETTINGS, s.config.shared.id) or _may_have_missed_update(s)
+    ) and not replication.is_quorate_but_cannot_commit(s)
 
 
-def _may_be_replaced(s: LedgerScope) -> bool:
+def _may_have_missed_update(s: LedgerScope) -> bool:
     """Return whether this node has shared settings, and has not yet received a member's newer ledger."""
     peers = s.group.peers.values() if s.config.shared.id != NO_SETTINGS and not s.replica.open else ()
     return any(peer.ledger > s.replica.version for peer in peers)

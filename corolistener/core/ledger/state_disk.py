@@ -10,7 +10,7 @@ FAILURES = 3
 """This many failed writes of the ledger in a row are no passing error."""
 
 
-def probed(s: LedgerScope, event: Probed) -> None:
+def on_probed(s: LedgerScope, event: Probed) -> None:
     """Record what the probe has found. The ledger is written to test it: after a repair, that also refills its reserve."""
     replica = s.replica
     if event.state_disk != replica.probed:
@@ -18,21 +18,23 @@ def probed(s: LedgerScope, event: Probed) -> None:
         replica.retest = replica.retest or replica.open
 
 
-def failing(s: LedgerScope) -> bool:
+def is_failing(s: LedgerScope) -> bool:
     """Return whether this node cannot store the ledger, not even in its reserve."""
     return s.replica.failures >= FAILURES
 
 
-def problem(s: LedgerScope) -> str:
+def local_problem(s: LedgerScope) -> str:
     """Return what is wrong with this node's state directory, or ''."""
-    return (s.replica.probed or (s.replica.error if failing(s) else ""))[-WHY_MOST:]
+    return (s.replica.probed or (s.replica.error if is_failing(s) else ""))[-WHY_MOST:]
 
 
-def unwritable(s: LedgerScope) -> dict[NodeId, str]:
+def unwritable_members(s: LedgerScope) -> dict[NodeId, str]:
     """Return the members that report a problem of their state directory, each with that problem."""
     return {node: why for node in s.group.present if (why := s.group.peers[node].health.state_disk)}
 
 
-def described(s: LedgerScope) -> str:
+def describe_unwritable_members(s: LedgerScope) -> str:
     """Return a text that names these members for an operator; '' if there are none."""
-    return "; ".join(f"{presence.called(s, node)} cannot write to its disk ({why})" for node, why in unwritable(s).items())
+    return "; ".join(
+        f"{presence.called(s, node)} cannot write to its disk ({why})" for node, why in unwritable_members(s).items()
+    )

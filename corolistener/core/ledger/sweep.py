@@ -16,7 +16,7 @@ PER_VM_MS = 1000
 """A sweep reads each VM's definition, and the ledger's writes wait for it. So it is rarer with many VMs."""
 
 
-def proceed(s: LedgerScope, now: Instant) -> None:
+def start_if_due(s: LedgerScope, now: Instant) -> None:
     """Begin a sweep if one is due. The timer starts with the first stored definition."""
     store = s.definitions
     next_at = Instant(now + max(EVERY_MS, PER_VM_MS * len(s.replica.ledger.placements)))
@@ -25,23 +25,23 @@ def proceed(s: LedgerScope, now: Instant) -> None:
             store.sweep_at = next_at
     elif now >= store.sweep_at:
         store.sweep_at = next_at
-        if _is_calm(s):
-            _sweep(s)
+        if _may_sweep(s):
+            _start_sweep(s)
 
 
-def _is_calm(s: LedgerScope) -> bool:
+def _may_sweep(s: LedgerScope) -> bool:
     """Return whether no older row can come back, and no work on definitions is in flight."""
     replica = s.replica
     final = replica.open and replica.committed == replica.version.index and replica.stored == replica.version
     return final and not s.definitions.writing and s.definitions.sweeping is None
 
 
-def _sweep(s: LedgerScope) -> None:
+def _start_sweep(s: LedgerScope) -> None:
     store = s.definitions
     here = {*s.instances.vms, *s.instances.defined, *(name for name, _ in store.recent)}
     if s.instances.known:
         store.local = {name: text for name, text in store.local.items() if name in here}
-    needed = _needed(s)
+    needed = _needed_definitions(s)
     store.on_disk &= needed
     store.replicated &= needed
     store.recent.clear()
@@ -49,7 +49,7 @@ def _sweep(s: LedgerScope) -> None:
     s.out.do(store.sweeping)
 
 
-def _needed(s: LedgerScope) -> set[Key]:
+def _needed_definitions(s: LedgerScope) -> set[Key]:
     """Return the definitions that a row names, or may soon name."""
     store = s.definitions
     vms = [row.vm for row in s.replica.ledger.placements.values()]

@@ -13,49 +13,49 @@ from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.wish import Goal, TermWish, Wish
 
 
-def of(s: LedgerScope, row: Placed) -> Wish | None:
-    return _read(row, s.replica.version)
+def wish_of(s: LedgerScope, row: Placed) -> Wish | None:
+    return _wish_in_term(row, s.replica.version)
 
 
 def goal_of(s: LedgerScope, row: Placed) -> Goal | None:
-    wish = of(s, row)
+    wish = wish_of(s, row)
     return None if wish is None else wish.goal
 
 
-def ends(s: LedgerScope, row: Placed) -> bool:
+def wants_instance_ended(s: LedgerScope, row: Placed) -> bool:
     """Return whether an operator wants the VM's present instance to end."""
-    wish = of(s, row)
+    wish = wish_of(s, row)
     return wish is not None and wish.ends
 
 
-def made(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> Placed:
+def with_wish(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> Placed:
     """Return the row with a new wish in place of any earlier one. The VM counts as running until the wish is fulfilled."""
-    report = member_reports.report_of(s, row.vm.name, row.node)
-    seen = row.node in s.group.present and member_reports.complete(s, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
+    seen = row.node in s.group.present and member_reports.is_inventory_complete(s, row.node)
     labelled = seen and (report is None or bool(report.generation))
-    return _written(replace(row, on=True), Wish(goal, force, labelled), s.replica.version)
+    return _with_wish_in_term(replace(row, on=True), Wish(goal, force, labelled), s.replica.version)
 
 
-def cleared(row: Placed) -> Placed:
+def without_wish(row: Placed) -> Placed:
     return replace(row, later=changed(row.later, wish=None))
 
 
-def inherited(s: LedgerScope, base: Version) -> Rows:
+def renewals_for_new_term(s: LedgerScope, base: Version) -> Rows:
     """Return the change with which a new term renews the wishes of the term of `base`, and deletes all others."""
     ledger = s.replica.ledger
     rows = []
     for name in sorted(ledger.wished):
         row = ledger.placements[name]
-        wish = _read(row, base)
-        rows.append(cleared(row) if wish is None else _written(row, wish, s.replica.version))
+        wish = _wish_in_term(row, base)
+        rows.append(without_wish(row) if wish is None else _with_wish_in_term(row, wish, s.replica.version))
     return Rows(placed=tuple(rows))
 
 
-def _written(row: Placed, wish: Wish, at: Version) -> Placed:
+def _with_wish_in_term(row: Placed, wish: Wish, at: Version) -> Placed:
     return replace(row, later=changed(row.later, wish=TermWish(wish, at.seq, at.term, at.opener)))
 
 
-def _read(row: Placed, at: Version) -> Wish | None:
+def _wish_in_term(row: Placed, at: Version) -> Wish | None:
     stored = row.later.wish
     if stored is None or (stored.seq, stored.term, stored.opener) != (at.seq, at.term, at.opener):
         return None

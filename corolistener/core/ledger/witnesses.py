@@ -44,7 +44,7 @@ Enough = Callable[[LedgerScope, Collection[NodeId]], bool]
 """A predicate on a set of nodes: one of the majority checks `enough` and `told` in core/ledger/replication."""
 
 
-def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
+def heard_versions(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
     """Return the ledger versions that other nodes have stored, for the Hello. Nodes with the same version are grouped."""
     nodes = defaultdict[Version, list[NodeId]](list)
     for node, version in s.replica.heard.items():
@@ -52,14 +52,14 @@ def heard(s: LedgerScope) -> tuple[tuple[Version, tuple[NodeId, ...]], ...]:
     return tuple((version, tuple(sorted(nodes[version]))) for version in sorted(nodes))
 
 
-def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
     """Log the members of a new view that are doubted: their ledger may have lost data, so they do not count as witnesses.
 
     If this node is doubted, it keeps the reason in `Replica.doubt` until it has received the whole ledger. One reason is not
     kept: that this node's ledger belongs to a different cluster than most ledgers. That reason depends on which members are
     present.
     """
-    aliens = _strangers(s)
+    aliens = _members_of_other_clusters(s)
     for node in s.group.present:
         why = s.group.peers[node].doubt
         if why and node == s.me and not s.replica.doubt and node not in aliens:
@@ -68,44 +68,46 @@ def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
             s.tell(f"doubted-{node}", NoteCode.LEDGER_WENT_BACK, node=node, why=why)
 
 
-def versions(s: LedgerScope, trusted: bool = False) -> dict[NodeId, Version]:
+def member_versions(s: LedgerScope, trusted: bool = False) -> dict[NodeId, Version]:
     """Return the ledger version of each member; `NOTHING` for a member whose ledger is not trusted.
 
     If `trusted`, or if an operator has forced the ledger open, every ledger is trusted unless it belongs to another cluster.
     """
     peers, trusted = s.group.peers, trusted or s.replica.trusted
-    aliens = _strangers(s)
+    aliens = _members_of_other_clusters(s)
     believed = {node for node in s.group.present if node not in aliens and (trusted or not peers[node].doubt)}
     return {node: peers[node].ledger if node in believed else NOTHING for node in s.group.present}
 
 
-def has_newest(s: LedgerScope) -> bool:
+def has_newest_ledger(s: LedgerScope) -> bool:
     """Return whether no member has a newer ledger than this node."""
-    found = versions(s)
+    found = member_versions(s)
     return found[s.me] == max(found.values())
 
 
-def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
+def why_ledger_must_stay_closed(s: LedgerScope, enough: Enough, told: Enough) -> str:
     """Return why these members must not open the ledger; '' if they may.
 
     `enough` tests whether nodes have a majority of all votes. `told` tests whether nodes overlap with every majority.
     """
-    found, aliens = versions(s), _strangers(s)
+    found, aliens = member_versions(s), _members_of_other_clusters(s)
     if aliens and max(found.values()) == NOTHING:
         why = f"the ledgers of {presence.listed(s, aliens)} are of several clusters"
         return f"{why}: move the files of the wrong ones away, and restart"
     if s.replica.trusted:
         return ""
     doubtful = [node for node in s.group.present if s.group.peers[node].doubt]
-    if not doubtful and _begun_only(s):
+    if not doubtful and _is_ledger_unused(s):
         return ""
-    return _too_few(s, found, doubtful, enough, told)
+    return _why_too_few_witnesses(s, found, doubtful, enough, told)
 
 
-def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId], enough: Enough, told: Enough) -> str:
-    """Return an error text if too few members have a trusted ledger, else ''. `found`: the result of `versions`."""
+def _why_too_few_witnesses(
+    s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId], enough: Enough, told: Enough
+) -> str:
+    """Return an error text if too few members have a trusted ledger, else ''. `found`: the result of `member_versions`."""
     fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger or is doubted
-    witnesses = [node for node, version in found.items() if version != NOTHING or fresh or _new(s, node)]
+    witnesses = [node for node, version in found.items() if version != NOTHING or fresh or _is_new_node(s, node)]
     half = not fresh and told(s, witnesses) and not sync.may_be_stale(s)
     if enough(s, witnesses) or (half and enough(s, s.group.present)):
         return ""
@@ -113,7 +115,7 @@ def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId
     return f"the nodes that remember the ledger ({presence.listed(s, witnesses) or 'none'}) are no majority{others}"
 
 
-def _begun_only(s: LedgerScope) -> bool:
+def _is_ledger_unused(s: LedgerScope) -> bool:
     """Return True if all nodes are present and the ledger has never had a change, apart from opening a first term. In that case
     no newer data can exist elsewhere, so a node without a ledger also counts as a witness.
     """
@@ -123,20 +125,20 @@ def _begun_only(s: LedgerScope) -> bool:
     return all_here and not s.replica.ledger.placements and not any(peers[node].owned for node in present)
 
 
-def _strangers(s: LedgerScope) -> dict[NodeId, str]:
+def _members_of_other_clusters(s: LedgerScope) -> dict[NodeId, str]:
     there = {node: s.group.peers[node] for node in s.group.present}
     return stale_replicas.strangers(
         {node: peer.owner for node, peer in there.items()}, any(peer.owned for peer in there.values())
     )
 
 
-def _new(s: LedgerScope, node: NodeId) -> bool:
+def _is_new_node(s: LedgerScope, node: NodeId) -> bool:
     """Return True if the member is new: it is missing from `Ledger.known`, which lists all nodes that have
     shared this ledger."""
     return not s.group.peers[node].doubt and node not in s.replica.ledger.known
 
 
-def ordered(s: LedgerScope, message: OpenLedger) -> None:
+def on_open_ledger_order(s: LedgerScope, message: OpenLedger) -> None:
     """Apply an operator's request to open the ledger. The request is valid only in its own ring, until the view changes."""
     if message.ring == s.group.ring and s.group.settled and not s.replica.open:
         s.replica.trusted = True

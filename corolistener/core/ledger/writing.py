@@ -13,30 +13,30 @@ TEXTS_MS = 3000
 retried after 2 s, so this timeout allows one retry."""
 
 
-def proceed(s: LedgerScope, now: Instant) -> None:
+def start_write_if_due(s: LedgerScope, now: Instant) -> None:
     """Begin a write if one is due."""
     replica = s.replica
     if not replica.behind or now < replica.retry_at:
         return
-    replica.texts_first = not replica.naming.isdisjoint(s.definitions.unwritten) or _texts_come(s, now)
+    replica.texts_first = not replica.naming.isdisjoint(s.definitions.unwritten) or _wait_for_new_definitions(s, now)
     if replica.texts_first:
         return
     ticket = s.out.ticket(Owner.REPLICA)
     replica.writing = ticket, replica.version
     rows, heard = Rows.together(replica.unwritten), tuple(replica.heard.items())
     s.out.do(Record(ticket, replica.version, rows, replica.whole, heard))
-    replica.nothing_unwritten()
+    replica.clear_write_queue()
     replica.whole = False
 
 
-def _texts_come(s: LedgerScope, now: Instant) -> bool:
+def _wait_for_new_definitions(s: LedgerScope, now: Instant) -> bool:
     """Return whether the ledger write must wait for VM definitions that rows refer to for the first time.
 
     A member that has just joined has not received these definitions. If the member acknowledged such a row at once, the row
     could be committed while only the VM's own node has the definition. If that node was then lost, no node could start the VM.
     """
     replica = s.replica
-    replica.new_texts = s.definitions.absent(replica.new_texts)
+    replica.new_texts = s.definitions.absent_keys(replica.new_texts)
     if not replica.new_texts:
         replica.texts_until = None
     elif replica.texts_until is None:
@@ -47,7 +47,7 @@ def _texts_come(s: LedgerScope, now: Instant) -> bool:
     return replica.texts_until is not None
 
 
-def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_write_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Handle the end of a ledger write; return False for other tickets. After a failure, everything is written again."""
     replica = s.replica
     if replica.writing is None or replica.writing[0] != ticket:
@@ -60,8 +60,8 @@ def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> b
         return True
     replica.failures += 1
     replica.error = outcome.why or outcome.result.value
-    replica.nothing_unwritten()
-    replica.to_write(replica.ledger.rows())
+    replica.clear_write_queue()
+    replica.queue_for_writing(replica.ledger.rows())
     replica.whole = True
     replica.retry_at = Instant(now + s.config.timing.pause_ms(replica.failures))
     s.out.note(NoteCode.NOT_RECORDED, why=replica.error, tries=replica.failures)

@@ -99,7 +99,7 @@ def _machine_due(s: MastershipScope) -> Instant | None:
 
     If the state disks of all members fail, the master stays. It would otherwise hand over to the member that reports last.
     """
-    everywhere = len(state_disk.unwritable(s)) == len(s.group.present) > 1
+    everywhere = len(state_disk.unwritable_members(s)) == len(s.group.present) > 1
     if everywhere and s.elected.master == s.me and s.ability.machine.found:
         return None
     return _due(s.ability.machine, UNABLE_MS, ABLE_AGAIN_MS)
@@ -139,7 +139,7 @@ def health(s: MastershipScope) -> Health:
         failed=tuple(failed),
         storages=s.storages.failed,
         fencing=bool(ability.fencing),
-        state_disk=state_disk.problem(s),
+        state_disk=state_disk.local_problem(s),
         database=bool(database_hosts.recorded(s)),
         server=s.config.serving.promotes,
         full=s.storages.full,

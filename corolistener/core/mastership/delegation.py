@@ -49,7 +49,7 @@ def _awaits_proofs(s: MastershipScope, now: Instant) -> bool:
     The wait is limited, because an operator needs the manager most when fencing fails. It is not needed for safety: libvirt's
     hook refuses a start without a proof.
     """
-    committed = replication.committed(s) >= s.replica.version.index
+    committed = replication.committed_index(s) >= s.replica.version.index
     nodes = [node for node in proofs.awaiting_recovery(s) if not committed or s.replica.ledger.proven(node) is None]
     if nodes and s.delegation.held_until is None:
         s.delegation.held_until = Instant(now + s.config.serving.stop_ms)
@@ -87,7 +87,7 @@ def _relocate(s: MastershipScope, now: Instant) -> None:
     if not s.role.acting or not service.had or service.found or s.replica.ledger.panic is not None:
         delegation.reported = frozenset()
         return
-    if not s.replica.open or replication.committed(s) < s.replica.version.index:
+    if not s.replica.open or replication.committed_index(s) < s.replica.version.index:
         return  # a proof is valid only when it is committed
     owed = _owed(s)
     before, delegation.reported = delegation.reported, frozenset((row.vm.name, row.generation) for row in owed)

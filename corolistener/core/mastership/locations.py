@@ -26,7 +26,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         return
     if locations.ticket is not None or s.delegation.ticket is not None or now < locations.again_at:
         return  # the hook `relocate` comes first: VMs are waiting for it
-    if not s.replica.open or replication.committed(s) < s.replica.version.index:
+    if not s.replica.open or replication.committed_index(s) < s.replica.version.index:
         return
     if now >= locations.refresh_at:
         locations.forget()

@@ -320,7 +320,9 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
         s.out.do(Leave())
     elif s.guard.engaged or s.guard.storing:
         return
-    elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), closing.disarm_before_farewell(s)])):
+    elif s.role.farewell_at is not None or (
+        still and all([resignation.announce_leave(s, now), closing.disarm_before_farewell(s)])
+    ):
         _leave(s, now)
 
 
@@ -377,11 +379,13 @@ def _reconciled(s: MastershipScope, node: NodeId) -> bool:
 
     A node that a recovery has named must also have stored the ledger, because its own may say that it can go on alone.
     """
-    if agents.in_flight(s, node) or (node in sync.named(s.replica.ledger) and not adopted.has_term(s, node)):
+    if agents.in_flight(s, node) or (
+        node in sync.nodes_named_in_recovery(s.replica.ledger) and not adopted.has_stored_term(s, node)
+    ):
         return False
     if not s.group.peers[node].inventory.instances:
         return True
-    return not eviction.outdated(s, node) and replication.committed(s) >= 0
+    return not eviction.outdated(s, node) and replication.committed_index(s) >= 0
 
 
 def _leave(s: MastershipScope, now: Instant) -> None:

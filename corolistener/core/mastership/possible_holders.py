@@ -64,7 +64,7 @@ def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
     """
     if old_daemons.may_have_lease(s, node):
         return True
-    return not s.quorum.exclusive and s.entry(node) is not None and not sync.left_out(s, node)
+    return not s.quorum.exclusive and s.entry(node) is not None and not sync.is_committed_out_of_sync(s, node)
 
 
 def wait_ms(s: MastershipScope, node: NodeId) -> int:
@@ -76,7 +76,7 @@ def wait_ms(s: MastershipScope, node: NodeId) -> int:
 def _proof(s: MastershipScope, node: NodeId) -> ProofKind | None:
     """Return the kind of the committed proof that a lost node runs nothing, or None."""
     proof = s.replica.ledger.proven(node)
-    valid = proof is not None and not presence.here(s, node) and replication.committed(s) >= s.replica.version.index
+    valid = proof is not None and not presence.here(s, node) and replication.committed_index(s) >= s.replica.version.index
     return proof.kind if proof is not None and valid else None
 
 

@@ -24,7 +24,7 @@ def believed(s: MastershipScope) -> None:
     Raising the limit earlier would be unsafe, because other nodes might start the service as soon as the old limit expires.
     """
     longest = may_last_ms(admission.announced(s))
-    if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed(s)):
+    if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed_index(s)):
         s.role.serves_ms = longest
 
 

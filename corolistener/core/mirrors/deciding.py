@@ -47,7 +47,7 @@ def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -
 def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row after `recover --without` or `recover --ledger`. The ledger may have lost an exclusion."""
     if row.recovery != s.replica.version.recovery:
-        return _without(s, replace(row, recovery=s.replica.version.recovery), sync.named(s.replica.ledger))
+        return _without(s, replace(row, recovery=s.replica.version.recovery), sync.nodes_named_in_recovery(s.replica.ledger))
     if s.replica.trusted and not _is_overruled_in_term(s, row):
         changed = _without(s, row, {node for node in row.hosts if not presence.here(s, node)})
         return None if changed == row else changed

@@ -36,7 +36,7 @@ def is_sure(s: MirrorsScope, row: Mirror) -> bool:
     """Return whether the row is committed, and takes the last recovery into account."""
     changed = s.mirrors.changed[row.name]
     index = changed.index if same_term(changed, s.replica.version) else 0
-    return replication.committed(s) >= index and row.recovery == s.replica.version.recovery
+    return replication.committed_index(s) >= index and row.recovery == s.replica.version.recovery
 
 
 def upkeep_of(s: MirrorsScope, row: Mirror) -> Upkeep:

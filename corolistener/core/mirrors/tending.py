@@ -238,7 +238,7 @@ def _changes_route(f: Facts) -> bool:
 
 
 def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
-    upto = replication.committed(s)
+    upto = replication.committed_index(s)
     user = knowledge.user_of(s, row)
     placed = user is None or replication.is_committed(s, user.vm.name, upto)
     return placed and admission.may_run_vms(s, now) and admission.admitted(s, upto)

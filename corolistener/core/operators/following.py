@@ -36,18 +36,24 @@ def stored(s: OperatorsScope, each: Followed) -> bool:
 
 def hung(s: OperatorsScope, row: Placed) -> str:
     """Return why the VM's move does not end although its migration was aborted or has failed, or ''."""
-    lag = member_reports.lag_of(s, row)
-    return lag.why if lag is not None and lag.lag == moves.HUNG and member_reports.knows(s, row.vm.name, row.node) else ""
+    lag = member_reports.migration_lag_of(s, row)
+    return (
+        lag.why
+        if lag is not None and lag.lag == moves.HUNG and member_reports.has_seen_current_row(s, row.vm.name, row.node)
+        else ""
+    )
 
 
 def watch(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> None:
     """Record the VM's moves from `source`, and their failures. The source stops reporting an error when the move ends."""
     name = row.vm.name
     if row.to and row.node == source:
-        report = member_reports.report_of(s, name, source) if member_reports.knows(s, name, source) else None
+        report = (
+            member_reports.instance_report(s, name, source) if member_reports.has_seen_current_row(s, name, source) else None
+        )
         why = moves.cancelled(row) or (report.stuck if report else "")
         each.moving[name] = row.to, why or each.moving.get(name, (row.to, ""))[1]
-        if member_reports.fails_anywhere(s, row, report):
+        if member_reports.move_would_fail_anywhere(s, row, report):
             each.final.add(name)
     elif name in each.moving:
         to, why = each.moving.pop(name)

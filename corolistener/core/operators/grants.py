@@ -52,9 +52,9 @@ def _awaits_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
         case StartRequest() | StopRequest() | RestartRequest() | ForgetRequest():
             return True
         case PolicyRequest(name, policy):
-            return policy.managed is False and member_reports.report_of(s, name, row.node) is not None
+            return policy.managed is False and member_reports.instance_report(s, name, row.node) is not None
         case MoveRequest():
-            return wishes.of(s, row) is not None
+            return wishes.wish_of(s, row) is not None
         case CancelRequest():
             return False
         case _:
@@ -87,7 +87,7 @@ def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
         return
     shown = _is_in_ledger(s, each)
     each.applied = each.applied or shown
-    if not replication.is_committed(s, each.request.name, replication.committed(s)):
+    if not replication.is_committed(s, each.request.name, replication.committed_index(s)):
         return
     if shown or (each.applied and same_term(each.at, s.replica.version)):
         _pass_on(s, grant)
@@ -107,7 +107,7 @@ def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
     anew = row.generation != each.before.generation
     match each.request:
         case StartRequest():
-            return row.on and not wishes.ends(s, row)
+            return row.on and not wishes.wants_instance_ended(s, row)
         case StopRequest(force=force):
             return not row.on or _has_wish(s, row, Goal.STOP, force)
         case RestartRequest(force=force):
@@ -123,7 +123,7 @@ def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
 
 
 def _has_wish(s: OperatorsScope, row: Placed, goal: Goal, force: bool) -> bool:
-    wish = wishes.of(s, row)
+    wish = wishes.wish_of(s, row)
     return wish is not None and wish.goal is goal and wish.force == force
 
 

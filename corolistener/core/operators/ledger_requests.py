@@ -98,13 +98,17 @@ def _against_opening(s: OperatorsScope, now: Instant) -> str:
         return why
     if s.replica.open:
         return "the ledger is open"
-    return "" if witnesses.obstacle(s, replication.enough, replication.told) else "the ledger is about to open"
+    return (
+        ""
+        if witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum)
+        else "the ledger is about to open"
+    )
 
 
 def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
     """Answer the requests that are committed or have timed out. Return the deadlines of the remaining requests."""
     for each in tuple(s.requests.uncommitted):
-        committed = _applied(s, each.event) and replication.committed(s) >= s.replica.version.index
+        committed = _applied(s, each.event) and replication.committed_index(s) >= s.replica.version.index
         late = disarming.awaited_nodes(s, each.event.calm) if isinstance(each.event, AlarmAsked) and each.event.by else []
         if (committed and not late) or now >= each.until:
             s.requests.uncommitted.remove(each)
@@ -134,6 +138,6 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
         case LedgerAsked():
             return s.replica.open
         case RecoveryAsked(nodes=nodes):
-            return sync.named(s.replica.ledger).issuperset(nodes)
+            return sync.nodes_named_in_recovery(s.replica.ledger).issuperset(nodes)
         case _:
             assert_never(event)

@@ -43,7 +43,7 @@ class Prospect:
 
 def prospect(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> Prospect:
     """Return what a recovery without these nodes would do. `alive`: the nodes that answer on a link."""
-    found, ledger = witnesses.versions(s, trusted=True), s.replica.ledger
+    found, ledger = witnesses.member_versions(s, trusted=True), s.replica.ledger
     version = max(found.values(), default=Version())
     delay_ms = max((ByOperator().delay_ms(proofs.announced(s, node)) for node in nodes), default=0)
     refusal = _unready(s) or _misnamed(s, nodes, alive, now) or _needless(s, nodes)
@@ -112,7 +112,7 @@ def _sign_of_life(s: OperatorsScope, node: NodeId, alive: Collection[NodeId], no
 
 def _needless(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     """Members that are enough need a recovery only for a copy that DRBD cannot compare with that of a named node."""
-    if not s.quorate or not replication.enough(s, s.group.present):
+    if not s.quorate or not replication.can_commit(s, s.group.present):
         return ""
     waiting = _waiting_mirrors(s, nodes) if s.replica.open else []
     if any(_has_unconfirmed_copy(s, row, row.other(gone)) for row, gone in waiting):

@@ -61,7 +61,7 @@ def _goes_by_itself(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
     """Return whether a VM is on its way to the node, or a user has begun a migration for which a hook will ask."""
     if row.to:
         return row.to == to
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     return report is not None and report.job is not None and not report.job.why
 
 
@@ -76,7 +76,7 @@ def followed(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Ad
 
 
 def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     instead = f"use `{commands.about_vm('migrate', row.vm.name)}`"
     if report is None or report.job is None or report.job.id != job or to == row.node:
         return f"{presence.called(s, row.node)} reports no such migration; try again"

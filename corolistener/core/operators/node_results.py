@@ -107,7 +107,7 @@ def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
 
     A shutdown, or a job that has paused its VM, ends soon. Any other obstacle may have ended just before the request.
     """
-    if wishes.ends(s, row):
+    if wishes.wants_instance_ended(s, row):
         return True
     if not inputs.immovable(s, row):
         return False

@@ -103,7 +103,7 @@ def _result(s: OperatorsScope, each: Followed) -> Result:
     if isinstance(result, Done):
         # "Done" must outlast a loss of power, so it waits for the commit of the change that shows it.
         each.done_at = each.done_at if each.done_at and same_term(each.done_at, s.replica.version) else s.replica.version
-        return result if replication.committed(s) >= each.done_at.index else None
+        return result if replication.committed_index(s) >= each.done_at.index else None
     each.done_at = None
     if result is None and s.replica.ledger.panic is not None and stored(s, each):
         return "{}: the work continues after {}".format(*arming.halted(s.replica.ledger.panic))
@@ -137,20 +137,20 @@ def _vm(
 
 
 def _runs(s: OperatorsScope, row: Placed) -> bool:
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     return row.on and not row.to and report is not None and report.state is VmState.RUNNING
 
 
 def _lives(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM runs, or its user has paused it."""
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     return row.on and not row.to and report is not None and migration.can_migrate(report)
 
 
 def _runs_on(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM runs, and its guest neither sleeps nor may obey an earlier press of its power button."""
-    report = member_reports.report_of(s, row.vm.name, row.node)
-    if report is None or not _runs(s, row) or report.ending or wishes.of(s, row) is not None:
+    report = member_reports.instance_report(s, row.vm.name, row.node)
+    if report is None or not _runs(s, row) or report.ending or wishes.wish_of(s, row) is not None:
         return False
     return report.pause != Pause.ASLEEP.value
 
@@ -165,7 +165,7 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     peer = s.group.peers.get(each.before.node)
     if row is None or peer is None:
         return False
-    wish = wishes.of(s, row)
+    wish = wishes.wish_of(s, row)
     forces = wish is not None and wish.force and _runs(s, row)
     return forces or (name, each.before.generation) in peer.inventory.forced
 
@@ -173,7 +173,7 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
 def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
     name = row.vm.name
     if not row.on:
-        gone = all(member_reports.report_of(s, name, node) is None for node in s.group.present)
+        gone = all(member_reports.instance_report(s, name, node) is None for node in s.group.present)
         return Done(row.node) if gone and _is_known_off(s, row) else None
     if (row.node, row.generation) != (before.node, before.generation):
         return f"{name} was not stopped: it was placed on {presence.called(s, row.node)} meanwhile"
@@ -187,7 +187,7 @@ def _is_known_off(s: OperatorsScope, row: Placed) -> bool:
     state = state_of(s, row.node)
     match state:
         case NodeState.MEMBER:
-            return member_reports.complete(s, row.node)
+            return member_reports.is_inventory_complete(s, row.node)
         case NodeState.RESTARTING:
             return False
         case NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST | NodeState.OFF:
@@ -218,7 +218,7 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
         return _hopeless(s, row)
     if row.node != each.where and not each.stranded:
         return f"{name} runs on {presence.called(s, row.node)}, not on {presence.called(s, each.where)}"
-    return None if copies.arriving(s, row) else _followed(s, row, source)
+    return None if copies.is_restore_pending(s, row) else _followed(s, row, source)
 
 
 def _lost_on_the_way(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> bool:
@@ -243,7 +243,7 @@ def _not_stopped(s: OperatorsScope, row: Placed) -> Result:
     """A stop is cancelled when the VM's node no longer takes the guest's end for its own doing."""
     if wishes.goal_of(s, row) is Goal.STOP or not row.on:
         return f"the stop of {row.vm.name} was not cancelled: a later command stops it, or {UNSTORED}"
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     return None if report is not None and report.ending else Done(row.node)
 
 
@@ -272,7 +272,7 @@ def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
         return (
             f"{name} does not run: {where} is lost, and no node can take it: {inputs.shown(owed[0].refusals)}" if owed else None
         )
-    if needs.own(row.vm, needs.LAST_DISKS) and member_reports.report_of(s, name, row.node) is None:
+    if needs.own(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
         return f"{name} is not started: {holds.advice(row.vm, where)}"
     return _given_up(s, row)
 

@@ -35,8 +35,8 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
         admission.warn(f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps")
     _note_start(s, before, row)
     if row.node != before.node:
-        return homes.with_operator_hold(s, wishes.cleared(row))
-    return wishes.made(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.cleared(row)
+        return homes.with_operator_hold(s, wishes.without_wish(row))
+    return wishes.with_wish(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.without_wish(row)
 
 
 def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admission) -> Placed:
@@ -53,11 +53,11 @@ def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM's node may have to undo something: a stop, a pause, a sleep, or an unrecorded shutdown."""
     if state_of(s, row.node) is NodeState.OFF:
         return False
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     if report is None:
         return row.on
     plain = report.state is VmState.RUNNING and report.pause != Pause.ASLEEP.value and not report.ending
-    return not plain or wishes.of(s, row) is not None
+    return not plain or wishes.wish_of(s, row) is not None
 
 
 def _stays_tied(s: OperatorsScope, row: Placed) -> bool:
@@ -83,7 +83,7 @@ def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
 def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
     name, where, here = row.vm.name, presence.called(s, row.node), presence.here(s, row.node)
-    if here and member_reports.report_of(s, name, row.node) is not None:
+    if here and member_reports.instance_report(s, name, row.node) is not None:
         return row
     away = request.node not in (NodeId(0), row.node)
     if here and away and adoption.is_edit_pending(s, row):
@@ -116,7 +116,7 @@ def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
 
 
 def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
-    name, instance = row.vm.name, member_reports.report_of(s, row.vm.name, row.node)
+    name, instance = row.vm.name, member_reports.instance_report(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if node in (NodeId(0), row.node) and _may_run_unseen(s, row):
         return replace(row, tried=())  # the node would destroy an instance of an older generation
@@ -128,7 +128,7 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
         raise unmanaged(s, name, row.node, instance)
     if wishes.goal_of(s, row) is Goal.STOP:
         raise Refusal("runs", f"{name} is still shutting down on {presence.called(s, row.node)}: ask again when it is off")
-    if instance is not None or not member_reports.released(s, row, node=row.node):
+    if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
         raise Refusal(
             "runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
         )
@@ -142,7 +142,7 @@ def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
     if not row.on or row.frozen:
         return False
     if row.node in s.group.present:
-        return not member_reports.complete(s, row.node)
+        return not member_reports.is_inventory_complete(s, row.node)
     return state_of(s, row.node) is not NodeState.OFF
 
 

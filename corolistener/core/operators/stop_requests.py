@@ -21,33 +21,35 @@ from corolistener.core.protocol.requests import RestartRequest, StartRequest, St
 def stopped(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
     """Return the row that stops the VM."""
     if _may_run(s, row):
-        return wishes.made(s, row, Goal.STOP, request.force)
-    return replace(wishes.cleared(row), on=False)
+        return wishes.with_wish(s, row, Goal.STOP, request.force)
+    return replace(wishes.without_wish(row), on=False)
 
 
 def cancelled(s: OperatorsScope, row: Placed) -> Placed:
     """Return the row without its stop. Raises Refusal."""
     name = row.vm.name
-    if not row.on or (member_reports.knows(s, name, row.node) and _is_gone(s, row)):
+    if not row.on or (member_reports.has_seen_current_row(s, name, row.node) and _is_gone(s, row)):
         raise Refusal("not-running", f"{name} does not run; `{commands.about_vm('start', name)}` starts it")
-    wish = wishes.of(s, row)
+    wish = wishes.wish_of(s, row)
     if wish is None or wish.goal is not Goal.STOP:
         raise Refusal("nothing-to-do", f"{name} is not being stopped")
-    unknown = row.node in s.group.present and not member_reports.complete(s, row.node)
+    unknown = row.node in s.group.present and not member_reports.is_inventory_complete(s, row.node)
     if unknown and not wish.force:  # a forced stop would cut the power as soon as the hypervisor answers
         why = f"the hypervisor of {presence.called(s, row.node)} does not answer, so {name} may be off already"
         raise Refusal("busy", f"{why}; its power is not cut meanwhile; ask again")
-    return wishes.cleared(row)
+    return wishes.without_wish(row)
 
 
 def _is_gone(s: OperatorsScope, row: Placed) -> bool:
-    return member_reports.complete(s, row.node) and member_reports.report_of(s, row.vm.name, row.node) is None
+    return (
+        member_reports.is_inventory_complete(s, row.node) and member_reports.instance_report(s, row.vm.name, row.node) is None
+    )
 
 
 def _may_run(s: OperatorsScope, row: Placed) -> bool:
     if state_of(s, row.node) is NodeState.OFF:
         return False
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     return may_be_on(s, row) or (report is not None and report.state is not None)
 
 
@@ -63,4 +65,4 @@ def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission
     if any(not each.vm for each in storage.lost(s, row.vm, row.node)):
         mend = f"`{commands.about_vm('relocate', name)}` restarts it on another node"
         raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")
-    return wishes.made(s, row, Goal.RESTART, request.force)
+    return wishes.with_wish(s, row, Goal.RESTART, request.force)

@@ -92,7 +92,7 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
     if not row.on:
         mend = commands.about_vm("start --on NODE", name)
         raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
-    instance = member_reports.report_of(s, name, row.node)
+    instance = member_reports.instance_report(s, name, row.node)
     if instance is not None and instance.unmanaged:
         raise start_requests.unmanaged(s, name, row.node, instance)
     if live and (

@@ -47,7 +47,7 @@ def _by_mark(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | No
     mark = outside.mark_of(row.vm)
     if mark is None or not isinstance(request, StartRequest | RestartRequest | MoveRequest):
         return None
-    if row.node in s.group.present and member_reports.report_of(s, name, row.node) is not None:
+    if row.node in s.group.present and member_reports.instance_report(s, name, row.node) is not None:
         show = commands.about_vm("show", name)
         return Refusal("moves", f"{name} is in a migration with a host outside the cluster; see `{show}`")
     if isinstance(request, StartRequest) and request.force:
@@ -62,7 +62,7 @@ def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> b
         case ForgetRequest() | CancelRequest():
             return True
         case StartRequest():
-            return not presence.here(s, row.node) or wishes.ends(s, row)
+            return not presence.here(s, row.node) or wishes.wants_instance_ended(s, row)
         case StopRequest():
             return row.node in s.group.present and not _has_second_instance(s, row)  # it would stop only the original
         case PolicyRequest():
@@ -75,7 +75,7 @@ def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> b
 
 def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
     others = (node for node in s.group.present if node != row.node)
-    return any(member_reports.report_of(s, row.vm.name, node) is not None for node in others)
+    return any(member_reports.instance_report(s, row.vm.name, node) is not None for node in others)
 
 
 def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
@@ -99,7 +99,7 @@ def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | No
 
 
 def _on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
-    if isinstance(request, ForgetRequest) and row.on and not member_reports.complete(s, row.node):
+    if isinstance(request, ForgetRequest) and row.on and not member_reports.is_inventory_complete(s, row.node):
         return Refusal("runs", f"{where}, whose hypervisor does not answer, and may still run it: start libvirt there")
     return None
 

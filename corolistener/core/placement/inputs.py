@@ -47,7 +47,7 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
 
 def _unwritable(s: MirrorsScope) -> Collection[NodeId]:
     """Return the members whose state disk has failed, unless all hypervisors have that problem: a start may still succeed."""
-    failed = state_disk.unwritable(s)
+    failed = state_disk.unwritable_members(s)
     others = (node for node in s.group.present if node not in failed and s.group.peers[node].capacity is not None)
     return failed if failed and any(others) else ()
 
@@ -139,7 +139,7 @@ def _stopped(s: MirrorsScope, rows: Iterable[Placed], live: bool) -> set[VmName]
 def with_instance(s: MirrorsScope, rows: Iterable[Placed]) -> set[VmName]:
     """Return the VMs whose node is a member, and reports an instance of them."""
     present = (row for row in rows if presence.here(s, row.node))
-    return {row.vm.name for row in present if member_reports.report_of(s, row.vm.name, row.node) is not None}
+    return {row.vm.name for row in present if member_reports.instance_report(s, row.vm.name, row.node) is not None}
 
 
 def _despite_trials(capacity: Capacity, stopped: Collection[VmName]) -> Capacity:
@@ -152,7 +152,7 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
 
     `job` is a migration that a user has begun, and so is no obstacle.
     """
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     if report is None:
         return ""
     if report.unmanaged:
@@ -167,7 +167,7 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
 
 
 def _would_migrate(s: MirrorsScope, row: Placed) -> bool:
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     return report is not None and report.state is VmState.RUNNING and not storage.hangs(s, row)
 
 

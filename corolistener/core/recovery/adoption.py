@@ -139,7 +139,7 @@ def _with_reported_mark(s: RecoveryScope, row: Placed) -> Placed | None:
     if instance is not None:
         mark = outside.mark_of(_row_updated_from_report(row, row.node, instance, begins=False).vm)
     for report in said.edited:
-        if report.vm.name == row.vm.name and member_reports.knows(s, row.vm.name, row.node):
+        if report.vm.name == row.vm.name and member_reports.has_seen_current_row(s, row.vm.name, row.node):
             mark = outside.mark_of(report.vm) or mark
     return None if mark is outside.mark_of(row.vm) else replace(row, vm=outside.marked(row.vm, mark))
 
@@ -256,7 +256,7 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
     s, name = draft.s, report.vm.name
     if row is None and (other := draft.row_by_name(name)) is not None:
         _resolve_name_conflict(draft, node, report, other)
-    elif row is None and adopted.keeps_removed(s, node, name):
+    elif row is None and adopted.may_keep_removed_row(s, node, name):
         draft.again.add(node)  # the VM began after the removal, so its node has seen no conflict
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
@@ -264,13 +264,13 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
         twice = f"runs on {presence.listed(s, nodes)}" if len(nodes) > 1 else ""
         s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
-        draft.put_row(replace(row, frozen=twice) if row is not None else adopted.marked(s, new))
+        draft.put_row(replace(row, frozen=twice) if row is not None else adopted.with_adoption_mark(s, new))
 
 
 def _resolve_name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
     """Handle a new VM that has the name of the ledger row `other`. Remove that row if its VM is gone; otherwise freeze it."""
     s = draft.s
-    if member_reports.vacant(s, other):
+    if member_reports.is_name_reusable(s, other):
         draft.forget_row(other, f"another VM has its name, {report.vm.uuid}")
     elif other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
         return  # the node will report again after the ledger has recorded the old VM's stop
@@ -304,7 +304,7 @@ def _row_updated_from_report(
         return replace(row, on=True, frozen=f"was started by hand on {called(nodes, node)}")
     if node not in row.holders:
         return row
-    row = adopted.unmarked(row) if report.generation else row
+    row = adopted.without_adoption_mark(row) if report.generation else row
     on, vm = row.on or begins, row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
@@ -335,25 +335,30 @@ def _apply_stops_and_undefines(draft: Draft, node: NodeId, peer: Peer) -> None:
     s = draft.s
     for name in peer.inventory.ended:
         row = draft.row_by_name(name)
-        if row is None or wishes.of(s, row) is not None:
+        if row is None or wishes.wish_of(s, row) is not None:
             continue
         if row.frozen and outside.mark_of(row.vm):
             continue  # it may have migrated to a member without the hook, and `_place_where_found` places only a VM that is on
-        if row.node == node and row.on and not row.to and member_reports.knows(s, name, node):
+        if row.node == node and row.on and not row.to and member_reports.has_seen_current_row(s, name, node):
             draft.put_row(replace(row, on=False))
     for name in peer.inventory.undefined:
         row = draft.row_by_name(name)
-        if row is not None and row.node == node and member_reports.vacant(s, row) and not member_reports.defining(s, row):
+        if (
+            row is not None
+            and row.node == node
+            and member_reports.is_name_reusable(s, row)
+            and not member_reports.nodes_with_dormant_vm(s, row)
+        ):
             draft.forget_row(row, "it was undefined")
 
 
 def _clear_stored_adoption_marks(draft: Draft, node: NodeId) -> None:
     """Remove the marks of adoptions from earlier terms, once their node has stored the current term (core/ledger/adopted)."""
-    for marked in adopted.inherited(draft.s, node):
-        if not adopted.has_term(draft.s, node):
+    for marked in adopted.rows_marked_in_earlier_terms(draft.s, node):
+        if not adopted.has_stored_term(draft.s, node):
             draft.again.add(node)
         elif (row := draft.row_by_name(marked.vm.name)) is not None:
-            draft.put_row(adopted.unmarked(row))
+            draft.put_row(adopted.without_adoption_mark(row))
 
 
 def _thaw_resolved_vms(draft: Draft) -> None:
@@ -364,7 +369,7 @@ def _thaw_resolved_vms(draft: Draft) -> None:
     frozen = [
         rows[name] for name in sorted(s.replica.ledger.frozen) if name not in draft.placed and name not in draft.forgotten
     ]
-    if not frozen or not all(member_reports.complete(s, node) for node in s.group.present):
+    if not frozen or not all(member_reports.is_inventory_complete(s, node) for node in s.group.present):
         return
     for row in frozen:
         if not _is_name_contested(row, [report for said in peers if (report := said.by_name.get(row.vm.name)) is not None]):
@@ -394,7 +399,7 @@ def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) 
     """
     s = draft.s
     lost = {each for each in row.holders if s.replica.ledger.proven(each) is not None and not presence.here(s, each)}
-    free = all(member_reports.free(s, row, each, lost) for each in row.holders if each != node)
+    free = all(member_reports.has_released_or_is_off(s, row, each, lost) for each in row.holders if each != node)
     if not free or not (report.brought or _may_boot(s, row, node)):
         return
     if row.to and (asked := migration.confirm_target_is_empty(s, row, lost, s.pace.last_step)) is not row:
@@ -405,7 +410,7 @@ def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) 
         draft.put_row(Placed(_vm_as_found(row, report), node, row.generation + 1))
         s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why="it was found there")
         return
-    here = replace(wishes.cleared(row), node=node, to=NodeId(0), live=True, asked=False)
+    here = replace(wishes.without_wish(row), node=node, to=NodeId(0), live=True, asked=False)
     if outside.mark_of(row.vm):
         here = replace(here, vm=outside.marked(row.vm, None))  # it has migrated to a member without the hook
     draft.put_row(replace(here, frozen="", tried=(), generation=row.generation + 1))

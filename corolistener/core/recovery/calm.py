@@ -110,8 +110,8 @@ def _is_start_awaited(s: RecoveryScope, row: Placed) -> bool:
     """
     if row.frozen:
         return False
-    report = member_reports.report_of(s, row.vm.name, row.node)
-    if report is not None and report.state is not None and member_reports.complete(s, row.node):
+    report = member_reports.instance_report(s, row.vm.name, row.node)
+    if report is not None and report.state is not None and member_reports.is_inventory_complete(s, row.node):
         return False
     if row.node not in s.group.present:
         return s.replica.ledger.proven(row.node) is None

@@ -43,7 +43,7 @@ def _advance_stand_down(s: RecoveryScope, token: str) -> None:
     mine, dog = s.arming, s.watchdog
     if mine.stage is not ArmingStage.DOWN:
         _announce_notice(s, Notice(arming.ASKED, token))
-        if not admission.known(s, replication.committed(s)) or s.disk.promise.since is not None:
+        if not admission.known(s, replication.committed_index(s)) or s.disk.promise.since is not None:
             mine.stage = ArmingStage.BOOTED if mine.stage is ArmingStage.BOOTED else ArmingStage.ASKING
             return
         mine.stage = ArmingStage.DOWN
@@ -57,7 +57,7 @@ def _advance_stand_down(s: RecoveryScope, token: str) -> None:
 def _advance_rearming(s: RecoveryScope, now: Instant) -> None:
     """Protect the VMs again after `arm`. Wait for the lease and the admission first, because this node would otherwise suspend
     its VMs at once."""
-    upto, index = replication.committed(s), s.replica.version.index
+    upto, index = replication.committed_index(s), s.replica.version.index
     if upto >= index and replication.is_stored(s, index) and s.lease.valid(now) and admission.admitted(s, upto):
         s.arming.stage = ArmingStage.WAKING
     if s.arming.stage is ArmingStage.WAKING and device.may_announce_watchdog(s):
@@ -104,7 +104,7 @@ def _are_vms_at_risk(s: RecoveryScope, node: NodeId) -> bool:
     down = arming.stood_down(row, s.replica.ledger.panic)
     match state := state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
-            return not (down and adopted.has_term(s, node))
+            return not (down and adopted.has_stored_term(s, node))
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             notice = arming.notice_of(row)
             fed_by_keeper = notice is not None and notice.step == arming.FED

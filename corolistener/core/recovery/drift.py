@@ -63,7 +63,7 @@ def _row_after_forced_start(s: RecoveryScope, row: Placed) -> Placed | None:
 
 def _row_after_node_returned(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row with other ties, or None, if the VM's node is back and has no instance."""
-    if row.node not in s.group.present or member_reports.report_of(s, row.vm.name, row.node) is not None:
+    if row.node not in s.group.present or member_reports.instance_report(s, row.vm.name, row.node) is not None:
         return None
     ties = needs.of_holds(row.vm)
     if needs.ENDED_ASTRAY in ties:
@@ -77,14 +77,14 @@ def _row_after_node_returned(s: RecoveryScope, row: Placed) -> Placed | None:
 
 def _has_nothing_newer(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a member will never report its stopped VM, because it has no definition, or only a leftover."""
-    if row.on or not member_reports.complete(s, row.node) or adoption.is_edit_pending(s, row):
+    if row.on or not member_reports.is_inventory_complete(s, row.node) or adoption.is_edit_pending(s, row):
         return False
-    return row.node not in member_reports.defining(s, row) or not origin.is_at(row.vm, row.node)
+    return row.node not in member_reports.nodes_with_dormant_vm(s, row) or not origin.is_at(row.vm, row.node)
 
 
 def _absent_data_holders(s: RecoveryScope, row: Placed) -> list[NodeId]:
     """Return the absent nodes that may have the VM's newest data. The target of a move gets it only by a live migration."""
-    if presence.here(s, row.node) and member_reports.report_of(s, row.vm.name, row.node) is not None:
+    if presence.here(s, row.node) and member_reports.instance_report(s, row.vm.name, row.node) is not None:
         return []
     nodes = row.holders if row.live else (row.node,)
     return [node for node in nodes if not presence.here(s, node)]

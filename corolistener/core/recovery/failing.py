@@ -19,7 +19,7 @@ def relocate_failing_vm(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     for node in s.group.present:
         for trouble in s.group.peers[node].inventory.troubles:
             row = rows.get(trouble.name)
-            if row is None or row.node != node or not row.relocatable or wishes.ends(s, row):
+            if row is None or row.node != node or not row.relocatable or wishes.wants_instance_ended(s, row):
                 continue
             if (
                 trouble.elsewhere == row.generation
@@ -29,7 +29,7 @@ def relocate_failing_vm(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
             if trouble.given_up != row.generation:
                 continue
             if (
-                member_reports.released(s, row, node)
+                member_reports.has_released_vm(s, row, node)
                 and (anew := _place_elsewhere_or_retry(s, row, trouble.why, now)) is not None
             ):
                 return {trouble.name: anew}

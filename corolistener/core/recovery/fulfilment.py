@@ -16,9 +16,9 @@ def rows_of_fulfilled_wishes(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName
     found = {}
     for name in sorted(s.replica.ledger.wished):
         row = s.replica.ledger.placements[name]
-        wish = wishes.of(s, row)
+        wish = wishes.wish_of(s, row)
         if wish is not None and (after := _row_after_wish(s, row, wish, lost)) is not None:
-            found[name] = wishes.cleared(after)
+            found[name] = wishes.without_wish(after)
     return found
 
 
@@ -27,12 +27,12 @@ def _row_after_wish(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]
     name = row.vm.name
     if row.node in lost:
         return replace(row, on=wish.goal is not Goal.STOP)
-    if row.node not in s.group.present or not member_reports.knows(s, name, row.node):
+    if row.node not in s.group.present or not member_reports.has_seen_current_row(s, name, row.node):
         return None
     peer = s.group.peers[row.node]
     if peer.disallowed or not peer.inventory.complete:
         return None
-    report = member_reports.report_of(s, name, row.node)
+    report = member_reports.instance_report(s, name, row.node)
     if report is not None:
         return row if _leaves_nothing_to_do(report, wish) else None
     if name in peer.inventory.saved:

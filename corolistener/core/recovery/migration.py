@@ -62,7 +62,7 @@ def conclude_moves(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[Vm
 
 def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the next row of a moving VM, or None to wait."""
-    here = member_reports.report_of(s, row.vm.name, row.node)
+    here = member_reports.instance_report(s, row.vm.name, row.node)
     source = move_table.source_state(s, row, lost)
     destination = move_table.destination_state(s, row, lost)
     if source is not Source.GONE and not row.live:
@@ -111,7 +111,7 @@ def _record_failed_move(s: RecoveryScope, row: Placed, here: Report, ending: End
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.live and ending is Ending.BOOT:
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
-    elif member_reports.fails_anywhere(s, row, here):
+    elif member_reports.move_would_fail_anywhere(s, row, here):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)
     elif row.to not in s.replica.ledger.maintenance:  # no back-off if the target is in maintenance: the retry uses another node
         s.planning.delay_next_move(row.vm.name, Instant(now + AGAIN_MS))
@@ -144,7 +144,7 @@ def _resolve_suspended_on_target(s: RecoveryScope, row: Placed, lost: set[NodeId
 
     That instance may have received only part of its memory. The master waits, because a complete instance starts to run soon.
     """
-    there = member_reports.report_of(s, row.vm.name, row.to)
+    there = member_reports.instance_report(s, row.vm.name, row.to)
     assert there is not None
     if moves.is_abandoned(row) or _is_paused_by_later_job(s, row, there):
         return None
@@ -225,7 +225,7 @@ def _was_shut_down_by_user(s: RecoveryScope, row: Placed) -> bool:
     name = row.vm.name
     nodes = (row.node,) if moves.is_abandoned(row) else row.holders  # the log asks the user to destroy an abandoned instance
     return row.live and any(
-        name in s.group.peers[node].inventory.ended for node in nodes if member_reports.knows(s, name, node)
+        name in s.group.peers[node].inventory.ended for node in nodes if member_reports.has_seen_current_row(s, name, node)
     )
 
 
@@ -239,10 +239,12 @@ def can_migrate(report: Report) -> bool:
 
 def begin_move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     """Return the row that moves a VM to node `to`. A VM that cannot migrate, or whose storage hangs, is started on `to`."""
-    instance = member_reports.report_of(s, row.vm.name, row.node)
+    instance = member_reports.instance_report(s, row.vm.name, row.node)
     live = live and instance is not None and can_migrate(instance) and not storage.hangs(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
-    return replace(moves.cleared(homes.with_home_if_drained(s, wishes.cleared(row))), to=to, live=live, asked=False, tried=())
+    return replace(
+        moves.cleared(homes.with_home_if_drained(s, wishes.without_wish(row))), to=to, live=live, asked=False, tried=()
+    )
 
 
 def begin_next_drain_moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
@@ -318,7 +320,7 @@ def _drain_waits_until(s: RecoveryScope, lost: NodeId) -> Instant:
 
 def free_move_slots(s: RecoveryScope, leaving: list[Placed]) -> int:
     """Return how many more moves may begin beside these moves from one node. A hung migration sends nothing."""
-    lags = [lag.lag for row in leaving if (lag := member_reports.lag_of(s, row)) is not None]
+    lags = [lag.lag for row in leaving if (lag := member_reports.migration_lag_of(s, row)) is not None]
     return PARALLEL_MOVES - len(leaving) + lags.count(moves.HUNG) + min(lags.count(moves.SLOW), PASSED_MOST)
 
 
@@ -335,7 +337,7 @@ def _check_ready_to_drain(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     returning = storage.hangs(s, row) and outages.reached_by_others_since(s, row.vm, row.node) is not None
     waits = returning and not outages.has_outage_exceeded(s, row.vm, row.node, outages.NOTICE_MS, now)
     why = "its storage hangs, and may return soon" if waits else why_not_movable_yet(s, row)
-    if why and not wishes.ends(s, row):
+    if why and not wishes.wants_instance_ended(s, row):
         _log_drain_obstacle(s, row, why, now)
     return not why
 
@@ -348,14 +350,14 @@ def _log_drain_obstacle(s: RecoveryScope, row: Placed, why: str, now: Instant) -
 
 def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
     """Return why the VM cannot be moved yet, or '' if it can. The cause is usually temporary."""
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     if wishes.goal_of(s, row) is Goal.STOP:
         return "it is being stopped"
     if storage.hangs(s, row):
         return ""  # it is restarted, whatever its state
-    if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
+    if not member_reports.is_inventory_complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `begin_move` would shut it down
-    if wishes.ends(s, row):
+    if wishes.wants_instance_ended(s, row):
         return "it is being restarted"
     if report is not None and (_is_about_to_resume(s, row, report) or _has_resume_wish(s, row, report)):
         return "it is about to be resumed"

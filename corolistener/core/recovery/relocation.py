@@ -49,9 +49,9 @@ def propose_next_change(s: RecoveryScope, now: Instant, asked: Callable[[], Rows
         or (EMPTY if halted else drift.next_tie_changes(s, now))
     )
     rows = rows or asked() or (EMPTY if halted else _plan_vm_changes(s, now) or voluntary.advance_agenda(s, keeps, now))
-    rows = rows or _dismiss_unlisted_node(s) or copies.next_rows(s)
+    rows = rows or _dismiss_unlisted_node(s) or copies.record_safe_offers(s)
     if rows:
-        replication.propose(s, rows)
+        replication.propose_change(s, rows)
 
 
 def _dismiss_unlisted_node(s: RecoveryScope) -> Rows:
@@ -61,18 +61,22 @@ def _dismiss_unlisted_node(s: RecoveryScope) -> Rows:
     This ensures that every majority before the removal overlaps with every majority after the removal.
     A node that is out of sync stays so until its removal is committed, because that commit would otherwise need its vote.
     """
-    if replication.committed(s) < s.replica.version.index or s.local_file.file != s.in_force.file or not s.transaction.idle:
+    if (
+        replication.committed_index(s) < s.replica.version.index
+        or s.local_file.file != s.in_force.file
+        or not s.transaction.idle
+    ):
         return EMPTY
     listed = {entry.id for entry in s.in_force.nodes}
     ledger = s.replica.ledger
-    out = sync.marked(ledger, sync.OUT)
+    out = sync.nodes_in_state(ledger, sync.OUT)
     for node in sorted({*ledger.known, *out} - listed):
         if presence.here(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
             continue
         if node in ledger.known:
             s.out.note(NoteCode.DISMISSED, node=node)
         stays_out = node in out and node in ledger.known
-        marks = () if stays_out else sync.removed(s, node)
+        marks = () if stays_out else sync.row_removals(s, node)
         return Rows(dismissed=(node,), maintenance=_lasting_maintenance(s, node), extras=marks)
     return _retired_node_cleanup(s, listed)
 

@@ -42,4 +42,4 @@ def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
         return False
     reported = row.vm.name in s.group.peers[row.node].inventory.migrated
     succeeded = reported and not moves.job_of(row)  # an older source only guesses the result of a user's job
-    return succeeded or row.node not in member_reports.defining(s, row)
+    return succeeded or row.node not in member_reports.nodes_with_dormant_vm(s, row)

@@ -33,12 +33,12 @@ def _begin_moves_off_node(s: RecoveryScope, node: NodeId, now: Instant) -> dict[
 
 def _must_move_now(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     """Return whether the VM must move now. A VM without an instance has no memory to lose, so it waits less."""
-    report, limit_ms = member_reports.report_of(s, row.vm.name, row.node), s.config.vms.storage_ms
+    report, limit_ms = member_reports.instance_report(s, row.vm.name, row.node), s.config.vms.storage_ms
     if row.to or row.frozen or (report is not None and (report.unmanaged or report.pause == Pause.USER.value)):
         return False
     if wishes.goal_of(s, row) is Goal.STOP:
         return False
-    down = report is None and member_reports.complete(s, row.node)
+    down = report is None and member_reports.is_inventory_complete(s, row.node)
     return outages.has_outage_exceeded(s, row.vm, row.node, min(limit_ms, outages.NOTICE_MS) if down else limit_ms, now)
 
 
@@ -49,7 +49,7 @@ def _may_migrate_live(s: RecoveryScope, row: Placed) -> bool:
     """
     if any(each.vm for each in storage.lost(s, row.vm, row.node)):
         return False
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     runs = report is not None and report.state is VmState.RUNNING
     return runs and not storage.hangs(s, row) and row.vm.name not in s.planning.failed_to
 

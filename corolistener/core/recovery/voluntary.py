@@ -155,7 +155,7 @@ def why_not_migratable(s: RecoveryScope, row: Placed, ordered: bool = False) -> 
     """
     if row.frozen or row.to:
         return f"it {row.frozen or 'is moving'}"
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     if report is None:
         return "it does not run"
     why = "its storage hangs" if storage.hangs(s, row) else migration.why_not_movable_yet(s, row) or inputs.immovable(s, row)

@@ -32,7 +32,8 @@ def carriers_of(s: StatusScope) -> list[Carrier]:
             count[node] += 1
     open_to = {each.node for each in inputs.takers(s)} if s.quorate else set[NodeId]()
     names = {entry.id: entry.name for entry in s.in_force.nodes}
-    awaited = sync.missing(s) if replication.stranded(s) else []  # `fence --confirm` must find a node that was removed
+    # `fence --confirm` must find a node that was removed
+    awaited = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
     nodes = sorted({*names, *awaited, *s.replica.ledger.holders(), *s.replica.ledger.maintenance})
     return [_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
 

@@ -53,14 +53,14 @@ def comparison_of(s: StatusScope) -> Comparison:
 
 
 def _at_home(s: StatusScope, row: Placed) -> Discrepancy | None:
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     if row.to:
         return Discrepancy.MOVING
     if report is not None and report.state is not None:
         return _of_instance(row, report)
     if not row.on:
         return None
-    if report is not None or row.node not in s.group.present or not member_reports.complete(s, row.node):
+    if report is not None or row.node not in s.group.present or not member_reports.is_inventory_complete(s, row.node):
         return Discrepancy.UNSEEN
     return Discrepancy.SHUT_DOWN if row.vm.name in s.group.peers[row.node].inventory.ended else Discrepancy.DOWN
 

@@ -95,7 +95,7 @@ def bearable(s: StatusScope, most: int, judge: Judge) -> Bearable:
 
 def _provable_by_all(s: StatusScope) -> dict[NodeId, bool] | None:
     """Return for each node whether a proof about it would come; None if that depends on which member is master."""
-    sure = {node: _provable(s, node) for node in (*s.group.present, *sync.missing(s))}
+    sure = {node: _provable(s, node) for node in (*s.group.present, *sync.absent_in_sync_nodes(s))}
     by_agent = [node for node in sure if not sure[node] and ProofKind.AGENT in proofs.accepted(s, node)]
     for node in by_agent:
         able = {node in side.fences(s, heir) for heir in s.group.present if heir != node}
@@ -114,15 +114,15 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     eligible = {
         each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, mastership.with_database(s))
     }
-    sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
-    sets += frozenset(state_disk.unwritable(s)), _with_replica(s), _fit(s), _broken_standbys(database)
+    sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.joint_voter_sets(s))
+    sets += frozenset(state_disk.unwritable_members(s)), _with_replica(s), _fit(s), _broken_standbys(database)
     sets += (frozenset(node for node in present if s.group.peers[node].health.uplinks),)
     sets += tuple({frozenset({node}) for row in s.mirrors.rows.values() for node in row.hosts})
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
         peer = s.group.peers[node]
-        alone = sync.listed(s, node, peer.boot)
+        alone = sync.is_boot_in_sync(s, node, peer.boot)
         counted = *(node in each for each in sets), *(each.get(node) for each in votes)
         kinds[sure[node], _needs_proof(s, node, any_time=True), alone, counted].append(node)
     return list(kinds.values())
@@ -223,18 +223,18 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
     rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
     commits = bool(awaited or dependence.stalled_by(s, lost))
-    half = commits and not replication.enough(s, rest)
+    half = commits and not replication.can_commit(s, rest)
     if half:
-        awaited = {*lost, *sync.missing(s)}
+        awaited = {*lost, *sync.absent_in_sync_nodes(s)}
     absent = tuple(sorted(awaited))
-    unwritable = rest.intersection(state_disk.unwritable(s))
+    unwritable = rest.intersection(state_disk.unwritable_members(s))
     votes = Votes(absent=absent, enough=keeps_quorum(s, lost), half=_device_helps(s, rest))
     members = Members(
         missing=absent,
         voted=True,
-        stores=not (commits and unwritable) or replication.enough(s, rest - unwritable),
+        stores=not (commits and unwritable) or replication.can_commit(s, rest - unwritable),
         commits=not half,
-        complete=not half or (sync.halves(s) and replication.told(s, rest)),
+        complete=not half or (sync.can_half_be_quorate(s) and replication.intersects_every_quorum(s, rest)),
         current=not half or not _behind(s, rest),
     )
     return verdict.of(votes, members, _absences(s, absent, _heir(s, rest), half), s.pace.last_step)
@@ -255,7 +255,7 @@ def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Ga
         case Need.NO_VOTE:
             return _gap(Lack.DEVICE, rest.intersection(s.quorum.unserved) or rest)
         case Need.STATE_DISK:
-            return _gap(Lack.STATE_DISK, rest.intersection(state_disk.unwritable(s)))
+            return _gap(Lack.STATE_DISK, rest.intersection(state_disk.unwritable_members(s)))
         case Need.INCOMPLETE:
             return _gap(Lack.LEDGER)
         case Need.OUTDATED:
@@ -330,7 +330,7 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
 def _behind(s: StatusScope, rest: frozenset[NodeId]) -> list[NodeId]:
     """Return the members that could not know whether the lost nodes have gone on alone (core/ledger/sync)."""
     peers = s.group.peers
-    return [node for node in rest if not sync.listed(s, node, peers[node].boot)]
+    return [node for node in rest if not sync.is_boot_in_sync(s, node, peers[node].boot)]
 
 
 def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
@@ -350,7 +350,9 @@ def _elected(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
 
 def _fit(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that report nothing that would keep them from running the service."""
-    return frozenset(node for node in s.group.present if not s.group.peers[node].unable).difference(state_disk.unwritable(s))
+    return frozenset(node for node in s.group.present if not s.group.peers[node].unable).difference(
+        state_disk.unwritable_members(s)
+    )
 
 
 def _provable(s: StatusScope, node: NodeId) -> bool:

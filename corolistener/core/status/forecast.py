@@ -68,7 +68,7 @@ def _stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
     times = [figures["failover_ms"] for node in lost if (figures := outages.of_node(s, node))]
     return {
         "vms": list(vms),
-        "needs_proof": not replication.enough(s, frozenset(s.group.present) - lost),
+        "needs_proof": not replication.can_commit(s, frozenset(s.group.present) - lost),
         "proof_ms": None if None in times else max(filter(None, times), default=None),
     }
 

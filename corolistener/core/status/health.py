@@ -33,7 +33,7 @@ def health_of(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
         "uplinks": [lost for node in members for lost in _lost_uplinks(s, node, most)],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in _failed_links(s)],
         "storages": failed_of(s, most),
-        "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable(s).items()],
+        "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable_members(s).items()],
         "slow": [{"node": node, "storage": name} for node, each in members.items() for name in each.slow],
         "full": sorted({name for each in members.values() for name in each.full}),
         "devices": devices_of(s),

@@ -233,9 +233,15 @@ def _verdict(s: StatusScope, now: Instant) -> Verdict:
 
 def _ledger(s: StatusScope) -> Ledger:
     replica, waits = s.replica, ""
-    committed = replication.committed(s) >= replica.version.index
-    if s.quorate and s.group.settled and s.group.present and not replica.open and not replication.stranded(s):
-        waits = witnesses.obstacle(s, replication.enough, replication.told)
+    committed = replication.committed_index(s) >= replica.version.index
+    if (
+        s.quorate
+        and s.group.settled
+        and s.group.present
+        and not replica.open
+        and not replication.is_quorate_but_cannot_commit(s)
+    ):
+        waits = witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum)
     return {
         "version": str(replica.version),
         "stored": str(replica.stored),
@@ -246,7 +252,7 @@ def _ledger(s: StatusScope) -> Ledger:
         "doubt": replica.doubt or None,
         "waits": waits or None,
         "owner": replica.ledger.cluster or None,
-        "without": sorted(sync.named(replica.ledger)),
+        "without": sorted(sync.nodes_named_in_recovery(replica.ledger)),
     }
 
 

@@ -222,7 +222,7 @@ def _blocked(s: StatusScope, row: Placed, state: str) -> str:
 def _disks(s: StatusScope, why: str, state: str) -> str:
     """Return the failed state disks, if the VM waits for a commit or for a node that takes it."""
     uncommitted = (bool(why) or state == "starting") and s.replica.committed < s.replica.version.index
-    return state_disk.described(s) if uncommitted or why == "no-room" else ""
+    return state_disk.describe_unwritable_members(s) if uncommitted or why == "no-room" else ""
 
 
 def _unmanaged(s: StatusScope, here: Iterable[tuple[str, str]]) -> list[Unmanaged]:

@@ -183,7 +183,7 @@ def _prepare_next_action(s: VmsScope, rows: list[Placed], leased: bool, now: Ins
 
 def _volumes_to_activate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the inactive volumes that these VMs need, and that this node may activate now."""
-    upto = replication.committed(s)
+    upto = replication.committed_index(s)
     if s.instances.unadmitted or not admission.admitted(s, upto):
         return set()
     missing = (row for row in rows if not volumes_of(row.vm) <= active and replication.is_committed(s, row.vm.name, upto))

@@ -28,7 +28,7 @@ def can_target_await_source(s: VmsScope, row: Placed) -> bool:
 def may_lag_behind_source(s: VmsScope, now: Instant) -> bool:
     """Return True if a VM is moving here, and reports of the source may be unread, because the daemon or the ring stalled."""
     confirmed_at = (s.lease.ends or 0) - s.lease.duration_ms
-    return now > confirmed_at + 2 * s.config.timing.heartbeat_ms and member_reports.incoming(s, s.me)
+    return now > confirmed_at + 2 * s.config.timing.heartbeat_ms and member_reports.has_incoming_vm(s, s.me)
 
 
 def next_deadlines(s: VmsScope) -> list[Instant]:
@@ -63,7 +63,7 @@ def may_resume_arrived_vm(s: VmsScope, instance: Instance, row: Placed | None, n
     if (instance.state, instance.pause.cause, instance.generation) != (VmState.SUSPENDED, Pause.CALL, row.generation):
         return False
     name = row.vm.name
-    source = member_reports.report_of(s, name, row.node)
+    source = member_reports.instance_report(s, name, row.node)
     if source is not None and (source.stuck or (source.state is not None and not source.generation)):
         return False  # the migration has failed, or a user has started the VM there again
     is_latched = s.config.vms.migration.latched and not instance.unlatched

@@ -81,7 +81,7 @@ def _may_be_outdated(s: VmsScope, instance: Instance, row: Placed) -> bool:
     if instance.brought is Brought.PERHAPS and instance.generation and instance.state is not VmState.RUNNING:
         return True
     others = (node for node in s.group.present if node != s.me)
-    return any(member_reports.report_of(s, row.vm.name, node) for node in others)
+    return any(member_reports.instance_report(s, row.vm.name, node) for node in others)
 
 
 def _accept_placement(s: VmsScope, instance: Instance, row: Placed) -> None:

@@ -109,7 +109,7 @@ def must_empty_node(s: VmsScope, now: Instant) -> bool:
         return any(map(s.departure.must_shut_down_guest, s.instances.vms.values()))
     ours = _managed_instances(s)
     moving = (
-        member_reports.incoming(s, s.me)
+        member_reports.has_incoming_vm(s, s.me)
         or _is_migrating_vm_away(s, now)
         or standing.is_last_copy_pending(s)
         or _awaits_resync(s, now)

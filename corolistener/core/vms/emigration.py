@@ -173,7 +173,7 @@ def track_mark_commit(s: VmsScope, row: Placed | None) -> None:
         return
     if outside.mark_of(row.vm) is None:
         _store_emigration(s, row.vm.name, replace(known, committed=False))
-    elif replication.is_committed(s, row.vm.name, replication.committed(s)):
+    elif replication.is_committed(s, row.vm.name, replication.committed_index(s)):
         _store_emigration(s, row.vm.name, replace(known, committed=True))
 
 
@@ -243,7 +243,7 @@ def report_left_vm_as_off(s: VmsScope, instance: Instance, row: Placed | None) -
         instance.failures.mark_stop_explained()
         instance.failures.pop_unlogged_crash()
         s.instances.turn += 1
-    if outside.mark_of(row.vm) is Mark.LEFT and row.relocatable and not instance.ended and wishes.of(s, row) is None:
+    if outside.mark_of(row.vm) is Mark.LEFT and row.relocatable and not instance.ended and wishes.wish_of(s, row) is None:
         instance.ended = True
         s.instances.turn += 1
         s.out.note(NoteCode.VM_LEFT, vm=row.vm.name)

@@ -30,7 +30,7 @@ def must_destroy_to_unlock(s: VmsScope, name: VmName, instance: Instance) -> boo
 
     The result is False while the VM's placement is uncommitted, because no other node starts the VM before the commit.
     """
-    return _would_keep_image_locked(s, name, instance) and replication.is_committed(s, name, replication.committed(s))
+    return _would_keep_image_locked(s, name, instance) and replication.is_committed(s, name, replication.committed_index(s))
 
 
 def has_locks_to_release(s: VmsScope) -> bool:
@@ -96,7 +96,7 @@ def track_and_free_lost_locks(s: VmsScope, now: Instant) -> None:
     _track_lock_holders(s, now)
     if s.config.vms.releases:
         _request_lock_release(s, now)
-    if locks.ticket is None and replication.committed(s) >= s.replica.version.index:
+    if locks.ticket is None and replication.committed_index(s) >= s.replica.version.index:
         locks.holders = {
             name: node for name, node in locks.holders.items() if not _runs_on_its_node(s, ledger.placements[name])
         }
@@ -145,7 +145,7 @@ def may_release_lock(s: VmsScope, row: Placed, node: NodeId) -> bool:
         return False
     if row.vm.definition and (row.vm.name, row.vm.definition) not in s.definitions.on_disk:
         return False
-    return replication.is_committed(s, row.vm.name, replication.committed(s))
+    return replication.is_committed(s, row.vm.name, replication.committed_index(s))
 
 
 def is_proof_committed(s: VmsScope, node: NodeId) -> bool:
@@ -153,7 +153,7 @@ def is_proof_committed(s: VmsScope, node: NodeId) -> bool:
     proven_at = s.locks.proven_at.get(node)
     if proven_at is None or node in s.group.ring_nodes:
         return False
-    return replication.committed(s) >= (proven_at.index if same_term(proven_at, s.replica.version) else 0)
+    return replication.committed_index(s) >= (proven_at.index if same_term(proven_at, s.replica.version) else 0)
 
 
 def on_free_disks_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

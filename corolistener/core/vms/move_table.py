@@ -65,9 +65,9 @@ def ending_for(source: Source, destination: Destination) -> Ending:
 
 def source_state(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Source:
     """Return the state of the move's source. `lost`: the nodes that are proven to run nothing."""
-    if member_reports.free(s, row, row.node, lost):
+    if member_reports.has_released_or_is_off(s, row, row.node, lost):
         return Source.GONE
-    report = member_reports.report_of(s, row.vm.name, row.node)
+    report = member_reports.instance_report(s, row.vm.name, row.node)
     if report is None or report.state is None or not report.stuck or report.memory is SourceMemory.CHECKING:
         return Source.SENDING
     if report.state is VmState.RUNNING or report.memory is SourceMemory.KEPT:
@@ -77,9 +77,9 @@ def source_state(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> S
 
 def destination_state(s: LedgerScope, row: Placed, lost: Container[NodeId] = ()) -> Destination:
     """Return the state of the move's target. `lost`: the nodes that are proven to run nothing."""
-    if member_reports.free(s, row, row.to, lost):
+    if member_reports.has_released_or_is_off(s, row, row.to, lost):
         return Destination.NEVER_RAN if has_never_run_on_target(s, row) else Destination.EMPTY
-    report = member_reports.report_of(s, row.vm.name, row.to)
+    report = member_reports.instance_report(s, row.vm.name, row.to)
     if report is None or report.state is None:
         return Destination.SILENT
     return Destination.ARRIVED if _has_arrived(row, report) else Destination.SUSPENDED

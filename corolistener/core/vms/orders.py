@@ -13,12 +13,12 @@ def wish_to_fulfil(s: VmsScope, row: Placed | None) -> Wish | None:
     """Return the wish that this node must fulfil."""
     if row is None or row.node != s.me:
         return None
-    return wishes.of(s, row)
+    return wishes.wish_of(s, row)
 
 
 def apply_committed_wish(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Let a committed wish replace what the VM's user has done before it."""
-    wish = wishes.of(s, row)
+    wish = wishes.wish_of(s, row)
     if wish is None or row.node != s.me:
         return
     if instance.ended and not written.has_current_saved_memory(s.instances, row, s.me):

@@ -19,7 +19,7 @@ def obey_request(s: VmsScope, now: Instant) -> None:
     if s.config.disk is None and not s.disk.promise.token:
         return
     promise, leased = s.disk.promise, s.lease.valid(now)
-    promise.follow(leased, leased and admission.admitted(s, replication.committed(s)), s.quorate, now)
+    promise.follow(leased, leased and admission.admitted(s, replication.committed_index(s)), s.quorate, now)
     mail = s.disk.mail.get(s.me)
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return

@@ -213,7 +213,7 @@ def reconcile_instances(s: VmsScope, now: Instant) -> None:
     instances = s.instances
     if not s.config.vms.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or is_awaiting_first_quorum(s, now):
         return
-    may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
+    may_run, upto = admission.may_run_vms(s, now), replication.committed_index(s)
     _renew_quarantine(s, upto)
     ready = admission.admitted(s, upto)
     abandonment.mark_outdated_after_recovery(s, now)
@@ -473,7 +473,7 @@ def _decide_target_by_placement(
     s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant
 ) -> Target:
     """Return the instance's desired state according to its placement. Also update `rogue` and the failure state."""
-    unadmitted, other = s.instances.unadmitted, member_reports.counterpart(s, row)
+    unadmitted, other = s.instances.unadmitted, member_reports.other_side_of_move(s, row)
     sure = _may_act_on_row(s, name, row, given)
     if sure:
         _update_from_committed_row(s, instance, row, other, now)

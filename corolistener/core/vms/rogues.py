@@ -7,7 +7,7 @@ A VM is foreign if it is not in the ledger and must not be adopted, or if it mer
 from collections.abc import Iterable
 
 from corolistener.core.ledger import replication
-from corolistener.core.ledger.member_reports import complete
+from corolistener.core.ledger.member_reports import is_inventory_complete
 from corolistener.core.model import origin
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -59,7 +59,7 @@ def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bo
     A generation label shows that the cluster has managed the instance. Such an instance becomes foreign only after its VM was
     removed from the ledger and that removal is committed. Until then, another node may still start the VM.
     """
-    ledger, upto = s.replica.ledger, replication.committed(s)
+    ledger, upto = s.replica.ledger, replication.committed_index(s)
     row = ledger.placements.get(name)
     if row is not None and instance.state is None and not row.vm.is_same(instance.vm.uuid):
         instance.reuse_for_vm(row.vm)
@@ -118,7 +118,7 @@ def next_undo_operation(s: VmsScope, instance: Instance, named: bool, now: Insta
 def has_no_instance_elsewhere(s: VmsScope, vm: Vm, node: NodeId) -> bool:
     """Return True if all members except `node` have complete inventories without an instance of this VM."""
     others = [each for each in s.group.present if each != node]
-    return all(complete(s, each) and s.group.peers[each].inventory.instance_of(vm) is None for each in others)
+    return all(is_inventory_complete(s, each) and s.group.peers[each].inventory.instance_of(vm) is None for each in others)
 
 
 def is_unclaimed_by_cluster(s: VmsScope, instance: Instance, row: Placed | None) -> bool:

@@ -34,7 +34,7 @@ def reason_not_to_start(
     rows = s.replica.ledger.placements
     row = rows.get(s.replica.ledger.names.get(uuid, name))
     if row is not None and not row.vm.is_same(uuid):
-        if not member_reports.vacant(s, row):
+        if not member_reports.is_name_reusable(s, row):
             return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}: {_advice_to_free_name(s, row)}"
         row = None
     if row is not None:
@@ -78,7 +78,7 @@ def _advice_to_free_name(s: VmsScope, row: Placed) -> str:
     if row.on:
         return f"it belongs on {presence.called(s, row.node)}; undefine or rename the VM that you tried to start"
     forget = f"`{commands.about_vm('forget', row.vm.name)}` frees the name"
-    nodes = member_reports.defining(s, row)
+    nodes = member_reports.nodes_with_dormant_vm(s, row)
     return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget
 
 
@@ -89,7 +89,7 @@ def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None,
         return "this node lost its lease and has not been readmitted yet"
     if row.frozen:
         return f"{name} is frozen: it {row.frozen}"
-    if not replication.is_committed(s, name, replication.committed(s)):
+    if not replication.is_committed(s, name, replication.committed_index(s)):
         return f"the placement of {name} is not on the disks of a majority of nodes yet"
     if instance is not None and row.node == s.me and instance.failures.exhausted == row.generation:
         return f"this node has stopped retrying {name} after repeated failures, and another node may be starting it"

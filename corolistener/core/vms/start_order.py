@@ -116,4 +116,4 @@ def _has_definition(s: VmsScope, row: Placed) -> bool:
 
 
 def _should_be_started(s: VmsScope, row: Placed) -> bool:
-    return row.relocatable and not wishes.ends(s, row) and not needs.own(row.vm, needs.LAST_DISKS)
+    return row.relocatable and not wishes.wants_instance_ended(s, row) and not needs.own(row.vm, needs.LAST_DISKS)

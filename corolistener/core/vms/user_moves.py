@@ -67,7 +67,7 @@ def decide_source_target(instance: Instance, target: Target, now: Instant) -> Ta
 
 def why_must_not_arrive(s: VmsScope, row: Placed) -> str:
     """Return why the VM of a user's move must not arrive now, or ''. The row must be committed."""
-    source = member_reports.counterpart(s, row)
+    source = member_reports.other_side_of_move(s, row)
     if source is not None and source.stuck:
         return f"its migration has failed: {source.stuck}"
     if row.asked or source is None or source.consent != moves.job_of(row):
@@ -98,7 +98,7 @@ class Incoming:
     @property
     def _source(self) -> Report | None:
         row = self.row
-        return None if row is None else member_reports.report_of(self._s, row.vm.name, row.node)
+        return None if row is None else member_reports.instance_report(self._s, row.vm.name, row.node)
 
     @property
     def job(self) -> OutgoingJob | None:

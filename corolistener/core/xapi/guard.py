@@ -54,7 +54,7 @@ def spared(s: XapiScope) -> bool:
 
 def announced(s: XapiScope) -> bool:
     """Return whether the committed ledger has this node's announcement, and no other is on its way."""
-    return not s.out.hello and admission.known(s, replication.committed(s))
+    return not s.out.hello and admission.known(s, replication.committed_index(s))
 
 
 def settled(s: XapiScope) -> bool:
@@ -106,7 +106,7 @@ def _others(s: XapiScope) -> None:
     hosts = rows.protected(s)
     s.guard.live = frozenset(node for node, row in hosts.items() if not row.proof)
     s.guard.fenceable = frozenset(node for node, row in hosts.items() if row.armed or row.proof)
-    for node in sync.missing(s) if s.arbiter.won and replication.stranded(s) else ():
+    for node in sync.absent_in_sync_nodes(s) if s.arbiter.won and replication.is_quorate_but_cannot_commit(s) else ():
         if node in s.arbiter.won and node in hosts and hosts[node].proof and node in s.replica.ledger.known:
             s.fencing.observed(Proven(node, s.replica.ledger.known[node].boot, ProofKind.FAREWELL, "xapi"))
 

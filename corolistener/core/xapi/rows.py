@@ -36,7 +36,7 @@ def written(s: XapiScope) -> dict[NodeId, HostRow]:
 
 def committed(s: XapiScope) -> bool:
     """Return whether all rows of this node's ledger are committed."""
-    return replication.committed(s) == s.replica.version.index
+    return replication.committed_index(s) == s.replica.version.index
 
 
 def follow(s: XapiScope) -> None:

@@ -49,7 +49,7 @@ class ArbiterChecker(Rule):
             until = self.world.time_of(node, s.lease.ends) if s.lease.ends is not None else 0
             if until <= max(self.world.heap.now, self.whole_at + LOOK_MS + s.lease.duration_ms):
                 continue
-            if sync.named(s.replica.ledger):  # an operator has overruled the disk
+            if sync.nodes_named_in_recovery(s.replica.ledger):  # an operator has overruled the disk
                 if Allowance.UNSTORED_RECOVERY.covers(s.replica.stored.recovery < s.replica.version.recovery):
                     continue
                 self.winner = s.group.ring_nodes

@@ -56,7 +56,7 @@ def booted(machine: Machine) -> bool:
     ledger = machine.memory.ledger
     known = ledger.known.get(machine.id)
     recorded = known is not None and known.boot == f"boot-{machine.id}-{machine.boot}"
-    return not recorded and bool(sync.marked(ledger, sync.OUT, sync.RETURNING))
+    return not recorded and bool(sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING))
 
 
 def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:

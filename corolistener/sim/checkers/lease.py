@@ -93,7 +93,7 @@ class LeaseChecker(Rule):
     def _excludes(self, nodes: tuple[NodeId, ...], device: bool, node: NodeId) -> bool:
         """Return whether these nodes are a quorum without `node`. A vote gives nothing to a half that it has left behind."""
         daemon = self.world.daemons.get(node)
-        out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT) if daemon is not None else frozenset()
+        out = sync.nodes_in_state(daemon.pump.core.state.replica.ledger, sync.OUT) if daemon is not None else frozenset()
         most = accounts.most(nodes, device and not out.issuperset(nodes), accounts.voters(self.world))
         return most and not accounts.outvoted(self.world, nodes)
 

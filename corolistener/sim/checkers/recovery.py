@@ -29,7 +29,7 @@ class RecoveryChecker(VmRule):
         """Check that an outdated node has no vote, and that a survivor quarantines it until it has received the ledger."""
         ledger = self.world.machines[node].memory.ledger
         for each in set(outdated) & ledger.known.keys():
-            if each not in sync.marked(ledger, sync.OUT):
+            if each not in sync.nodes_in_state(ledger, sync.OUT):
                 return f"node {node} counts the vote of node {each}, which has not stored the recovery"
             peer = s.group.peers.get(each) if s.group.settled and node not in self.world.named else None
             if peer is not None and not peer.disallowed and peer.ledger.recovery < s.replica.version.recovery:
@@ -45,5 +45,5 @@ class RecoveryChecker(VmRule):
             its, ours = (cluster_of(machines[one].disk.text).id for one in (each, node))
             if its.version >= ours.version and its != ours:  # it may have pulled the survivors' file, and failed again
                 return f"the corosync.conf of node {each} is not older than that of node {node}, which was recovered without it"
-        waiting = sorted(sync.named(health.ledger()).intersection(health.members))
+        waiting = sorted(sync.nodes_named_in_recovery(health.ledger()).intersection(health.members))
         return f"node {waiting[0]} has been back since {health.since} ms, and has no vote" if waiting else None

@@ -88,7 +88,7 @@ def confirm_hold(world: Nodes, nodes: Set[NodeId], held: NodeId) -> bool:
     own = _listed(machine.disk.text, world.options.quorum)
     if own.majority(nodes, own.nodes):
         return True
-    behind = sync.marked(machine.memory.ledger, sync.OUT, sync.RETURNING)
+    behind = sync.nodes_in_state(machine.memory.ledger, sync.OUT, sync.RETURNING)
     return bool(behind) and own.voting(own.nodes - behind) <= nodes
 
 
@@ -114,7 +114,7 @@ def durable(world: Nodes, disks: Collection[NodeId], asked: NodeId) -> bool:
     if not disks:
         return False
     ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
-    known, every, behind = set(ledger.known), voters(world), sync.marked(ledger, sync.OUT, sync.RETURNING)
+    known, every, behind = set(ledger.known), voters(world), sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
     files = {_valid(every, _listed(world.machines[node].disk.text, world.options.quorum)) for node in (asked, *disks)}
     if behind and any(set() < file.voting(known - behind) <= set(disks) for file in files):
         return True
@@ -130,7 +130,7 @@ def can_commit(world: Nodes, disks: Collection[NodeId]) -> bool:
     if not disks or not durable(world, disks, next(iter(disks))):
         return False
     ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
-    out, behind = sync.marked(ledger, sync.OUT), sync.marked(ledger, sync.OUT, sync.RETURNING)
+    out, behind = sync.nodes_in_state(ledger, sync.OUT), sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
     voting = voters(world).voting(ledger.known)
     needed = (voting - behind, voting - out) if behind else ()
     return all(nodes <= set(disks) or kept(world, nodes & set(disks)) for nodes in needed)
@@ -173,7 +173,7 @@ def recovered(world: Nodes, nodes: Collection[NodeId], asked: NodeId) -> bool:
     daemon = world.daemons.get(asked)
     if daemon is None or not daemon.pump.core.state.replica.ledger.extras:
         return False
-    out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT)
+    out = sync.nodes_in_state(daemon.pump.core.state.replica.ledger, sync.OUT)
     every = voters(world)
     return bool(out) and asked not in out and every.voting(every.nodes - out) <= set(nodes)
 
@@ -187,11 +187,16 @@ def outvoted(world: Nodes, nodes: Collection[NodeId]) -> bool:
     if not any(replica.ledger.extras for replica in replicas):
         return False
     ledger = max(replicas, key=lambda replica: replica.version).ledger
-    behind = sync.marked(ledger, sync.OUT, sync.RETURNING)
+    behind = sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
     every = voters(world)
     in_sync = every.voting(every.nodes - behind)
     minority = 2 * every.votes(nodes) < every.votes(every.nodes)
-    if behind and minority and not sync.named(ledger) and all(_has_booted(world, ledger, node) for node in in_sync):
+    if (
+        behind
+        and minority
+        and not sync.nodes_named_in_recovery(ledger)
+        and all(_has_booted(world, ledger, node) for node in in_sync)
+    ):
         return True
     here = tuple(sorted(in_sync & set(nodes)))
     if not behind or in_sync <= set(nodes) or 2 * every.votes(here) >= every.votes(every.nodes):

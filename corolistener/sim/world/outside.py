@@ -85,7 +85,7 @@ def _is_recorded(vm_world: VmWorld, name: VmName) -> bool:
     for daemon in vm_world.world.daemons.values():
         s = daemon.pump.core.state
         row = s.replica.ledger.placements.get(name)
-        if row is not None and mark_of(row.vm) and replication.is_committed(s, name, replication.committed(s)):
+        if row is not None and mark_of(row.vm) and replication.is_committed(s, name, replication.committed_index(s)):
             return True
     return False
 

@@ -137,7 +137,7 @@ def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
 def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> None:
     s = acting().state
     s.replica.close()
-    replication.term_delivered(s, OTHER, Term(s.group.epoch, Version(4, 0, 9, "run-9"), "run-2", EMPTY, whole=False))
+    replication.on_term_delivered(s, OTHER, Term(s.group.epoch, Version(4, 0, 9, "run-9"), "run-2", EMPTY, whole=False))
     assert s.out.hello
     assert not s.replica.open
 
@@ -170,6 +170,6 @@ def test_only_the_term_of_an_adoption_shows_that_its_row_is_stored(terms: int, c
     """A later term on the lost node's disk may have been opened without the row, by a majority that never committed it."""
     s = acting().state
     at = s.replica.version
-    s.replica.ledger.take(Rows(placed=(adopted.marked(s, replace(ROW, node=GONE, generation=1)),)))
+    s.replica.ledger.take(Rows(placed=(adopted.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
     s.replica.heard[GONE] = replace(at, term=at.term + terms, index=at.index + changes)
-    assert bool(adopted.unstored(s, GONE)) is not stored
+    assert bool(adopted.unstored_rows(s, GONE)) is not stored

@@ -22,26 +22,26 @@ def test_many_at_once_do_not_fill_the_lane_and_all_are_told() -> None:
     """Regression: a daemon with 100 VMs requested 100 writes at startup; 36 failed, and one definition was never sent."""
     definitions, out = DefinitionStore(), Out()
     for number in range(100):
-        definitions.defined(Defined(*text(number)), out)
+        definitions.on_local_definition(Defined(*text(number)), out)
     waiting, told = list[Action](), set[VmName]()
     for _ in range(1000):
-        definitions.tell(NOW, out)
+        definitions.send_and_retry_writes(NOW, out)
         waiting += out.take()
         assert sum(not isinstance(each, Multicast) for each in waiting) <= 2 * WORK_MOST < MOST
         if not waiting:
             break
         match waiting.pop(0):
             case KeepDefinitions(ticket=ticket):
-                assert definitions.finished(ticket, Outcome(Result.DONE), NOW, RETRY_MS, out)
+                assert definitions.on_action_finished(ticket, Outcome(Result.DONE), NOW, RETRY_MS, out)
             case ReadDefinition(ticket=ticket, name=name):
                 number = int(name.removeprefix("v"))
-                assert definitions.finished(ticket, Outcome(Result.DONE, text=text(number)[2]), NOW, RETRY_MS, out)
+                assert definitions.on_action_finished(ticket, Outcome(Result.DONE, text=text(number)[2]), NOW, RETRY_MS, out)
             case Multicast(message=Definition() as message):
                 told.add(message.name)
-                definitions.delivered(message, True, out)
+                definitions.on_definitions_delivered(message, True, out)
             case Multicast(message=Definitions() as together):
                 told.update(each.name for each in together.texts)
-                definitions.delivered(together, True, out)
+                definitions.on_definitions_delivered(together, True, out)
     assert not waiting
     assert len(definitions.on_disk) == len(told) == 100
     assert not definitions.to_multicast
@@ -53,7 +53,7 @@ def test_many_requested_definitions_are_read_a_few_at_a_time() -> None:
     keys = tuple(text(number)[:2] for number in range(100))
     definitions = DefinitionStore(on_disk=set(keys))
     out = Out()
-    definitions.lacking(DefinitionRequest(definitions=keys, of=me), me)
-    definitions.tell(NOW, out)
-    definitions.tell(NOW, out)
+    definitions.on_definition_request(DefinitionRequest(definitions=keys, of=me), me)
+    definitions.send_and_retry_writes(NOW, out)
+    definitions.send_and_retry_writes(NOW, out)
     assert [type(each) for each in out.take()] == [ReadDefinition] * WORK_MOST

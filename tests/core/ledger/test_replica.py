@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.core.ledger.replica import unlawful
+from corolistener.core.ledger.replica import why_change_is_forbidden
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import NO_NODE, Known, Ledger, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.vm import Vm
@@ -105,11 +105,11 @@ def with_a_on_n1(proof: bool = False, to: NodeId = NO_NODE, frozen: str = "") ->
     ],
 )
 def test_what_must_not_be_changed(ledger: Ledger, rows: Rows, why: str) -> None:
-    found = unlawful(ledger, rows)
+    found = why_change_is_forbidden(ledger, rows)
     assert why in found if why else not found
 
 
 def test_a_nodes_own_word_that_it_has_no_copy() -> None:
     moved = Rows(placed=(Placed(A, N2, 3),))
-    assert unlawful(with_a_on_n1(to=N2), moved, lambda row, node: node == N2)
-    assert not unlawful(with_a_on_n1(to=N2), moved, lambda row, node: node == N1)
+    assert why_change_is_forbidden(with_a_on_n1(to=N2), moved, lambda row, node: node == N2)
+    assert not why_change_is_forbidden(with_a_on_n1(to=N2), moved, lambda row, node: node == N1)

@@ -20,18 +20,18 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
     s = acting().state
     s.replica.stored, s.replica.version = VERSION, replace(VERSION, index=VERSION.index + 1)
     row = replace(ROW, vm=replace(A, definition=TEXT.definition))
-    s.replica.take(Rows(placed=(row,)))
+    s.replica.apply_rows(Rows(placed=(row,)))
     s.definitions.unwritten[A.name, TEXT.definition] = TEXT
-    writing.proceed(s, NOW)
+    writing.start_write_if_due(s, NOW)
     assert s.out.take() == []
     assert s.replica.behind
     s.definitions.unwritten.clear()
-    writing.proceed(s, NOW)
+    writing.start_write_if_due(s, NOW)
     (record,) = s.out.take()
     assert isinstance(record, Record)
     assert record.rows.placed == (row,)
     assert not s.replica.behind
-    writing.proceed(s, NOW)
+    writing.start_write_if_due(s, NOW)
     assert s.out.take() == [], "only one write runs at a time"
 
 
@@ -45,7 +45,7 @@ def test_stable_is_what_a_majority_has_on_disk(said: list[tuple[int, int, bool]]
     s.quorum.votes = {NodeId(node): 1 for node in range(1, 6)}
     furthest = -1
     for node, index, ours in said:
-        replication.heartbeat_delivered(s, NodeId(node), replace(VERSION, index=index, opener="us" if ours else "another"))
+        replication.on_heartbeat_delivered(s, NodeId(node), replace(VERSION, index=index, opener="us" if ours else "another"))
         here = sorted((ack.index for ack in s.replica.acks.values() if ack.opener == "us"), reverse=True)
         furthest = max([furthest, *here[expected // 2 : expected // 2 + 1]])
-        assert replication.committed(s) == furthest
+        assert replication.committed_index(s) == furthest

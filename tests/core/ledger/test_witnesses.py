@@ -87,9 +87,11 @@ def test_an_operators_order_makes_no_stranger_a_witness() -> None:
     s = state((OLD, ""), (NEW, ""))
     s.replica.trusted = True
     s.group.peers = {node: replace(peer, owner=f"of {node}", owned=True) for node, peer in s.group.peers.items()}
-    assert "are of several clusters" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "are of several clusters" in witnesses.why_ledger_must_stay_closed(
+        s, replication.can_commit, replication.intersects_every_quorum
+    )
     s.group.peers[N2] = replace(s.group.peers[N2], owner="")
-    assert witnesses.obstacle(s, replication.enough, replication.told) == ""
+    assert witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum) == ""
 
 
 def state(*versions: tuple[Version, str], nodes: int = 3) -> State:
@@ -117,16 +119,20 @@ def state(*versions: tuple[Version, str], nodes: int = 3) -> State:
 )
 def test_a_doubted_node_is_as_one_that_remembers_nothing(versions: list[tuple[Version, str]], opens: bool) -> None:
     s = state(*versions)
-    assert (witnesses.obstacle(s, replication.enough, replication.told) == "") == opens
+    assert (
+        witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum) == ""
+    ) == opens
     s.replica.trusted = True
-    assert witnesses.obstacle(s, replication.enough, replication.told) == "", "an operator can force the ledger to open"
-    assert max(witnesses.versions(s).values()) == max(version for version, _ in versions)
+    assert witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum) == "", (
+        "an operator can force the ledger to open"
+    )
+    assert max(witnesses.member_versions(s).values()) == max(version for version, _ in versions)
 
 
 def test_what_is_heard_is_told_by_version() -> None:
     s = state((NEW, ""))
     s.replica.heard = {N3: OLD, N2: NEW, N1: OLD}
-    assert witnesses.heard(s) == ((OLD, (N1, N3)), (NEW, (N2,)))
+    assert witnesses.heard_versions(s) == ((OLD, (N1, N3)), (NEW, (N2,)))
 
 
 def test_peers_of_an_older_program_doubt_nobody() -> None:
@@ -137,9 +143,11 @@ def test_a_node_that_the_newest_ledger_does_not_know_is_new_and_a_witness() -> N
     """A new node counts as a witness. Otherwise no cluster could grow from one node to two."""
     s = state((NEW, ""), (NOTHING, ""))
     del s.replica.ledger.known[N2]
-    assert witnesses.obstacle(s, replication.enough, replication.told) == ""
+    assert witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum) == ""
     s.group.peers[N2] = replace(s.group.peers[N2], doubt="restored")
-    assert "n2 do not count" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "n2 do not count" in witnesses.why_ledger_must_stay_closed(
+        s, replication.can_commit, replication.intersects_every_quorum
+    )
 
 
 @pytest.mark.parametrize(
@@ -159,7 +167,9 @@ def test_one_of_two_disks_that_forgot_nothing_is_enough_where_both_nodes_are_her
     """In a two-node cluster every commit is on both disks, so one intact ledger is enough. Both nodes must still be present."""
     s = state(*versions, nodes=2)
     s.replica.ledger.known = {node: Known(node, "boot", 5000, 2000) for node in (N1, N2)}
-    assert (witnesses.obstacle(s, replication.enough, replication.told) == "") == opens
+    assert (
+        witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum) == ""
+    ) == opens
 
 
 FIRST = Version(8, 0, 0, "run")
@@ -174,12 +184,16 @@ def test_a_first_term_that_reached_few_disks_needs_no_majority_where_every_node_
     s = state(*versions, nodes=5)
     s.replica.ledger.placements.clear()
     s.replica.ledger.known = {NodeId(node): Known(NodeId(node), "boot", 5000, 2000) for node in range(1, 6)}
-    assert witnesses.obstacle(s, replication.enough, replication.told) == ""
+    assert witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum) == ""
     s.group.peers[N3] = replace(s.group.peers[N3], owned=True)
-    assert "(n1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "(n1) are no majority" in witnesses.why_ledger_must_stay_closed(
+        s, replication.can_commit, replication.intersects_every_quorum
+    )
     s.group.peers[N3] = replace(s.group.peers[N3], owned=False)
     del s.group.peers[NodeId(5)]
-    assert "(n1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "(n1) are no majority" in witnesses.why_ledger_must_stay_closed(
+        s, replication.can_commit, replication.intersects_every_quorum
+    )
 
 
 @pytest.mark.parametrize(

@@ -21,20 +21,20 @@ def s() -> State:
     s = acting().state
     s.replica.open = True
     assert s.elected.master is not None
-    assert replication.append_delivered(s, s.elected.master, Append(s.replica.version, Rows(placed=(NEW,))))
+    assert replication.on_append_delivered(s, s.elected.master, Append(s.replica.version, Rows(placed=(NEW,))))
     s.out.take()
     return s
 
 
 def kinds(s: State, at: int) -> list[type]:
-    writing.proceed(s, Instant(NOW + at))
+    writing.start_write_if_due(s, Instant(NOW + at))
     return [type(action) for action in s.out.take()]
 
 
 def test_the_row_waits_for_the_definition(s: State) -> None:
     assert kinds(s, 0) == []
-    assert NOW + writing.TEXTS_MS in replication.deadline(s)
-    s.definitions.delivered(Definition(NEW.vm.name, "sha", b"<domain/>"), False, s.out)
+    assert NOW + writing.TEXTS_MS in replication.next_deadlines(s)
+    s.definitions.on_definitions_delivered(Definition(NEW.vm.name, "sha", b"<domain/>"), False, s.out)
     assert kinds(s, 10) == [KeepDefinitions, Record], "the disk writes them in this order"
 
 
@@ -50,5 +50,5 @@ def test_a_definition_that_a_row_named_before_is_not_waited_for(s: State) -> Non
     s.replica.writing = None
     assert s.elected.master is not None
     moved = replace(NEW, generation=NEW.generation + 1)
-    assert replication.append_delivered(s, s.elected.master, Append(s.replica.version, Rows(placed=(moved,))))
+    assert replication.on_append_delivered(s, s.elected.master, Append(s.replica.version, Rows(placed=(moved,))))
     assert kinds(s, 3 * writing.TEXTS_MS) == [Record]

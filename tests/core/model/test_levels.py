@@ -107,7 +107,7 @@ def without_owner(node):
 @pytest.mark.parametrize("node", [1, 3], ids=["opener", "member"])
 def test_a_ledger_that_level_1_wrote_is_replaced_although_its_version_is_the_newest(node):
     s = without_owner(node)
-    replication.keep(s, s.lease.ends - 1)
+    replication.maintain_replica(s, s.lease.ends - 1)
     (term,) = [each.message for each in s.out.take() if isinstance(each, Multicast)]
     assert (term.whole, term.rows.cluster, term.rows.owned) == (True, "ours", True)
 
@@ -115,6 +115,6 @@ def test_a_ledger_that_level_1_wrote_is_replaced_although_its_version_is_the_new
 @pytest.mark.parametrize(("node", "whole"), [(1, False), (3, False), (3, True)])
 def test_a_term_of_level_1_leaves_the_owner_on_the_disk(node, whole):
     s = without_owner(node)
-    replication.term_delivered(s, 2, Term(s.group.epoch, s.replica.version, "another", Rows(), whole))
+    replication.on_term_delivered(s, 2, Term(s.group.epoch, s.replica.version, "another", Rows(), whole))
     written = Rows.together(s.replica.unwritten)
     assert (written.cluster, written.owned) == ("ours", True)

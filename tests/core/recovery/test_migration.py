@@ -127,40 +127,40 @@ def test_a_move_that_is_not_live(source: Inventory, target: Inventory, lost: set
     [Version(), replace(VERSION, index=5), replace(VERSION, seq=4), replace(VERSION, term=1), replace(VERSION, opener="x")],
 )
 def test_a_word_that_does_not_know_the_row_counts_for_nothing(at: Version) -> None:
-    assert member_reports.released(line(ROW), ROW, SOURCE)
-    assert not member_reports.released(line(ROW, source=has(at=at)), ROW, SOURCE)
+    assert member_reports.has_released_vm(line(ROW), ROW, SOURCE)
+    assert not member_reports.has_released_vm(line(ROW, source=has(at=at)), ROW, SOURCE)
 
 
 def test_a_word_counts_from_an_admitted_member_that_sees_everything() -> None:
-    assert not member_reports.released(line(ROW, source=has(complete=False)), ROW, SOURCE)
-    assert not member_reports.released(line(ROW, source=has(instance(None))), ROW, SOURCE)
+    assert not member_reports.has_released_vm(line(ROW, source=has(complete=False)), ROW, SOURCE)
+    assert not member_reports.has_released_vm(line(ROW, source=has(instance(None))), ROW, SOURCE)
     s = line(ROW)
     s.group.peers[SOURCE] = replace(s.group.peers[SOURCE], disallowed=True)
-    assert not member_reports.released(s, ROW, SOURCE)
+    assert not member_reports.has_released_vm(s, ROW, SOURCE)
     s = line(ROW)
     s.group.members = (HERE, TARGET)
-    assert not member_reports.released(s, ROW, SOURCE)
+    assert not member_reports.has_released_vm(s, ROW, SOURCE)
     s = line(ROW)
     s.replica.open = False
-    assert not member_reports.released(s, ROW, SOURCE)
-    assert not member_reports.released(line(ROW), ROW, NodeId(9))
+    assert not member_reports.has_released_vm(s, ROW, SOURCE)
+    assert not member_reports.has_released_vm(line(ROW), ROW, NodeId(9))
 
 
 def test_giving_up_is_a_promise_for_one_generation_by_the_node_of_the_placement() -> None:
     row = replace(ROW, to=NodeId(0))
     for generation, promised in ((4, True), (3, False), (0, False)):
         s = line(row, source=has(troubles=(Trouble(A.name, "it crashed", generation),)))
-        assert member_reports.released(s, row, SOURCE) is promised
+        assert member_reports.has_released_vm(s, row, SOURCE) is promised
         assert list(failing.relocate_failing_vm(s, NOW)) == [A.name] * promised
     s = line(row, target=has(troubles=(Trouble(A.name, "it crashed", 4),)))
-    assert not member_reports.released(s, row, TARGET)
+    assert not member_reports.has_released_vm(s, row, TARGET)
     assert failing.relocate_failing_vm(s, NOW) == {}
 
 
 def test_what_is_shut_down_is_released_by_who_has_none() -> None:
     row = replace(ROW, to=NodeId(0), on=False)
-    assert member_reports.released(line(row), row, SOURCE)
-    assert not member_reports.released(line(row, source=has(instance(SUSPENDED))), row, SOURCE)
+    assert member_reports.has_released_vm(line(row), row, SOURCE)
+    assert not member_reports.has_released_vm(line(row, source=has(instance(SUSPENDED))), row, SOURCE)
 
 
 def test_nothing_is_decided_about_a_frozen_vm_that_moves() -> None:
@@ -169,7 +169,7 @@ def test_nothing_is_decided_about_a_frozen_vm_that_moves() -> None:
 
 def test_a_vm_may_be_on_its_way_to_the_target_alone() -> None:
     s = line(ROW)
-    assert [node for node in NODES if member_reports.incoming(s, node)] == [TARGET]
+    assert [node for node in NODES if member_reports.has_incoming_vm(s, node)] == [TARGET]
 
 
 def test_waiting_begins_anew_with_every_move() -> None:

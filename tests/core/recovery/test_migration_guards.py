@@ -187,7 +187,7 @@ def test_a_cold_move_does_not_leave_the_last_state_behind(state, ended):
 
 def test_the_name_of_a_moving_vm_is_not_free():
     row = replace(ROW, on=False)
-    assert not member_reports.vacant(line(row), row)
+    assert not member_reports.is_name_reusable(line(row), row)
 
 
 # -- the beginning

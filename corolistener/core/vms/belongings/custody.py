@@ -36,7 +36,7 @@ def on_belongings_changed(s: VmsScope, event: BelongingsChanged) -> None:
 def start_due_copies_and_restores(s: VmsScope, now: Instant) -> None:
     """Begin the next action for each VM of this node that has belongings."""
     _refresh_custodies(s)
-    upto = replication.committed(s)
+    upto = replication.committed_index(s)
     leased = admission.may_run_vms(s, now) and admission.admitted(s, upto)
     for name, custody in s.belongings.custodies.items():
         row = s.replica.ledger.placements[name]
@@ -104,7 +104,7 @@ def _why_copy_not_safe(s: VmsScope, custody: Custody, row: Placed) -> str:
         return ""
     lacking = [node for node in s.group.present if copy.sha256 in s.group.peers[node].inventory.belongings.lacking]
     hosts = {node for node in s.group.present if s.group.peers[node].hypervisor}
-    if lacking and not copies.enough(s, hosts.difference(lacking)):
+    if lacking and not copies.is_safe_on(s, hosts.difference(lacking)):
         return f"{presence.listed(s, lacking)} cannot fetch the copy"
     return "" if copy == copy_of(row.vm) else "too few nodes have stored the copy"
 
@@ -120,7 +120,7 @@ def _prepare_next_action(
             custody.records = False  # libvirt has no records without the VM
         outdated = standing.may_files_be_outdated(s, custody, row)
         return RestoreFiles(
-            s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.series_of(row)
+            s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.copy_series_of(row)
         )
     if not standing.is_vm_in_libvirt(s, custody, row) or _is_starting(row, instance):
         return None

@@ -59,7 +59,7 @@ def _clear_forgotten_vms(s: VmsScope) -> None:
     """Clear the files of the VMs whose removal from the ledger is committed. A namesake that is placed here replaces the files
     itself."""
     for uuid, vm in sorted(s.belongings.forgotten.items()):
-        if replication.is_committed(s, vm.name, replication.committed(s)):
+        if replication.is_committed(s, vm.name, replication.committed_index(s)):
             del s.belongings.forgotten[uuid]
             if vm.name not in s.replica.ledger.at.get(s.me, ()):
                 s.out.do(ClearLeftovers(s.out.ticket(), vm, (), forgotten=True))
@@ -72,7 +72,7 @@ def _is_taken_over(s: VmsScope, vm: Vm, row: Placed) -> bool:
     if s.me in row.holders or row.frozen or (instance is not None and instance.may_exist):
         return False
     moved = origin.is_elsewhere(row.vm, s.me) and (copy_of(row.vm) is None or are_elsewhere(row.vm, s.me))
-    return moved and replication.is_committed(s, row.vm.name, replication.committed(s))
+    return moved and replication.is_committed(s, row.vm.name, replication.committed_index(s))
 
 
 def _clear_leftovers(s: VmsScope, vm: Vm, row: Placed) -> None:

@@ -133,7 +133,7 @@ def _row_by_uuid(s: VmsScope, uuid: str) -> Placed | None:
 
 def _has_lease_and_committed_rows(s: VmsScope, vms: IsolatedVms, now: Instant) -> bool:
     """Return whether this node has a lease, and the rows of these VMs are committed."""
-    upto = replication.committed(s)
+    upto = replication.committed_index(s)
     if upto < 0 or not admission.may_run_vms(s, now):
         return False
     rows = (_row_by_uuid(s, uuid) for uuid, _ in vms.generations)
@@ -157,7 +157,9 @@ def _why_may_have_run_elsewhere(s: VmsScope, vms: IsolatedVms) -> str:
 
 def _send_isolate_or_end(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
     mine = s.isolation
-    may_end = not mine.resets and _has_lease_and_committed_rows(s, vms, now) and admission.admitted(s, replication.committed(s))
+    may_end = (
+        not mine.resets and _has_lease_and_committed_rows(s, vms, now) and admission.admitted(s, replication.committed_index(s))
+    )
     if may_end and (mine.confirmed or now >= mine.ask_at):
         mine.stage = IsolationStage.UNCONFIRMED
         mine.asked = EndIsolation(s.out.ticket(Owner.ISOLATION), Until(s.group.ring, s.lease.ends or now))

@@ -21,7 +21,7 @@ def disarm_before_farewell(s: VmsScope) -> bool:
     """
     if s.isolation.active:
         return False  # only the reset discards the pending writes
-    if not s.watchdog.timeout_ms or s.watchdog.closed or (s.replica.open and member_reports.incoming(s, s.me)):
+    if not s.watchdog.timeout_ms or s.watchdog.closed or (s.replica.open and member_reports.has_incoming_vm(s, s.me)):
         return True
     if s.arming.unwatched or (s.replica.blank and s.instances.any and not s.lease.ever_held):
         _close_device(s)  # no other node relies on it: this node has stood down, or no ledger contains its VMs
@@ -34,10 +34,10 @@ def disarm_before_farewell(s: VmsScope) -> bool:
     if not s.watchdog.declared_off:
         s.watchdog.closing = Closing.ANNOUNCED
         s.out.hello = True
-    elif admission.known(s, replication.committed(s)):
+    elif admission.known(s, replication.committed_index(s)):
         _close_device(s)
         return True
-    return not s.quorate or replication.stranded(s)
+    return not s.quorate or replication.is_quorate_but_cannot_commit(s)
 
 
 def _close_device(s: VmsScope) -> None:
@@ -56,4 +56,4 @@ def _leaves_vms_behind(s: VmsScope) -> bool:
 
 def _cannot_record_announcement(s: VmsScope) -> bool:
     """Return True if the members are too few to record an announcement."""
-    return bool(s.quorum.needed) and (not s.quorum.holds(s.group.present) or replication.stranded(s))
+    return bool(s.quorum.needed) and (not s.quorum.holds(s.group.present) or replication.is_quorate_but_cannot_commit(s))

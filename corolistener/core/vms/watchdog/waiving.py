@@ -21,7 +21,7 @@ def advance_waiver(s: VmsScope) -> None:
     goal = Waiver.GRANTED if timeout is None and dog.timeout_ms and s.config.xapi is None else Waiver.NONE
     if dog.waiver is goal or s.mode is not Mode.RUNNING or dog.declared_off:
         return
-    if admission.known(s, replication.committed(s)) and replication.is_stored(s, 0):
+    if admission.known(s, replication.committed_index(s)) and replication.is_stored(s, 0):
         dog.waiver = goal if dog.waiver is Waiver.PENDING else Waiver.PENDING
         s.out.hello = True
 

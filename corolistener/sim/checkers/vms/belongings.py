@@ -28,7 +28,7 @@ class Copies:
             if s.replica.open and Allowance.STATE_OF_LOST_NODE.covers(ledger.proven(write.node) is not None):
                 write.may_be_lost = True
         _note_ended_sources(vm_world, s)
-        if s.replica.version <= self.version or replication.committed(s) < s.replica.version.index:
+        if s.replica.version <= self.version or replication.committed_index(s) < s.replica.version.index:
             return None
         self.version = s.replica.version
         for vm in (ledger.placements[name].vm for name in sorted(ledger.copied)):

@@ -486,7 +486,7 @@ class VmChecker(VmRule):
 
     def _stays_committed(self, node: NodeId, s: State) -> None:
         """Check that a committed ledger version is on a majority of disks, and that all later commits descend from it."""
-        upto = replication.committed(s)
+        upto = replication.committed_index(s)
         if s.replica.open and (node in self.sure or self._kept(replace(s.replica.version, index=0), node)):
             self.sure.setdefault(node, self.world.heap.now)
         else:

@@ -43,8 +43,8 @@ def _node_unsettled(world: World, vm_world: VmWorld, node: NodeId, s: State, ref
     first = reference.replica
     if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
         return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
-    if replication.committed(s) != first.version.index and not world.machines[node].memory.full:
-        return f"node {node}: committed up to {replication.committed(s)} of {first.version}"
+    if replication.committed_index(s) != first.version.index and not world.machines[node].memory.full:
+        return f"node {node}: committed up to {replication.committed_index(s)} of {first.version}"
     mine = s.instances
     if mine.unadmitted or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
         return f"node {node}: instances unadmitted {mine.unadmitted}, known {mine.known}, or in doubt"
