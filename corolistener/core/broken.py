@@ -129,32 +129,32 @@ class Broken:
         """Handle instance, watchdog and group events, and reject operator requests. Return the next actions."""
         match event:
             case Listed(observed):
-                self._listed(observed)
+                self._on_instances_listed(observed)
             case InstanceChanged(name, observed, _):
-                self._changed(name, observed)
+                self._on_instance_changed(name, observed)
             case HypervisorLost():
                 self.known = False
                 for each in self.suspensions.values():
                     each.sure = False
             case Finished(ticket, outcome):
-                self._finished(ticket, outcome, now)
+                self._on_action_finished(ticket, outcome, now)
             case WatchdogArmed(timeout_ms, isolated=None):
                 self.watchdog_ms = timeout_ms
             case GroupChanged(members):
                 self.others = members
             case AddressAppeared():
-                self._drop_again(now)
+                self._queue_address_removal(now)
             case ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked() | XapiAsked():
                 self.out.do(Answer(event.request, True, "refused", (("why", f"{EXPLANATION}; ask on another node"),)))
             case _:
                 pass
-        return self.proceed(now)
+        return self.next_actions(now)
 
-    def proceed(self, now: Instant) -> list[Action]:
+    def next_actions(self, now: Instant) -> list[Action]:
         """Return the next actions: suspend instances, destroy outdated ones, feed the watchdog."""
         if self.again and now >= self.again_at:
-            self._release_again(now)
-        worthless = self._worthless(now)
+            self._retry_failed_releases(now)
+        worthless = self._check_memory_outdated(now)
         for name, each in sorted(self.suspensions.items()):
             if each.ticket is not None or now < each.retry_at:
                 continue
@@ -164,12 +164,12 @@ class Broken:
             elif worthless and name in self.placed and name not in self.unlocked:
                 each.ticket, each.stopping = self.out.ticket(), True
                 self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
-        self._feed(now)
-        self.deadline = self._deadline(now)
+        self._feed_watchdog_if_due(now)
+        self.deadline = self._next_deadline(now)
         return self.out.take()
 
-    def _feed(self, now: Instant) -> None:
-        need = self._need(now)
+    def _feed_watchdog_if_due(self, now: Instant) -> None:
+        need = self._watchdog_need(now)
         if not isinstance(need, Starve):
             self.starving = None
         elif self.starving is None:
@@ -179,16 +179,16 @@ class Broken:
             self.feed_at = Instant(now + self.heartbeat_ms)
             self.out.do(FeedWatchdog(self.feeding, None))
 
-    def describe(self, status: Status, grace_ms: int, now: Instant) -> None:
+    def correct_watchdog_status(self, status: Status, grace_ms: int, now: Instant) -> None:
         """Correct what `status` says about a running watchdog, because the state of the rooms stands still."""
-        need = self._need(now)
+        need = self._watchdog_need(now)
         status["watchdog"]["state"] = STATES[type(need)]
         status["watchdog"]["why"] = need.value
         status.pop("reset_ms", None)
         if self.starving is not None and now >= self.starving + grace_ms:
             status["reset_ms"] = max(0, self.starving + self.watchdog_ms - now)
 
-    def _need(self, now: Instant) -> WatchdogNeed:
+    def _watchdog_need(self, now: Instant) -> WatchdogNeed:
         """Ask the watchdog's table. A broken node has no lease and no hold, and follows neither orders nor the ledger."""
         host = HostFacts(
             present=bool(self.watchdog_ms),
@@ -203,11 +203,11 @@ class Broken:
             leased=False,
             holds=False,
             guards_vms=self.guards_vms,
-            harmless=self.quiet,
+            harmless=self.all_suspended,
         )
         return needs.watchdog_need(host)
 
-    def _release_again(self, now: Instant) -> None:
+    def _retry_failed_releases(self, now: Instant) -> None:
         """Repeat the failed releases. A kill waits while the keeper stops the service, because it would end the stop's hook."""
         later = [each for each in self.again if isinstance(each, KillService) and now < self.stopping_until]
         for action in (each for each in self.again if each not in later):
@@ -217,31 +217,31 @@ class Broken:
         self.again, self.again_at = [*later], Instant(now + RELEASE_AGAIN_MS)
 
     @property
-    def quiet(self) -> bool:
+    def all_suspended(self) -> bool:
         """Return whether every instance is confirmed suspended."""
         return not self.hypervisor or (self.known and all(each.sure for each in self.suspensions.values()))
 
-    def _listed(self, observed: tuple[ObservedInstance, ...]) -> None:
+    def _on_instances_listed(self, observed: tuple[ObservedInstance, ...]) -> None:
         self.known = True
         for name in self.suspensions.keys() - {each.vm.name for each in observed}:
-            self._changed(name, None)
+            self._on_instance_changed(name, None)
         for each in observed:
-            self._changed(each.vm.name, each)
+            self._on_instance_changed(each.vm.name, each)
 
-    def _changed(self, name: VmName, observed: ObservedInstance | None) -> None:
+    def _on_instance_changed(self, name: VmName, observed: ObservedInstance | None) -> None:
         """Record a changed instance.
 
         A new instance gets one suspend action, even if it is reported as suspended. The instance may be an incoming migration,
         which would start to run by itself when all its memory has arrived.
         """
-        if observed is None or self._foreign(observed):
+        if observed is None or self._is_foreign(observed):
             self.suspensions.pop(name, None)
             return
         each = self.suspensions.setdefault(name, Suspension(observed.vm.uuid))
         if observed.state is VmState.RUNNING:
             each.sure, each.seen_running, each.retry_at = False, True, Instant(0)
 
-    def _foreign(self, observed: ObservedInstance) -> bool:
+    def _is_foreign(self, observed: ObservedInstance) -> bool:
         """Return whether the instance is foreign, so that this node must not touch it (core/vms/rogues).
 
         An instance is foreign if all of the following are true:
@@ -253,7 +253,7 @@ class Broken:
         known = (ours is not None and vm.is_same(ours)) or (bool(vm.uuid) and vm.uuid in self.placed.values())
         return not known and not observed.generation and (ours is not None or bool(observed.unmanaged))
 
-    def _finished(self, ticket: Ticket, outcome: Outcome, now: Instant) -> None:
+    def _on_action_finished(self, ticket: Ticket, outcome: Outcome, now: Instant) -> None:
         if ticket == self.feeding:
             self.feeding = None
         released = self.releasing.pop(ticket, None)
@@ -274,23 +274,24 @@ class Broken:
             each.sure = not each.seen_running
         each.stopping = False
 
-    def _drop_again(self, now: Instant) -> None:
+    def _queue_address_removal(self, now: Instant) -> None:
         """Queue the removal of the cloud IP in `again`, because another program has added the address to this node."""
         if self.dropping is not None and self.dropping not in self.again:
             self.again.append(self.dropping)
             self.again_at = Instant(now + RELEASE_AGAIN_MS)
 
-    def _worthless(self, now: Instant) -> bool:
+    def _check_memory_outdated(self, now: Instant) -> bool:
+        """Return whether the other daemons have had a quorum for `worthless_ms`. Keeps `since` up to date."""
         if self.worthless_ms is None or not self.quorum.exclusive or not self.quorum.holds(self.others):
             self.since = None
             return False
         self.since = self.since if self.since is not None else now
         return now >= self.since + self.worthless_ms
 
-    def _deadline(self, now: Instant) -> Instant | None:
+    def _next_deadline(self, now: Instant) -> Instant | None:
         at = [each.retry_at for each in self.suspensions.values() if each.ticket is None and each.retry_at > now]
         if self.again and self.again_at > now:
             at.append(self.again_at)
-        if self._need(now) not in NEVER_FED:
+        if self._watchdog_need(now) not in NEVER_FED:
             at.append(self.feed_at if self.feed_at > now else Instant(now + self.heartbeat_ms))
         return min(at, default=None)

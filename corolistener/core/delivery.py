@@ -82,7 +82,7 @@ OfVms = (
 OfConfiguration = Proposed | ConfigRequest | ConfigContent | Stored | Unstored | Committed | shared_settings.OfSettings
 
 
-def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
+def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     """Handle a message from a member of the group."""
     if sender in old_daemons.ignored_nodes(s) and not isinstance(message, Hello):
         return
@@ -90,7 +90,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     match message:
         case Heartbeat(ring):
             if ring == s.group.ring:
-                _heartbeat(s, sender, message, now)
+                _on_heartbeat(s, sender, message, now)
         case (
             Inventory()
             | InventoryChange()
@@ -106,7 +106,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             | DrillOrder()
             | DrillEcho()
         ):
-            _of_vms(s, sender, message, now)
+            _on_vm_message(s, sender, message, now)
         case DatabaseReport():
             database.delivered(s, sender, message, now)
         case HostReport() | PoolInvalid():
@@ -115,9 +115,9 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             old_daemons.repeat_hidden_heartbeat(s, message, now)
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
-            _of_presence(s, sender, message, now)
+            _on_presence_message(s, sender, message, now)
         case Term() | Append() | Confirm() | Alarm() | OpenLedger() | Recover():
-            _of_ledger(s, sender, message, now)
+            _on_ledger_message(s, sender, message, now)
         case (
             Proposed()
             | ConfigRequest()
@@ -129,7 +129,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             | SettingsVote()
             | SettingsReport()
         ):
-            _of_configuration(s, sender, message, now)
+            _on_configuration_message(s, sender, message, now)
         case Refused():
             vm_requests.answered(s, message)
             if sender == s.elected.master:
@@ -138,13 +138,13 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             if isinstance(message, Withdrawn):
                 s.group.withdrawn(message.config)
             if sender == s.elected.master:
-                _of_master(s, message, now)
+                _on_master_message(s, message, now)
         case _:
             assert_never(message)
-    reactions.take(s, view_changes.form_if_complete(s, now), now)
+    reactions.dispatch_facts(s, view_changes.form_if_complete(s, now), now)
 
 
-def _heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> None:
+def _on_heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> None:
     replication.on_heartbeat_delivered(s, sender, message.stored)
     health.heard(s, sender, message.duties)
     if s.config.xapi is not None:
@@ -155,7 +155,7 @@ def _heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> No
         s.lease.heard(sender)
 
 
-def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
+def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
     """Handle members' reports about VMs and definitions, and operator requests about VMs and nodes."""
     match message:
         case Inventory() | InventoryChange():
@@ -187,23 +187,23 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             assert_never(message)
 
 
-def _of_presence(
+def _on_presence_message(
     s: State, sender: NodeId, message: Absent | Farewell | Released | DutiesReleased | Able | DiskReport, now: Instant
 ) -> None:
     """Handle messages about a node's status: absence, graceful leave, release of the service, ability, and disk path."""
     match message:
         case Absent():
-            reactions.take(s, view_changes.absent_delivered(s, message), now)
+            reactions.dispatch_facts(s, view_changes.absent_delivered(s, message), now)
         case Farewell():
             if message.reboots:
                 s.group.reboots(sender, now)
-            reactions.take(s, view_changes.farewell_delivered(s, sender), now)
+            reactions.dispatch_facts(s, view_changes.farewell_delivered(s, sender), now)
             if sender == s.me and s.mode is Mode.LEAVING:
                 s.role.said_farewell(now)
         case Released():
-            reactions.take(s, view_changes.released_delivered(s, sender, message), now)
+            reactions.dispatch_facts(s, view_changes.released_delivered(s, sender, message), now)
         case DutiesReleased():
-            reactions.take(s, view_changes.duties_released_delivered(s, sender), now)
+            reactions.dispatch_facts(s, view_changes.duties_released_delivered(s, sender), now)
         case DiskReport():
             paths.delivered(s, sender, message)
         case Able():
@@ -212,7 +212,9 @@ def _of_presence(
             assert_never(message)
 
 
-def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alarm | OpenLedger | Recover, now: Instant) -> None:
+def _on_ledger_message(
+    s: State, sender: NodeId, message: Term | Append | Confirm | Alarm | OpenLedger | Recover, now: Instant
+) -> None:
     """Handle ledger changes, and operator requests that lead to ledger changes."""
     match message:
         case Term():
@@ -239,7 +241,7 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
             assert_never(message)
 
 
-def _of_configuration(s: State, sender: NodeId, message: OfConfiguration, now: Instant) -> None:
+def _on_configuration_message(s: State, sender: NodeId, message: OfConfiguration, now: Instant) -> None:
     """Handle messages that change corosync.conf or the shared settings, or report which version a node has."""
     match message:
         case Proposed():
@@ -260,7 +262,7 @@ def _of_configuration(s: State, sender: NodeId, message: OfConfiguration, now: I
             assert_never(message)
 
 
-def _of_master(s: State, message: Offer | Withdrawn | Verdict, now: Instant) -> None:
+def _on_master_message(s: State, message: Offer | Withdrawn | Verdict, now: Instant) -> None:
     """Handle messages that only the master may send. The caller has checked that the sender is still the master."""
     match message:
         case Offer():
@@ -268,6 +270,6 @@ def _of_master(s: State, message: Offer | Withdrawn | Verdict, now: Instant) -> 
         case Withdrawn():
             coordinator.withdrawn(s, message, now)
         case Verdict():
-            reactions.take(s, view_changes.verdict_delivered(s, message), now)
+            reactions.dispatch_facts(s, view_changes.verdict_delivered(s, message), now)
         case _:
             assert_never(message)

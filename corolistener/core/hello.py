@@ -13,17 +13,17 @@ from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, NodeId
 
 
-def say(s: State, fact: HelloDue, now: Instant) -> None:
+def send_hello(s: State, fact: HelloDue, now: Instant) -> None:
     """Send a Hello. It contains the VM inventory and the corosync.conf version, so mark both as already reported."""
     told = inventory.current_inventory(s)
     told = NO_INVENTORY if device.must_hide_instances(s) else told
     s.instances.record_sent_inventory(told)
     s.local_file.announced()
     s.fencing.announced()
-    s.out.do(Multicast(_hello(s, told)))
+    s.out.do(Multicast(_build_hello(s, told)))
 
 
-def _lease_expires_next(s: State) -> bool:
+def _is_lease_about_to_expire(s: State) -> bool:
     """Return whether a fellow member has lost its lease for lack of a quorum, which this node lacks too.
 
     The members' leases then end one after another. The first must not count as left behind, because no node has gone on.
@@ -34,7 +34,7 @@ def _lease_expires_next(s: State) -> bool:
     return any(hello.lease_expired and hello.epoch == s.standing.epoch for hello in fellows)
 
 
-def _hello(s: State, told: Inventory) -> Hello:
+def _build_hello(s: State, told: Inventory) -> Hello:
     known = admission.announced(s)
     return Hello(
         ring=s.group.ring,
@@ -45,7 +45,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         file=s.local_file.file,
         agreed=s.in_force.file if s.group.formed_once else s.local_file.file,
         nodes=s.in_force.nodes if s.group.formed_once else s.local_file.cluster.nodes,
-        lease_expired=s.standing.lease_expired or _lease_expires_next(s),
+        lease_expired=s.standing.lease_expired or _is_lease_about_to_expire(s),
         held_resources=s.standing.held_resources,
         disallowed=s.standing.asks_quarantine or (s.me in s.group.peers and s.group.peers[s.me].disallowed),
         holding=s.role.acting or not s.duties.nothing_held,

@@ -39,25 +39,25 @@ from corolistener.ids import Instant, NodeId
 Check = Callable[[State, list[Action], Instant], str | None]
 
 
-def _acting_needs_a_lease(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_acting_has_lease(s: State, actions: list[Action], now: Instant) -> str | None:
     if s.role.acting and not s.lease.valid(now):
         return f"acting, lease ends {s.lease.ends}, now {now}"
     return None
 
 
-def _acting_needs_quorum(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_acting_has_quorum(s: State, actions: list[Action], now: Instant) -> str | None:
     if s.role.acting and not s.quorum.quorate:
         return f"acting in {s.group.ring} without quorum"
     return None
 
 
-def _acting_means_elected(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_acting_is_elected(s: State, actions: list[Action], now: Instant) -> str | None:
     if s.role.acting and (s.elected.master != s.me or s.me not in s.group.peers):
         return f"acting, master is {s.elected.master}, view {sorted(s.group.peers)}"
     return None
 
 
-def _taking_means_acting(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_only_master_takes_duties(s: State, actions: list[Action], now: Instant) -> str | None:
     taking = [a for a in actions if isinstance(a, HoldAddress | TakeLock | TakeDatabase | StartService)]
     if taking and not s.role.acting:
         return f"{taking[0]} on a node that is not the acting master"
@@ -65,27 +65,27 @@ def _taking_means_acting(s: State, actions: list[Action], now: Instant) -> str |
     return f"the action's permit has already expired: {late[0]}" if late else None
 
 
-def _service_only_when_cleared(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_no_other_service_holder(s: State, actions: list[Action], now: Instant) -> str | None:
     if not any(isinstance(action, StartService) for action in actions) or s.duties.service.failures:
         return None
     holders = possible_holders.awaited(s, now)
     return f"service started while {holders} may serve" if holders else None
 
 
-def _duties_have_a_deadline(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_duties_have_deadline(s: State, actions: list[Action], now: Instant) -> str | None:
     if s.role.acting and s.keeper.deadline <= now:
         return f"acting, the keeper's deadline is {s.keeper.deadline}, now {now}"
     return None
 
 
-def _versions_rise(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_config_versions_rise(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, InstallConfig) and action.config.version <= s.local_file.file.version:
             return f"install {action.config} over {s.local_file.file}"
     return None
 
 
-def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | None:
     """Check the conditions for starting or resuming a VM.
 
     This node must have a lease, the VM must have a committed placement on this node, and the cluster must not be in panic.
@@ -97,18 +97,18 @@ def _runs_where_placed(s: State, actions: list[Action], now: Instant) -> str | N
     for action in actions:
         if not isinstance(action, StartVm | ResumeVm | MigrateVm):
             continue
-        if (evidence := _misplaced(s, action, now)) is not None:
+        if (evidence := _placement_violation(s, action, now)) is not None:
             return evidence
     return None
 
 
-def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -> str | None:
-    """Return a description of how this action violates `_runs_where_placed`; None if the action is allowed."""
+def _placement_violation(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -> str | None:
+    """Return a description of how this action violates `_check_runs_where_placed`; None if the action is allowed."""
     name = action.vm.name if isinstance(action, StartVm) else action.name
     row, instance = s.replica.ledger.placements.get(name), s.instances.vms.get(name)
     if row is None and instance is not None:
         row = s.replica.ledger.row_of(instance.vm)  # the VM was renamed, and the ledger has its former name
-    if not admission.may_run_vms(s, now) or s.instances.unadmitted or _undecided(s, row, action):
+    if not admission.may_run_vms(s, now) or s.instances.unadmitted or _is_barred_by_panic_or_freeze(s, row, action):
         return f"{action} while this node may not run VMs, or not this one"
     if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
         return None
@@ -116,17 +116,19 @@ def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -
         return f"{action}, placed {row}"
     has_kept_memory = instance is not None and instance.move.memory is SourceMemory.KEPT
     return (
-        None if _acts_on(row, action, has_kept_memory) == s.me else f"{action} does not match the VM's placement or move: {row}"
+        None
+        if _node_allowed_to_act(row, action, has_kept_memory) == s.me
+        else f"{action} does not match the VM's placement or move: {row}"
     )
 
 
-def _undecided(s: State, row: Placed | None, action: StartVm | ResumeVm | MigrateVm) -> bool:
+def _is_barred_by_panic_or_freeze(s: State, row: Placed | None, action: StartVm | ResumeVm | MigrateVm) -> bool:
     """Return True if a panic or a frozen row forbids the action."""
     arrived = isinstance(action, ResumeVm) and row is not None and row.to == s.me
     return not arrived and (s.replica.ledger.panic is not None or (row is not None and bool(row.frozen)))
 
 
-def _acts_on(row: Placed, action: StartVm | ResumeVm | MigrateVm, has_kept_memory: bool) -> NodeId | None:
+def _node_allowed_to_act(row: Placed, action: StartVm | ResumeVm | MigrateVm, has_kept_memory: bool) -> NodeId | None:
     """Return the node that may take this action. During a live move, the source migrates and the target resumes.
 
     In any other move, the source may resume a guest, so that it can shut down.
@@ -140,11 +142,11 @@ def _acts_on(row: Placed, action: StartVm | ResumeVm | MigrateVm, has_kept_memor
     return row.to if row.live and not has_kept_memory else row.node
 
 
-def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_ledger_changes(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, Multicast) and isinstance(action.message, Append):
             ledger, rows = s.replica.ledger, action.message.rows
-            decides = s.role.acting or _resigns(s, rows)
+            decides = s.role.acting or _is_resignation(s, rows)
             if not decides or (ledger.panic is not None and _decides_about_vms(ledger, rows)):
                 return f"the ledger is changed by node {s.me}: acting {s.role.acting}, panic {ledger.panic}"
             here = [node for node in (each.node for each in rows.proven) if presence.here(s, node)]
@@ -158,20 +160,21 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
 
 
 def _decides_about_vms(ledger: Ledger, rows: Rows) -> bool:
-    """A mark and a copy are no decisions: they record what a user or a guest has done (safety rules 55 and 45)."""
+    """Return whether these rows decide anything about VMs. A mark and a copy are no decisions: they record what a user or a
+    guest has done (safety rules 55 and 45)."""
     if rows.proven or rows.forgotten:
         return True
     changes = ((ledger.placements.get(row.vm.name), row) for row in rows.placed)
     return not all(outside.differs_only_in_mark(old, new) or copies.differs_only_in_copy(old, new) for old, new in changes)
 
 
-def _resigns(s: State, rows: Rows) -> bool:
+def _is_resignation(s: State, rows: Rows) -> bool:
     """Return whether a leaving master changes only which nodes are in sync (core/ledger/resignation)."""
     only_sync = rows == Rows(extras=rows.extras) and all(each.kind in (sync.KIND, sync.NAMED) for each in rows.extras)
     return s.mode is Mode.LEAVING and s.elected.master == s.me and only_sync
 
 
-def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_watchdog_feeds(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, FeedWatchdog) and not s.arming.unwatched:
             admitted = not s.instances.unadmitted or s.standing.volunteered
@@ -192,7 +195,7 @@ def _vms_need_a_lease(s: State, now: Instant) -> bool:
     return dangers.may_lose_vms_by_timeout(s) and not s.hold.covers(now) and not dangers.are_vms_harmless(s, now)
 
 
-def _fences_only_the_lost(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_only_lost_are_fenced(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         barred = not (s.role.acting or alone.leads(s, now)) or s.replica.ledger.panic is not None
         if isinstance(action, Fence) and (barred or presence.here(s, action.node)):
@@ -200,7 +203,7 @@ def _fences_only_the_lost(s: State, actions: list[Action], now: Instant) -> str 
     return None
 
 
-def _ends_only_the_unreconciled(s: State, actions: list[Action], now: Instant) -> str | None:
+def _check_evictions(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, KillNode):
             peer = s.group.peers.get(action.node)
@@ -211,26 +214,26 @@ def _ends_only_the_unreconciled(s: State, actions: list[Action], now: Instant) -
 
 
 STANDING: dict[str, Check] = {
-    "acting-needs-a-lease": _acting_needs_a_lease,
-    "acting-needs-quorum": _acting_needs_quorum,
-    "acting-means-elected": _acting_means_elected,
+    "acting-needs-a-lease": _check_acting_has_lease,
+    "acting-needs-quorum": _check_acting_has_quorum,
+    "acting-means-elected": _check_acting_is_elected,
 }
 """The invariants that are also checked after a step without actions, because such a step can violate them too."""
 CHECKS: dict[str, Check] = {
     **STANDING,
-    "taking-means-acting": _taking_means_acting,
-    "service-only-when-cleared": _service_only_when_cleared,
-    "duties-have-a-deadline": _duties_have_a_deadline,
-    "versions-rise": _versions_rise,
-    "runs-where-placed": _runs_where_placed,
-    "changes-are-lawful": _changes_are_lawful,
-    "fed-lawfully": _fed_lawfully,
-    "fences-only-the-lost": _fences_only_the_lost,
-    "ends-only-the-unreconciled": _ends_only_the_unreconciled,
+    "taking-means-acting": _check_only_master_takes_duties,
+    "service-only-when-cleared": _check_no_other_service_holder,
+    "duties-have-a-deadline": _check_duties_have_deadline,
+    "versions-rise": _check_config_versions_rise,
+    "runs-where-placed": _check_runs_where_placed,
+    "changes-are-lawful": _check_ledger_changes,
+    "fed-lawfully": _check_watchdog_feeds,
+    "fences-only-the-lost": _check_only_lost_are_fenced,
+    "ends-only-the-unreconciled": _check_evictions,
 }
 
 
-def check(core: Core, actions: list[Action], before: Mode, now: Instant) -> None:
+def check_invariants(core: Core, actions: list[Action], before: Mode, now: Instant) -> None:
     """Check the invariants after a step that began in mode `before`. Raises InvariantViolation for the first violation."""
     s = core.state
     for name, holds in (CHECKS if actions else STANDING).items():

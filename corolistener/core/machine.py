@@ -105,7 +105,7 @@ class Core(Questions):
     """The decision logic of one node. It is stateful but deterministic: the same config and events produce the same actions."""
 
     def __init__(self, config: Config) -> None:
-        self.state = State.of(config)
+        self.state = State.from_config(config)
         self.broken: Broken | None = None
         self.turns = 0
         """The number of steps that did more than handle heartbeats. All other steps only update the lease and the time of each
@@ -120,36 +120,37 @@ class Core(Questions):
             return []
         if s.adopt_until is None:
             s.adopt_until = Instant(now + s.config.timing.restart_ms)
-        self._notice_stall(now)
+        self._restart_timeouts_after_stall(now)
         if s.lease.ends is not None and now >= s.lease.ends:
-            reactions.take(s, view_changes.end_lease(s, Reason.LEASE_ENDED), now)
-        quiet, before = pass_gate.changes_nothing(s, event), pass_gate.looked_at(s)
-        patient = pass_gate.can_wait(s, event, now)
+            reactions.dispatch_facts(s, view_changes.end_lease(s, Reason.LEASE_ENDED), now)
+        quiet, before = pass_gate.is_quiet_event(s, event), pass_gate.pass_inputs(s)
+        patient = pass_gate.is_burst_event(s, event, now)
         self._take_in(event, now)
         transport.notice_stall(s, now)
         if isinstance(event, TimePassed):  # after a pause of this process, the result of the beat may still be queued
             beats.notice_hang(s, now)
-        if quiet and before == pass_gate.looked_at(s) and pass_gate.at_rest(s, now):
-            self._beat(now)
+        if quiet and before == pass_gate.pass_inputs(s) and pass_gate.may_skip_pass(s, now):
+            self._send_beats_and_feed(now)
             self.turns += isinstance(event, Delivered) and not isinstance(event.message, Heartbeat)
-        elif patient and pass_gate.may_batch(s, before, now):
-            self._postpone(event, now)
+        elif patient and pass_gate.may_postpone_pass(s, before, now):
+            self._postpone_pass(event, now)
         else:
             self.turns += 1
-            reactions.take(s, view_changes.weigh(s), now)
-            if pass_gate.electing(event):
-                reactions.take(s, mastership.choose(s), now)
-            steps.run(s, now)
+            reactions.dispatch_facts(s, view_changes.weigh(s), now)
+            if pass_gate.may_affect_election(event):
+                reactions.dispatch_facts(s, mastership.choose(s), now)
+            steps.run_pass(s, now)
         actions = s.out.take()
-        s.pace.deadline = steps.deadline(s)
+        s.pace.deadline = steps.next_deadline(s)
         return actions
 
-    def _postpone(self, event: Event, now: Instant) -> None:
+    def _postpone_pass(self, event: Event, now: Instant) -> None:
         self.state.pace.postpone()
-        self._beat(now)
+        self._send_beats_and_feed(now)
         self.turns += not (isinstance(event, Delivered) and isinstance(event.message, Heartbeat))
 
-    def _beat(self, now: Instant) -> None:
+    def _send_beats_and_feed(self, now: Instant) -> None:
+        """Do the work that needs no full pass: heartbeat, keeper's deadline and permit, watchdog, and heartbeat disk."""
         view_changes.beat(self.state, now)
         if self.state.keeper.deadline:
             keeper.renew(self.state, now)
@@ -157,7 +158,7 @@ class Core(Questions):
         permit.follow_lease(self.state, now)
         beats.proceed(self.state, now)
 
-    def _notice_stall(self, now: Instant) -> None:
+    def _restart_timeouts_after_stall(self, now: Instant) -> None:
         """If this process was stalled, restart the other members' timeouts, because it could not receive their messages."""
         s = self.state
         if s.pace.last_step and now - s.pace.last_step > STALL_HEARTBEATS * s.config.timing.heartbeat_ms:
@@ -165,24 +166,25 @@ class Core(Questions):
         s.pace.last_step = now
 
     def _take_in(self, event: Event, now: Instant) -> None:
+        """Turn an event about processes into events about nodes, and dispatch them."""
         for each in self.state.processes.sift(event, self.state.out):
-            self._take(each, now)
+            self._dispatch_event(each, now)
 
-    def _take(self, event: Event, now: Instant) -> None:
+    def _dispatch_event(self, event: Event, now: Instant) -> None:
         s = self.state
         match event:
             case Delivered(sender, message):
-                delivery.deliver(s, sender, message, now)
+                delivery.dispatch_message(s, sender, message, now)
             case TimePassed():
                 pass
             case Finished():
-                outcomes.deliver(s, event, now)
+                outcomes.dispatch_outcome(s, event, now)
             case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost() | CorosyncReloaded():
-                self._of_corosync(event, now)
+                self._on_corosync_event(event, now)
             case BadMessage(sender, why):
                 transport.bad_message(s, sender, why)
             case SendingLost() | Speaking():
-                reactions.take(s, transport.carried(s, event, now), now)
+                reactions.dispatch_facts(s, transport.carried(s, event, now), now)
             case (
                 HoldingsFound()
                 | Probed()
@@ -200,11 +202,11 @@ class Core(Questions):
                 | KeeperSeen()
                 | KeeperActed()
             ):
-                self._told(event, now)
+                self._on_local_change(event, now)
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
                 address.heard(s, event, now)
             case Configured(config, reloaded):
-                self._configured(config, reloaded, now)
+                self._on_config_changed(config, reloaded, now)
             case (
                 LeaveAsked()
                 | ChangeAsked()
@@ -217,19 +219,19 @@ class Core(Questions):
                 | DrillAsked()
                 | DrillPrepared()
             ):
-                self._asked(event, now)
+                self._on_local_request(event, now)
             case XapiRecalled() | XapiAsked():
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed() | HoldSeen():
-                self._recalled(event)
+                self._on_stored_state_read(event)
             case _ if isinstance(event, HypervisorEvent):
                 reconciler.on_hypervisor_event(s, event, now)
             case Defined() | BelongingsChanged() | MirrorsSeen():
-                self._of_vm_files(event, now)
+                self._on_vm_file_event(event, now)
             case _:
                 assert_never(event)
 
-    def _of_vm_files(self, event: Defined | BelongingsChanged | MirrorsSeen, now: Instant) -> None:
+    def _on_vm_file_event(self, event: Defined | BelongingsChanged | MirrorsSeen, now: Instant) -> None:
         s = self.state
         match event:
             case Defined():
@@ -240,7 +242,7 @@ class Core(Questions):
             case MirrorsSeen():
                 tending.seen(s, event)
 
-    def _recalled(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
+    def _on_stored_state_read(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
         """Handle what the daemon has found in its files."""
         s = self.state
         if isinstance(event, HoldSeen):
@@ -256,28 +258,28 @@ class Core(Questions):
         waiving.restore_waiver_step(s)
         permit.recalled(s)
 
-    def _of_corosync(
+    def _on_corosync_event(
         self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant
     ) -> None:
         s = self.state
         match event:
             case RingChanged():
-                reactions.take(s, view_changes.ring_changed(s, event, now), now)
+                reactions.dispatch_facts(s, view_changes.ring_changed(s, event, now), now)
             case GroupChanged():
-                reactions.take(s, view_changes.group_changed(s, event, now), now)
+                reactions.dispatch_facts(s, view_changes.group_changed(s, event, now), now)
             case QuorumChanged():
-                reactions.take(s, view_changes.quorum_changed(s, event), now)
+                reactions.dispatch_facts(s, view_changes.quorum_changed(s, event), now)
                 recount.heard(s, event, now)
             case VotesCounted():
-                reactions.take(s, view_changes.votes_counted(s, event), now)
+                reactions.dispatch_facts(s, view_changes.votes_counted(s, event), now)
             case CorosyncLost():
-                reactions.take(s, view_changes.corosync_lost(s, now), now)
+                reactions.dispatch_facts(s, view_changes.corosync_lost(s, now), now)
             case CorosyncReloaded():
                 reloads.reloaded(s, now)
             case _:
                 assert_never(event)
 
-    def _asked(
+    def _on_local_request(
         self,
         event: LeaveAsked | ChangeAsked | SettingsAsked | RequestMade | DrillAsked | DrillPrepared | LedgerRequest,
         now: Instant,
@@ -302,7 +304,7 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _told(
+    def _on_local_change(
         self,
         event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
         now: Instant,
@@ -346,7 +348,7 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _configured(self, config: Config, reloaded: bool, now: Instant) -> None:
+    def _on_config_changed(self, config: Config, reloaded: bool, now: Instant) -> None:
         s, announced = self.state, admission.announced(self.state)
         old, s.config = s.config, config
         view_changes.shorten(s, config.timing.lease_ms)
@@ -361,7 +363,7 @@ class Core(Questions):
         s.out.hello = s.out.hello or (old.vms.fences, old.vms.agents_by_name) != (config.vms.fences, config.vms.agents_by_name)
         coordinator.configured(s, config.cluster)
 
-    def surrender(self) -> list[Action]:
+    def enter_broken_mode(self) -> list[Action]:
         """After an invariant violation, stop making decisions and return the actions that release everything.
 
         The node suspends all its VMs, whatever state was last reported for them. From then on it only keeps them suspended
@@ -410,7 +412,7 @@ class Core(Questions):
             dropping=drop,
             releasing={each.ticket: each for each in releases},
         )
-        return [*self.broken.proceed(s.pace.last_step), *ledger_requests.abandoned(s)]
+        return [*self.broken.next_actions(s.pace.last_step), *ledger_requests.abandoned(s)]
 
     def next_deadline(self) -> Instant | None:
         """Return the time by which `step(TimePassed())` must be called, or None if no call is needed.

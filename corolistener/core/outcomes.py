@@ -23,11 +23,11 @@ from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
 
 
-def _definitions(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def _on_definitions_finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     return s.definitions.on_action_finished(ticket, outcome, now, s.config.timing.retry_most_ms, s.out)
 
 
-def _local_file(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def _on_local_file_finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     return s.local_file.finished(ticket, outcome, now, s.config.timing, s.out)
 
 
@@ -36,11 +36,11 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DISK: beats.finished,
     Owner.REPLICA: writing.on_write_finished,
     Owner.ABSTENTION: abstention.on_note_finished,
-    Owner.DEFINITIONS: _definitions,
+    Owner.DEFINITIONS: _on_definitions_finished,
     Owner.AGENTS: agents.fenced,
     Owner.VM_WITNESS: vm_witness.finished,
     Owner.TRANSACTION: coordinator.finished,
-    Owner.LOCAL_FILE: _local_file,
+    Owner.LOCAL_FILE: _on_local_file_finished,
     Owner.RELOADS: reloads.finished,
     Owner.SETTINGS: shared_settings.finished,
     Owner.INSTANCES: operations.on_operation_finished,
@@ -64,7 +64,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
 """The function that handles outcomes for each owner. The function returns False if the owner no longer waits for the ticket."""
 
 
-def deliver(s: State, event: Finished, now: Instant) -> None:
+def dispatch_outcome(s: State, event: Finished, now: Instant) -> None:
     """Pass an outcome to the owner of its ticket. If the action failed and no owner waits for it, log the failure."""
     owner, outcome = s.out.owners.pop(event.ticket, None), event.outcome
     if owner is not None and OWNERS[owner](s, event.ticket, outcome, now):

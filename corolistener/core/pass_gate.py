@@ -65,7 +65,7 @@ UNELECTING = (
 """Messages that cannot affect an election: they do not change the members, the members' files or their eligibility."""
 
 
-def electing(event: Event) -> bool:
+def may_affect_election(event: Event) -> bool:
     """Return whether the event may change an input of the election: ring, group, quorum, members' reports, settings."""
     if isinstance(event, Delivered):
         return not isinstance(event.message, UNELECTING)
@@ -73,14 +73,14 @@ def electing(event: Event) -> bool:
     return not isinstance(event, TimePassed | HoldSeen | Speaking | Finished | of_vms | WatchdogArmed | Linked | LinksSurveyed)
 
 
-def ends_there(action: Action) -> bool:
+def needs_no_follow_up_pass(action: Action) -> bool:
     """Return whether this action needs no follow-up pass, because all its results arrive as new events."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory | InventoryChange)
     return isinstance(action, Record | BeatDisk | FeedWatchdog | SetDeadline | SetPermit)
 
 
-def changes_nothing(s: State, event: Event) -> bool:
+def is_quiet_event(s: State, event: Event) -> bool:
     """Return whether the event is quiet, which means that it needs no full pass.
 
     Nearly all events are quiet:
@@ -96,42 +96,42 @@ def changes_nothing(s: State, event: Event) -> bool:
         case TimePassed() | Speaking():
             return True
         case HoldSeen():
-            return not _reads_holds(s) and event.report.drifts == s.hold.report.drifts
+            return not _needs_hold_reports(s) and event.report.drifts == s.hold.report.drifts
         case Delivered(sender=sender, message=Heartbeat(protocol=level)):
             if level < s.processes.lowest_level:
                 return sender in s.processes.too_old  # the first one shows that the daemon is too old
-            return not _awaits_store(s, sender)
+            return not _awaits_store_by_member(s, sender)
         case Delivered(message=Definition() | Definitions()):
             return not (s.instances.waiting or s.definitions.to_multicast or s.definitions.awaited or s.definitions.requested)
         case Delivered(message=Inventory() | InventoryChange()):
             return not _reads_every_change(s)
         case Delivered(message=Append(rows=rows)):
-            return _written_later(s, rows)
+            return _can_wait_for_ledger_write(s, rows)
         case InstanceChanged(_, observed):
-            return observed is not None and observed.state is VmState.RUNNING  # `looked_at` shows whether it has changed
+            return observed is not None and observed.state is VmState.RUNNING  # `pass_inputs` shows whether it has changed
         case Finished(ticket, outcome):
-            return _is_routine(s, ticket, outcome)
+            return _is_routine_outcome(s, ticket, outcome)
         case _:
             return False
 
 
-def _is_routine(s: State, ticket: Ticket, outcome: Outcome) -> bool:
+def _is_routine_outcome(s: State, ticket: Ticket, outcome: Outcome) -> bool:
     awaited = s.instances.waiting or s.replica.behind
     return ticket in (s.watchdog.feeding, s.disk.ticket) or (
         s.definitions.is_routine_write_outcome(ticket, outcome) and not awaited
     )
 
 
-def _reads_holds(s: State) -> bool:
+def _needs_hold_reports(s: State) -> bool:
     return s.instances.unadmitted or len(s.group.peers) != len(s.group.ring_nodes)
 
 
-def _written_later(s: State, rows: Rows) -> bool:
+def _can_wait_for_ledger_write(s: State, rows: Rows) -> bool:
     later = (s.replica.writing is not None or s.replica.texts_first) and not s.mirrors.rows
     return later and not _reads_every_change(s) and not _awaits_start_order(s) and rows == Rows(placed=rows.placed)
 
 
-def _awaits_store(s: State, node: NodeId) -> bool:
+def _awaits_store_by_member(s: State, node: NodeId) -> bool:
     """Return whether this master waits until the member has stored what an adoption needs, or is back in sync.
 
     An operator's `disarm` waits for the disks of all members too.
@@ -161,7 +161,7 @@ class PassInputs(NamedTuple):
     disk_turn: int
 
 
-def looked_at(s: State) -> PassInputs:
+def pass_inputs(s: State) -> PassInputs:
     """Return the inputs of a pass that can change with any event. A change of these inputs forces a full pass."""
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     awaited = s.arbiter.unerased or holders or s.requests.uncommitted or s.shared.unsure or s.arming.notice
@@ -175,7 +175,7 @@ def looked_at(s: State) -> PassInputs:
     )
 
 
-def at_rest(s: State, now: Instant) -> bool:
+def may_skip_pass(s: State, now: Instant) -> bool:
     """Return whether a full pass can be skipped: this node has a lease, nothing is due, and the last pass left no work.
 
     A leaving node skips none: each of its last steps waits for the one before, whatever event completes that.
@@ -185,12 +185,12 @@ def at_rest(s: State, now: Instant) -> bool:
     return s.quorate and not s.group.open and s.mode is not Mode.LEAVING and s.role.farewell_at is None
 
 
-def can_wait(s: State, event: Event, now: Instant) -> bool:
+def is_burst_event(s: State, event: Event, now: Instant) -> bool:
     """Return whether the event comes in a burst of new VMs, and is of a kind that needs no pass at once."""
-    return now < s.pace.burst_until and _of_adoption(s, event)
+    return now < s.pace.burst_until and _is_adoption_event(s, event)
 
 
-def _of_adoption(s: State, event: Event) -> bool:
+def _is_adoption_event(s: State, event: Event) -> bool:
     """Return whether the event is of a kind that a burst of new VMs is full of, and that requires no VM to be suspended."""
     match event:
         case TimePassed() | HoldSeen() | Speaking() | Defined() | DefinitionSeen():
@@ -204,14 +204,14 @@ def _of_adoption(s: State, event: Event) -> bool:
             return (runs or observed.pause is Pause.STARTING) and (row is None or row.node == s.me)
         case Finished(ticket, outcome) if outcome.result is Result.DONE:
             labels = (each.operation is Operation.MARK for each in s.instances.vms.values() if each.ticket == ticket)
-            return s.out.owners.get(ticket) in (Owner.REPLICA, Owner.DEFINITIONS) or changes_nothing(s, event) or any(labels)
+            return s.out.owners.get(ticket) in (Owner.REPLICA, Owner.DEFINITIONS) or is_quiet_event(s, event) or any(labels)
         case _:
             pass
     return False
 
 
-def may_batch(s: State, before: PassInputs, now: Instant) -> bool:
-    """Return whether the pass may wait until BATCH_MS after the last one. `before` is `looked_at` before the event.
+def may_postpone_pass(s: State, before: PassInputs, now: Instant) -> bool:
+    """Return whether the pass may wait until BATCH_MS after the last one. `before` is `pass_inputs` before the event.
 
     It may if this node has a lease in a stable view, nothing is due, and no VM, operator or xapi waits for this node.
     """

@@ -132,11 +132,11 @@ class Questions:
         """Whether this node must get ready for a drill (`DrillPrepared`), and stay so."""
         return self.broken is None and drill_orders.prepares(self.state)
 
-    def drill(self, node: NodeId, now: Instant) -> Prospect:
+    def drill_prospect(self, node: NodeId, now: Instant) -> Prospect:
         """Return whether a node may be drilled, and what this node hears of the drill."""
         return prospect_of(self.state, node, now)
 
-    def keeper_dispensable(self, now: Instant) -> bool:
+    def may_keeper_restart(self, now: Instant) -> bool:
         """Return whether this node's keeper may restart. It confirms the holds of other nodes too, which must not lapse."""
         s = self.state
         if self.broken is not None or not s.lease.valid(now):
@@ -145,7 +145,7 @@ class Questions:
         confirms = beats and bool(holds.held(s, now))
         return admission.admitted(s, replication.committed_index(s)) and not confirms
 
-    def to_check(self) -> dict[str, int]:
+    def duties_to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""
         return health.to_check(self.state)
 
@@ -153,16 +153,16 @@ class Questions:
         """Return the status of this node for operators."""
         status = status_of(self.state, now)
         if self.broken is not None and not self.state.watchdog.stopped:
-            self.broken.describe(status, self.state.config.timing.grace_ms, now)
+            self.broken.correct_watchdog_status(status, self.state.config.timing.grace_ms, now)
         if self.state.config.xapi is not None:
             xapi_room.describe(self.state, status)
         return status
 
-    def comparison(self) -> Comparison:
+    def compare_instances_with_ledger(self) -> Comparison:
         """Return how the instances of the members differ from the ledger."""
         return comparison_of(self.state)
 
-    def claimed(self, name: VmName, uuid: str) -> bool:
+    def is_start_a_placement_request(self, name: VmName, uuid: str) -> bool:
         """Return whether a start of this VM with libvirt asks the master to place the VM on this node."""
         return delegation.claimed(self.state, name, uuid)
 
@@ -177,57 +177,57 @@ class Questions:
         """
         return start_check.reason_not_to_start(self.state, name, now, uuid, sharing, followed)
 
-    def incoming(self, name: VmName, uuid: str, generation: int) -> Incoming:
+    def incoming_migration(self, name: VmName, uuid: str, generation: int) -> Incoming:
         """Return what answers the questions about a VM that libvirt wants to bring here."""
         return Incoming(self.state, name, uuid, generation)
 
-    def promotes(self, name: VmName) -> bool:
+    def is_mirror_promotion_pending(self, name: VmName) -> bool:
         """Return whether a mirror of this VM is not ready on this node, but should be soon."""
         return mirrored.is_awaiting_promotion(self.state, name)
 
-    def overcommits(self, name: VmName, uuid: str = "") -> str:
+    def overcommit_refusal(self, name: VmName, uuid: str = "") -> str:
         """Return why `[vms] tolerate` forbids a user to start this VM with libvirt, or ''. The answer takes a search."""
         return tolerance.reason_not_to_start(self.state, name, uuid)
 
-    def outlook(self, now: Instant, before: Outlook) -> Outlook:
+    def outlook_for_clients(self, now: Instant, before: Outlook) -> Outlook:
         """Return the cluster state as client programs see it. `before` is the result of the previous call."""
         return outlook_of(self.state, now, before)
 
-    def roster(self) -> Roster:
+    def nodes_and_votes(self) -> Roster:
         """Return nodes, votes and quorum."""
         return roster_of(self.state)
 
-    def files(self) -> Files:
+    def config_file_states(self) -> Files:
         """Return the state of this node's corosync.conf and of the corosync.conf that is in force in the cluster."""
         return files_of(self.state)
 
-    def shared_settings(self) -> tuple[ConfigId, dict[NodeId, SettingsReport]]:
+    def shared_settings_reports(self) -> tuple[ConfigId, dict[NodeId, SettingsReport]]:
         """Return the version of the shared settings in force, and the reports of this node and of the other members."""
         s = self.state
         reports = {node: each for node, each in s.shared.reports.items() if node in s.group.present}
         return shared_settings.current(s), reports | {s.me: SettingsReport(s.config.shared, s.shared.why)}
 
-    def awaited(self) -> tuple[NodeId, ...]:
+    def nodes_in_start_grace(self) -> tuple[NodeId, ...]:
         """Return the nodes whose fencing is postponed because they may still be booting."""
         return tuple(self.state.fencing.awaited)
 
-    def placements(self) -> tuple[Version, Mapping[VmName, Placed]]:
+    def version_and_placements(self) -> tuple[Version, Mapping[VmName, Placed]]:
         """Return the version and the placements of this node's ledger. The result is valid until the core's next step."""
         return self.state.replica.version, self.state.replica.ledger.placements
 
-    def situation(self, now: Instant) -> Situation:
+    def incident_facts(self, now: Instant) -> Situation:
         """Return the facts that begin and end incidents."""
         return situation_of(self.state, now)
 
-    def harmful(self, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
+    def harmful_link_failures(self, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
         """Return the failed links that the ring, the cloud IP or VMs need, each with the VMs that are cut off."""
         return harmful(self.state, failures)
 
-    def unwell_servers(self) -> list[NodeId]:
+    def unhealthy_database_nodes(self) -> list[NodeId]:
         """Return the nodes whose PostgreSQL server needs an operator."""
         return unwell(self.state)
 
-    def boot_of(self, node: NodeId) -> str:
+    def boot_id_of(self, node: NodeId) -> str:
         """Return the id of a node's last known boot; '' if it is unknown."""
         return boot_of(self.state, node)
 
@@ -235,23 +235,23 @@ class Questions:
         """Return the VMs that should run on a node."""
         return vms_lost_with(self.state, node)
 
-    def vms(self, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
-        """Return the answer to `vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
+    def list_vms(self, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
+        """Return the answer to `list_vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
         return vms_of(self.state, selection, unmanaged)
 
-    def vm_sources(self, before: Sources | None) -> Sources:
+    def vm_change_key(self, before: Sources | None) -> Sources:
         """Return a value that is cheap to compare, and that changes with the ledger, the members and their reports."""
         return sources_of(self.state, before)
 
-    def plan(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
+    def forecast_placements(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
         return forecast_of(self.state, nodes, drained)
 
-    def failover(self) -> Failover:
+    def failover_survey(self) -> Failover:
         """Return what would prevent a failover after each loss, which outages the VMs survive, and the time of a failover."""
         return {"losses": survey(self.state), "endurance": endured(self.state)}
 
-    def layout(self) -> tuple[Layout, Bearable, int]:
+    def layout_snapshot(self) -> tuple[Layout, Bearable, int]:
         """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""
         return *tolerance.snapshot_of(self.state), self.state.config.vms.tolerate
 
@@ -259,7 +259,7 @@ class Questions:
         """Return the networks of VMs that end at the host."""
         return networks.local(self.state)
 
-    def recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
+    def preview_recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
         """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""
         return lost_majority.prospect(self.state, nodes, alive, now)
 
@@ -267,15 +267,15 @@ class Questions:
         """Return why the master would refuse a request about a mirror, or ''."""
         return mirror_requests.refusal(self.state, request)
 
-    def contradiction(self, request: PolicyRequest, also: Collection[VmName] = ()) -> str:
+    def policy_contradiction(self, request: PolicyRequest, also: Collection[VmName] = ()) -> str:
         """Return why no placement can satisfy this policy, if the VMs `also` get it too; '' if it can be satisfied."""
         return contradictions.objection(self.state, request, also)
 
-    def balance(self, most: int) -> Balance:
+    def preview_balance(self, most: int) -> Balance:
         """Return what `corolistener balance` would do, or still has to do. Raises RequestRefused."""
         return rules.preview(self.state, most)
 
-    def vms_in_the_way(self, drain: bool) -> list[VmName]:
+    def vms_blocking_shutdown(self, drain: bool) -> list[VmName]:
         """Return the VMs that block a shutdown of this node.
 
         `drain` is True if there is time to move VMs to other nodes.

@@ -88,12 +88,12 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         xapi.report_again,
     ),
     PrimaryViewJoined: (possible_holders.primary_view_joined,),
-    HelloDue: (hello.say,),
+    HelloDue: (hello.send_hello,),
     MasterChanged: (change_requests.master_changed, vm_requests.master_changed),
 }
 
 
-def take(s: State, facts: Facts, now: Instant) -> None:
+def dispatch_facts(s: State, facts: Facts, now: Instant) -> None:
     """Run all handlers of a membership fact before the next fact is computed."""
     for fact in facts:
         for react in REACTIONS[type(fact)]:

@@ -23,7 +23,7 @@ class State(StatusScope):
     """
 
     @classmethod
-    def of(cls, config: Config) -> "State":
+    def from_config(cls, config: Config) -> "State":
         """Return the state of a core that has just started."""
         me, cluster = config.me, config.cluster
         lowest_level = OLDEST_MEMBER if config.protocol >= REFUSES_SINCE else FIRST  # the simulator also plays earlier levels

@@ -66,40 +66,40 @@ from corolistener.ids import Instant
 Deadlines = Iterable[Instant | None]
 
 
-def _mirror_rows(s: State, now: Instant) -> Deadlines:
+def _read_mirror_rows(s: State, now: Instant) -> Deadlines:
     """Read the rows of the mirrors. This step decides nothing, and all others need its result."""
     knowledge.follow(s)
     return ()
 
 
-def _departure(s: State, now: Instant) -> Deadlines:
+def _advance_departure(s: State, now: Instant) -> Deadlines:
     """Advance a graceful leave. This step runs early, because every later step depends on whether this node is leaving."""
     departure.advance_graceful_leave(s, now)
     return departure.next_deadlines(s)
 
 
-def _arbiter(s: State, now: Instant) -> Deadlines:
+def _run_arbiter(s: State, now: Instant) -> Deadlines:
     """Decide between two halves. This step runs before membership, because the quorum depends on it."""
     before = s.arbiter.won, s.arbiter.refusal
     arbiter.proceed(s, sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
     if before != (s.arbiter.won, s.arbiter.refusal):
-        reactions.take(s, view_changes.weigh(s), now)
+        reactions.dispatch_facts(s, view_changes.weigh(s), now)
     return arbiter.deadline(s)
 
 
-def _storage(s: State, now: Instant) -> Deadlines:
+def _track_storage_outages(s: State, now: Instant) -> Deadlines:
     """Follow the outages of storage. This step runs before membership, which must know whether this node stays in the view."""
     outages.track_storage_failures(s, now)
     self_fencing.advance_self_fence(s, now)
     return *outages.expiry_times(s), *self_fencing.next_deadlines(s)
 
 
-def _xapi(s: State, now: Instant) -> Deadlines:
+def _run_xapi_mode(s: State, now: Instant) -> Deadlines:
     """Run xapi mode. This step runs before membership, which announces whether the others may rely on the watchdog."""
     return xapi.proceed(s, now)
 
 
-def _arming(s: State, now: Instant) -> Deadlines:
+def _update_arming(s: State, now: Instant) -> Deadlines:
     """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
     disarming.follow_arming_order(s, now)
     waiving.advance_waiver(s)
@@ -108,24 +108,24 @@ def _arming(s: State, now: Instant) -> Deadlines:
     return ()
 
 
-def _outage(s: State, now: Instant) -> Deadlines:
+def _track_quorum_outage(s: State, now: Instant) -> Deadlines:
     """Notice an outage of the quorum. This step runs before membership, whose Hello reports it."""
     return (start_grace.watch(s, now),)
 
 
-def _membership(s: State, now: Instant) -> Deadlines:
+def _maintain_view_and_lease(s: State, now: Instant) -> Deadlines:
     """Maintain the view and the lease. This step runs before all steps that need the lease. As a result, the heartbeat is also
     sent before any long message of those steps (safety rule 5)."""
     if not s.group.joined:
         return ()
     if s.role.farewell_at is None:
-        reactions.take(s, view_changes.keep_up(s, now), now)
+        reactions.dispatch_facts(s, view_changes.keep_up(s, now), now)
         coordinator.report(s)
         view_changes.declare_absent(s, now)
     return *view_changes.deadline(s, now), *uplink.proceed(s, now)
 
 
-def _mastership(s: State, now: Instant) -> Deadlines:
+def _reconcile_mastership(s: State, now: Instant) -> Deadlines:
     """Decide whether this node acts as master, and take or release duties. This step runs early, because all other work of the
     master depends on that decision. As a result, the cloud IP also moves before slower work begins."""
     service_limits.believed(s)
@@ -155,28 +155,28 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     )
 
 
-def _configuration(s: State, now: Instant) -> Deadlines:
+def _advance_config_changes(s: State, now: Instant) -> Deadlines:
     """Advance changes of corosync.conf and of the shared settings. This step follows mastership, because the master must take
     its duties first."""
     coordinator.transaction(s, now)
     return *coordinator.deadline(s), *shared_settings.proceed(s, now)
 
 
-def _requests(s: State, now: Instant) -> Deadlines:
+def _answer_requests(s: State, now: Instant) -> Deadlines:
     """Answer operator requests that have ended or have timed out. No other step depends on this step."""
     grants.confirm(s, now)
     unanswered = *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
     return *unanswered, *ledger_requests.answer(s, now), *results.answer(s, now)
 
 
-def _announcements(s: State, now: Instant) -> Deadlines:
+def _send_announcements(s: State, now: Instant) -> Deadlines:
     """Send `Released`, `Verdict` and `Farewell`. This step follows configuration, because the master must not readmit a
     quarantined node while corosync.conf is being changed."""
     mastership.say(s, now)
     return s.role.farewell_at, s.departure.adoption_until
 
 
-def _ledger(s: State, now: Instant) -> Deadlines:
+def _replicate_ledger(s: State, now: Instant) -> Deadlines:
     """Replicate the ledger. This step runs before the VM step, so that new placements are written to disk early."""
     replication.maintain_replica(s, now)
     sweep.start_if_due(s, now)
@@ -188,7 +188,7 @@ def _ledger(s: State, now: Instant) -> Deadlines:
     )
 
 
-def _belongings(s: State, now: Instant) -> Deadlines:
+def _sync_belongings(s: State, now: Instant) -> Deadlines:
     """Copy and restore the belongings of VMs. This step runs before the VM step, because starts and moves wait for it."""
     if not s.config.vms.hypervisor:
         return ()
@@ -200,23 +200,23 @@ def _belongings(s: State, now: Instant) -> Deadlines:
     return custody.next_deadlines(s)
 
 
-def _drill(s: State, now: Instant) -> Deadlines:
+def _advance_drill(s: State, now: Instant) -> Deadlines:
     """Follow a drill. This step runs before the VM step, which feeds the watchdog."""
     return drill_orders.proceed(s, now)
 
 
-def _hold(s: State, now: Instant) -> Deadlines:
+def _update_hold(s: State, now: Instant) -> Deadlines:
     """Grant or end this node's hold. This step runs before the VM step, which suspends the VMs that nothing covers."""
     permit.proceed(s, now)
     return permit.deadline(s, now)
 
 
-def _mirrors(s: State, now: Instant) -> Deadlines:
+def _tend_mirrors(s: State, now: Instant) -> Deadlines:
     """Tend this host's copies of mirrors. This step runs before the VM step, so that no VM starts beside a demotion."""
     return mirrored.tend_local_mirrors(s, now)
 
 
-def _vms(s: State, now: Instant) -> Deadlines:
+def _reconcile_vms(s: State, now: Instant) -> Deadlines:
     """Reconcile the VMs, then feed the watchdog and send the inventory.
 
     Reconciling comes first because it can begin an operation that makes a VM run. The watchdog decision and the inventory must
@@ -239,13 +239,13 @@ def _vms(s: State, now: Instant) -> Deadlines:
     return *looks, *reconciler.next_deadlines(s), *activation.next_deadlines(s), *poison.next_deadlines(s), *isolating
 
 
-def _reminders(s: State, now: Instant) -> Deadlines:
+def _log_reminders(s: State, now: Instant) -> Deadlines:
     """Log reminders about VMs that are waiting to run. This step only writes to the log."""
     reminders.remind(s, now)
     return reminders.deadline(s)
 
 
-def _fencing(s: State, now: Instant) -> Deadlines:
+def _fence_lost_nodes(s: State, now: Instant) -> Deadlines:
     """Fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
     node is off and the new placements of its VMs."""
     vm_witness.forget(s)
@@ -261,10 +261,10 @@ def _fencing(s: State, now: Instant) -> Deadlines:
     )
 
 
-def _recovery(s: State, now: Instant) -> Deadlines:
+def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
 
-    def asked() -> Rows:
+    def next_requested_rows() -> Rows:
         judge = partial(tolerance.objection, s)
         rows = resignation.next_sync_change(s) or deciding.next_rows(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
@@ -272,19 +272,19 @@ def _recovery(s: State, now: Instant) -> Deadlines:
         rows = rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
         return rows or upkeeping.next_rows(s)
 
-    relocation.propose_next_change(s, now, asked, partial(tolerance.kept, s))
+    relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.kept, s))
     resignation.propose_as_leaving_master(s)
     return (*migration.recheck_times(s), *voluntary.recheck_times(s), *s.requests.held.values()) if s.role.acting else ()
 
 
-def _disk(s: State, now: Instant) -> Deadlines:
+def _beat_on_disk(s: State, now: Instant) -> Deadlines:
     """Beat on the heartbeat disk. This step follows VMs and fencing, because the beat carries their promise and requests."""
     beats.proceed(s, now)
     paths.proceed(s, now)
     return paths.deadline(s)
 
 
-def _corosync(s: State, now: Instant) -> Deadlines:
+def _control_corosync(s: State, now: Instant) -> Deadlines:
     """Evict members, correct votequorum, and stop or start corosync. This step runs last, because these actions change
     the ring on which all other steps based their decisions."""
     eviction.end(s, now)
@@ -295,51 +295,51 @@ def _corosync(s: State, now: Instant) -> Deadlines:
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
-    _mirror_rows,
-    _departure,
-    _arbiter,
-    _storage,
-    _xapi,
-    _arming,
-    _outage,
-    _membership,
-    _mastership,
-    _configuration,
-    _requests,
-    _announcements,
-    _ledger,
-    _belongings,
-    _drill,
-    _hold,
-    _mirrors,
-    _vms,
-    _reminders,
-    _fencing,
-    _recovery,
-    _disk,
-    _corosync,
+    _read_mirror_rows,
+    _advance_departure,
+    _run_arbiter,
+    _track_storage_outages,
+    _run_xapi_mode,
+    _update_arming,
+    _track_quorum_outage,
+    _maintain_view_and_lease,
+    _reconcile_mastership,
+    _advance_config_changes,
+    _answer_requests,
+    _send_announcements,
+    _replicate_ledger,
+    _sync_belongings,
+    _advance_drill,
+    _update_hold,
+    _tend_mirrors,
+    _reconcile_vms,
+    _log_reminders,
+    _fence_lost_nodes,
+    _propose_ledger_change,
+    _beat_on_disk,
+    _control_corosync,
 )
 
 
-def run(s: State, now: Instant) -> None:
+def run_pass(s: State, now: Instant) -> None:
     """Run all steps, and record when the next pass is due."""
     before = len(s.out.actions)
-    s.pace.due = _next([at for step in STEPS for at in step(s, now)], now)
+    s.pace.due = _earliest_after([at for step in STEPS for at in step(s, now)], now)
     s.pace.batch_at = Instant(now + pass_gate.BATCH_MS)
-    s.pace.last_pass_was_idle = all(map(pass_gate.ends_there, s.out.actions[before:]))
+    s.pace.last_pass_was_idle = all(map(pass_gate.needs_no_follow_up_pass, s.out.actions[before:]))
 
 
-def deadline(s: State) -> Instant | None:
+def next_deadline(s: State) -> Instant | None:
     """Return when the core must be called again: for a heartbeat, the watchdog, the end of the lease, or a full pass."""
     if s.mode is Mode.LEFT:
         return None
     beat_at = s.lease.next_at if s.lease.in_flight is None and s.group.joined else None
     feed_at = s.watchdog.feed_at if s.watchdog.timeout_ms and s.watchdog.feeding is None else None
     stalls_at = s.lease.stalls_at(s.config.timing.stalled_ms)
-    return _next((s.pace.due, s.lease.ends, beat_at, feed_at, stalls_at, beats.deadline(s)), s.pace.last_step)
+    return _earliest_after((s.pace.due, s.lease.ends, beat_at, feed_at, stalls_at, beats.deadline(s)), s.pace.last_step)
 
 
-def _next(at: Deadlines, last: Instant) -> Instant | None:
+def _earliest_after(at: Deadlines, last: Instant) -> Instant | None:
     """Return the earliest deadline after `last`. This must be fast, because it runs for every event."""
     found = None
     for instant in at:

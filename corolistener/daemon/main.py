@@ -214,7 +214,7 @@ def _serve(operators: Operators, sessions: Sessions, history: History) -> Callab
 
 def _endless(node: Node, operators: Operators, history: History, shutdown: Shutdown) -> dict[str, Coroutine[Any, Any, None]]:
     """Return the daemon's permanent background coroutines, by name."""
-    ring_links = RingLinks(node.config.me, lambda: (node.core.ring, node.core.files().own.id), node.observe)
+    ring_links = RingLinks(node.config.me, lambda: (node.core.ring, node.core.config_file_states().own.id), node.observe)
     return {
         "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(node.notifier, node),
@@ -224,7 +224,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "watching": conf_edits.watch(node),
         "reminding": _remind(node),
         "keeping": node.keeper.watch(),
-        "keeper-renewal": keeper_renewal.run(lambda: node.core.keeper_dispensable(now()), node.log),
+        "keeper-renewal": keeper_renewal.run(lambda: node.core.may_keeper_restart(now()), node.log),
         "probing": node.probes.run(),
         "database": node.database.run(),
         "echoing": node.addresses.uplinks.run(),
@@ -439,7 +439,7 @@ class _Shell:
     async def apply(self, fresh: Settings, cluster: Cluster | None = None) -> None:
         """Use new, valid settings. Without `cluster`, corosync.conf stays as the core knows it."""
         node = self._node
-        node.reconfigure(fresh, cluster or node.core.files().own)
+        node.reconfigure(fresh, cluster or node.core.config_file_states().own)
         if tables := dict.fromkeys(key.partition(".")[0] for key in node.config.shared.restart):
             node.log.say("settings-need-restart", tables=" ".join(tables))
         await detached(partial(_keep_settings, fresh, self._path, node.log))

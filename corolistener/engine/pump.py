@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import replace
 
-from corolistener.core.invariants import check
+from corolistener.core.invariants import check_invariants
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Config
 from corolistener.core.model.hold.records import NO_REPORT
@@ -156,7 +156,7 @@ class Pump:
         before, actions = self.core.mode, list[Action]()
         try:
             actions = self.core.step(event, now)
-            check(self.core, actions, before, now)
+            check_invariants(self.core, actions, before, now)
             self.steps += 1
         except Exception as error:  # noqa: BLE001 - after a bug in the core, its next decisions cannot be trusted
             self.journal.keep(self.core, now, event, actions)
@@ -198,7 +198,7 @@ class Pump:
             self.teller.abort(violation)
         self.broken = violation
         self.speech.forget()
-        self.letting_go = self.core.surrender()
+        self.letting_go = self.core.enter_broken_mode()
         fields = (("name", violation.name), ("evidence", violation.evidence))
         self.letting_go.insert(0, Note(NoteCode.BROKEN, fields))
 

@@ -44,10 +44,10 @@ class Alerts:
         self._collect(now)
         if self._core.leaving:
             return {}
-        situation = self._core.situation(Instant(now))
+        situation = self._core.incident_facts(Instant(now))
         leased = situation.leased
         self._leased |= leased
-        self._all_seen |= leased and {node.id for node in self._core.files().nodes} <= set(situation.members)
+        self._all_seen |= leased and {node.id for node in self._core.config_file_states().nodes} <= set(situation.members)
         patient = 0 if self._all_seen else self._started + STARTING * delay_ms
         # The first lease ends the wait for a quorum. Before it, the other nodes cannot say what they have sent.
         first = 0 if self._leased else patient
@@ -57,7 +57,7 @@ class Alerts:
             problems |= {
                 OPEN: (self._findings.open(), 0),
                 VMS_WAIT: (self._findings.stuck, patient),
-                REPLICATION: (map(str, self._core.unwell_servers()), patient),
+                REPLICATION: (map(str, self._core.unhealthy_database_nodes()), patient),
             }
         for topic, (subjects, earliest) in problems.items():
             known = self._since.get(topic, {})

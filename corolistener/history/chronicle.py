@@ -117,7 +117,7 @@ class Chronicle:
         piece of work, so that the core can take steps in between."""
         self._tracker.observe(self._now())
         self.flush()
-        status, page = self._status(), self._core.vms(Selection(most=PAGE))
+        status, page = self._status(), self._core.list_vms(Selection(most=PAGE))
         cluster, nodes = overview(status, page["nodes"])
         self._findings.lost -= {node["id"] for node in nodes if node["member"]}
         self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
@@ -135,7 +135,7 @@ class Chronicle:
                 break
             yield
             self.flush()
-            page = self._core.vms(Selection(after=VmName(page["more"]), most=PAGE))
+            page = self._core.list_vms(Selection(after=VmName(page["more"]), most=PAGE))
         self._findings.stuck = tuple(stuck)
         for key in self._answers.keys() - seen:
             del self._answers[key]

@@ -84,7 +84,7 @@ class Tracker:
         node = fact.node if isinstance(fact, NodeLost) else self._core.me
         loss.heard = min(loss.heard, heard(node))
         for name in self._core.vms_lost_with(node):
-            loss.vms[name] = node, self._core.boot_of(node)
+            loss.vms[name] = node, self._core.boot_id_of(node)
         if isinstance(fact, NodeLost):
             loss.nodes.add(node)
             loss.master = node if fact.master else loss.master
@@ -93,7 +93,7 @@ class Tracker:
 
     def observe(self, now: int) -> None:
         """Compare the core's situation with the previous one, and collect the changes."""
-        old, new = self._seen, self._core.situation(Instant(now))
+        old, new = self._seen, self._core.incident_facts(Instant(now))
         self._seen, memory = new, self.memory
         self._newest_ring = max(self._newest_ring, new.newest_ring)
         if not new.epoch.seq:
@@ -110,7 +110,7 @@ class Tracker:
         memory.left = self._core.mode is Mode.LEFT
         if new.leased or memory.epoch != astuple(new.epoch):
             memory.epoch, memory.members, memory.master = astuple(new.epoch), new.members, new.master
-            memory.boots = tuple((node, self._core.boot_of(node)) for node in new.members)
+            memory.boots = tuple((node, self._core.boot_id_of(node)) for node in new.members)
 
     def _missed(self) -> None:
         for incident in filter(None, (self.memory.outage, self.memory.network)):
@@ -138,7 +138,7 @@ class Tracker:
         is_last = all(isinstance(each, Serving) for each in self._news)
         if is_last and loss.nodes & new.unattended and now < loss.at + BOOTING_MS:
             return
-        loss.nodes -= {node for node in new.members if (node, self._core.boot_of(node)) in loss.boots}
+        loss.nodes -= {node for node in new.members if (node, self._core.boot_id_of(node)) in loss.boots}
         loss.vms = {name: (node, boot) for name, (node, boot) in loss.vms.items() if node in loss.nodes}
         self._news.insert(0, loss)
         self.memory.blackout = None
@@ -197,10 +197,14 @@ class Tracker:
 
     def _harmful(self) -> set[Failure]:
         """Return the failed links that make an incident of their own."""
-        return {each for each, vms in self._core.harmful(self._seen.failures).items() if vms or each not in self._handled}
+        return {
+            each
+            for each, vms in self._core.harmful_link_failures(self._seen.failures).items()
+            if vms or each not in self._handled
+        }
 
     def _write_loss(self, loss: Loss) -> None:
-        leased, ring = loss.leased and self._core.situation(Instant(self._now())).leased, self._core.ring
+        leased, ring = loss.leased and self._core.incident_facts(Instant(self._now())).leased, self._core.ring
         incident = self.memory.outage = _extended(self.memory.outage, loss.id, loss.heard)
         incident.vms |= loss.vms
         incident.quorum_kept &= leased
@@ -227,7 +231,7 @@ class Tracker:
         if incident is not None and name in incident.vms and self._seen.leased:
             before = incident.vms.pop(name)
             if not incident.missed:
-                same_boot = node is not None and before == (node, self._core.boot_of(node))
+                same_boot = node is not None and before == (node, self._core.boot_id_of(node))
                 self._say("incident-vm", vm=name, node=node or "", state=state, same_boot=same_boot)
 
     def end(self, vms: Collection[object]) -> None:

@@ -10,7 +10,7 @@ from corolistener.core.recovery import adoption
 from corolistener.core.vms import inventory, reconciler, rogues
 
 WORK = (
-    (steps, "run"),
+    (steps, "run_pass"),
     (reconciler, "_reconcile_instance"),
     (rogues, "_update_foreign_flag"),
     (inventory, "_build_report"),
@@ -38,7 +38,7 @@ def test_three_times_the_vms_cost_at_most_linearly_more_and_no_more_passes() -> 
     few, many = counted(100), counted(300)
     assert len(few) == len(WORK) + 1
     assert {name: (few[name], many[name]) for name in few if many[name] > 3 * 1.2 * few[name]} == {}
-    assert many["run"] < 1.5 * few["run"]
+    assert many["run_pass"] < 1.5 * few["run_pass"]
 
 
 def test_the_traffic_for_one_more_vm_does_not_depend_on_the_others() -> None:

@@ -74,7 +74,7 @@ def test_a_version_that_the_daemon_has_stored_stays() -> None:
 
 @pytest.mark.parametrize("manual", [True, False])
 def test_only_a_manual_reload_delays_fencing_and_compares_files(manual: bool) -> None:
-    s = State.of(Config(ME, "boot", "run", Cluster(KNOWN, "x", tuple(NodeEntry(NodeId(each)) for each in (1, 2, 3)))))
+    s = State.from_config(Config(ME, "boot", "run", Cluster(KNOWN, "x", tuple(NodeEntry(NodeId(each)) for each in (1, 2, 3)))))
     s.group.pending[NodeId(2)] = Instant(0)
     s.transaction.stage = Stage.IDLE if manual else Stage.RELOADING
     reloads.reloaded(s, Instant(7))

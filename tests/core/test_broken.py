@@ -58,7 +58,7 @@ def kinds(actions: list[Action]) -> list[type[Action]]:
 
 def suspended(kept: Broken, now: int = 0) -> list[Action]:
     """Complete the pending `SuspendVm` action successfully, and return the next actions."""
-    (begun,) = [action for action in kept.proceed(Instant(now)) if isinstance(action, SuspendVm)]
+    (begun,) = [action for action in kept.next_actions(Instant(now)) if isinstance(action, SuspendVm)]
     return kept.step(Finished(begun.ticket, DONE), Instant(now))
 
 
@@ -68,7 +68,7 @@ def seen(state: VmState) -> InstanceChanged:
 
 def test_it_feeds_when_everything_is_suspended_and_not_before() -> None:
     kept = broken()
-    begun, *others = kept.proceed(Instant(0))
+    begun, *others = kept.next_actions(Instant(0))
     assert kinds([begun, *others]) == [SuspendVm]
     assert kept.step(TimePassed(), Instant(500)) == []
     (fed,) = kept.step(Finished(begun.ticket, DONE), Instant(600))
@@ -81,7 +81,7 @@ def test_it_feeds_when_everything_is_suspended_and_not_before() -> None:
 
 def test_what_fails_is_tried_again() -> None:
     kept = broken()
-    (begun,) = kept.proceed(Instant(0))
+    (begun,) = kept.next_actions(Instant(0))
     assert isinstance(begun, SuspendVm)
     assert kept.step(Finished(begun.ticket, FAILED), Instant(10)) == []
     assert kinds(kept.step(TimePassed(), Instant(1010))) == [SuspendVm]
@@ -95,7 +95,7 @@ def test_what_runs_again_is_suspended_again() -> None:
 
 def test_news_of_running_while_it_is_being_suspended_leave_a_doubt() -> None:
     kept = broken()
-    (begun,) = kept.proceed(Instant(0))
+    (begun,) = kept.next_actions(Instant(0))
     assert isinstance(begun, SuspendVm)
     kept.step(seen(VmState.RUNNING), Instant(5))
     assert kinds(kept.step(Finished(begun.ticket, DONE), Instant(6))) == [SuspendVm]
@@ -143,9 +143,9 @@ def test_who_sees_no_vms_may_have_those_that_the_ledger_places_here(rows: tuple[
     core = acting(*rows)
     core.state.config = replace(core.state.config, vms=VmConfig(hypervisor=False))
     core.state.instances.known = False
-    core.surrender()
+    core.enter_broken_mode()
     assert core.broken is not None
-    assert core.broken.quiet is quiet
+    assert core.broken.all_suspended is quiet
 
 
 @pytest.mark.parametrize("fact", ["closed", "xapi_fences", "isolated"])

@@ -11,7 +11,7 @@ from .test_invariants import NOW, acting
 def test_a_kill_that_fails_is_repeated() -> None:
     core = acting()
     core.step(TimePassed(), NOW)
-    (kill,) = [each for each in core.surrender() if isinstance(each, KillService)]
+    (kill,) = [each for each in core.enter_broken_mode() if isinstance(each, KillService)]
     core.step(Finished(kill.ticket, Outcome(Result.FAILED, "process 17 is still there")), NOW)
     again = Instant(NOW + RELEASE_AGAIN_MS)
     assert core.next_deadline() is not None

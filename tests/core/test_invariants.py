@@ -59,7 +59,7 @@ def acting(*rows: Placed) -> Core:
 def said(core: Core, *actions: Action, before: Mode = Mode.RUNNING, now: int = NOW) -> str:
     """Return the name of the broken invariant, or ''."""
     try:
-        invariants.check(core, list(actions), before, Instant(now))
+        invariants.check_invariants(core, list(actions), before, Instant(now))
     except InvariantViolation as violation:
         return violation.name
     return ""

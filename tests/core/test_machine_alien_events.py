@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from ring_messages import ANY
 
-from corolistener.core.invariants import check
+from corolistener.core.invariants import check_invariants
 from corolistener.core.machine import Core
 from corolistener.core.model import config, edits, view
 from corolistener.core.protocol import messages
@@ -97,7 +97,7 @@ def test_any_messages_in_any_order(node: int, data: st.DataObject) -> None:
         now = Instant(now + data.draw(st.sampled_from([0, 1, 400, 3000, 6000])))
         before = core.state.mode
         actions = core.step(event, now)
-        check(core, actions, before, now)
+        check_invariants(core, actions, before, now)
         deadline = core.next_deadline()
         assert deadline is None or deadline > now
         core.status(now)

@@ -39,11 +39,11 @@ def _healthy():
     daemon = teller.w.daemons[1]
     core = daemon.pump.core
     tolerance = {"any": 1, "tolerate": 1, "load_percent": 10, "pinned": [], "covered": 1, "short": [], "blocked": []}
-    answers = core.status(daemon.now()) | {"vms": counts(core.vms(Selection(most=0))), "failover": core.failover()}
+    answers = core.status(daemon.now()) | {"vms": counts(core.list_vms(Selection(most=0))), "failover": core.failover_survey()}
     answers |= {"info": filled(Info, {}), "tolerance": tolerance}
     for node in (*answers["nodes"], *answers["vms"]["nodes"], answers["node"]):
         node["name"] = NAMES[node["id"]]
-    return json.loads(json.dumps([answers, core.vms(Selection())["vms"][0]]))
+    return json.loads(json.dumps([answers, core.list_vms(Selection())["vms"][0]]))
 
 
 def vms(kind, **keys):

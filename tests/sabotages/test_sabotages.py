@@ -33,7 +33,11 @@ OTHER_RULES = {
     "41": "it only delays a proof or a ballot",
 }
 """Why these rules prevent neither a double run nor a loss of data."""
-NO_INVARIANTS = {"file": "corolistener/engine/pump.py", "old": "check(self.core, actions, before, now)", "new": "pass"}
+NO_INVARIANTS = {
+    "file": "corolistener/engine/pump.py",
+    "old": "check_invariants(self.core, actions, before, now)",
+    "new": "pass",
+}
 PLAY = "import sys; from corolistener.sim.runs import script; script.told(script.parse(open(sys.argv[1]).read()))"
 FINDING = re.compile(r"^corolistener\S*\.Violated: .*", re.MULTILINE)
 ASSERTION = re.compile(r"assert |AssertionError|Failed: DID NOT RAISE|corolistener\S*\.Violated")

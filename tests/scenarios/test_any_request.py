@@ -82,7 +82,9 @@ class Operator:
 
     def request(self, core: Core, request: OperatorRequest) -> None:
         before, now = core.state.mode, core.state.pace.last_step
-        invariants.check(core, core.step(Delivered(core.state.me, RequestForwarded(1, request, "test")), now), before, now)
+        invariants.check_invariants(
+            core, core.step(Delivered(core.state.me, RequestForwarded(1, request, "test")), now), before, now
+        )
 
     def ask(self, core: Core) -> None:
         s = core.state

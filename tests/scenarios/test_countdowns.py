@@ -27,7 +27,7 @@ def heading(teller, node):
 
 
 def reasons(teller, node):
-    (vm,) = teller.w.daemons[node].pump.core.vms(Selection())["vms"]
+    (vm,) = teller.w.daemons[node].pump.core.list_vms(Selection())["vms"]
     return "; ".join(vm_text.reasons(vm, {}))
 
 

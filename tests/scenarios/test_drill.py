@@ -27,7 +27,7 @@ class Drilled:
         self.teller.play(list(commands))
 
     def prospect(self):
-        return self.world.daemons[1].pump.core.drill(2, self.world.daemons[1].now())
+        return self.world.daemons[1].pump.core.drill_prospect(2, self.world.daemons[1].now())
 
     def status(self):
         return self.world.daemons[1].pump.core.status(self.world.daemons[1].now())

@@ -124,7 +124,7 @@ def test_each_pause_is_reached(pause):
 @pytest.mark.parametrize("state", shown_states())
 def test_each_shown_state_of_a_vm_is_reached(state):
     core = reached(*SHOWN[state]).world.daemons[1].pump.core
-    assert [each["state"] for each in core.vms(Selection(frozenset({cases.VM})))["vms"]] == [state]
+    assert [each["state"] for each in core.list_vms(Selection(frozenset({cases.VM})))["vms"]] == [state]
 
 
 def test_a_second_instance_freezes_the_vm():

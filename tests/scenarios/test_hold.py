@@ -224,7 +224,7 @@ def test_without_daemon_and_keeper_the_vm_fails_over():
 def test_only_a_keeper_that_confirms_a_held_node_must_not_be_replaced():
     site = Site("nodes 5 no-cloud")
     site.play("hang n1 hold", "daemon-kill n3", "advance 20s")
-    dispensable = {node for node, daemon in site.world.daemons.items() if daemon.pump.core.keeper_dispensable(daemon.now())}
+    dispensable = {node for node, daemon in site.world.daemons.items() if daemon.pump.core.may_keeper_restart(daemon.now())}
     assert dispensable == {1}
 
 

@@ -151,7 +151,7 @@ def test_a_drain_does_not_wait_for_a_proof_about_a_held_node():
 def test_the_commands_about_a_held_node_say_what_it_is():
     site = Site()
     site.play(*HELD)
-    plan = site.world.daemons[1].pump.core.plan(frozenset({2}), drained=True)
+    plan = site.world.daemons[1].pump.core.forecast_placements(frozenset({2}), drained=True)
     assert [each["vm"] for each in plan["owed"]] == ["v2"]
     assert "n2 has no working daemon" in answer(site, "order n1 balance 5", "advance 1s")
     assert "n2 is held" in answer(site, "fence --confirm n2 at n1", "advance 1s")
@@ -164,7 +164,7 @@ def test_the_commands_about_a_held_node_say_what_it_is():
 def test_the_host_whose_shutdown_resets_the_held_one_is_drained_with_a_warning_and_not_drilled():
     site = Site(PAIR, README)
     site.play(*HELD, "advance 20s")
-    assert site.world.daemons[1].pump.core.drill(1, site.world.clock(1))["refusal"]
+    assert site.world.daemons[1].pump.core.drill_prospect(1, site.world.clock(1))["refusal"]
     assert "a shutdown of n1 would reset the held n2" in answer(site, "order n1 maintenance n1 drain", "advance 1s")
 
 

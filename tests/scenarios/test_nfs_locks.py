@@ -11,7 +11,7 @@ def told(hosts, *commands):
 
 
 def promises_a_report(hosts):
-    return hosts.world.daemons[1].pump.core.failover()["endurance"]["reports_restart"]
+    return hosts.world.daemons[1].pump.core.failover_survey()["endurance"]["reports_restart"]
 
 
 @pytest.mark.parametrize("nodes", [PAIR, THREE])

@@ -33,8 +33,8 @@ def test_a_skipped_pass_had_nothing_to_do(vms: int, seeds: int) -> None:
 
 
 def test_a_gate_that_skips_too_much_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    usual = pass_gate.changes_nothing
-    monkeypatch.setattr(pass_gate, "changes_nothing", lambda s, event: usual(s, event) or isinstance(event, Finished))
+    usual = pass_gate.is_quiet_event
+    monkeypatch.setattr(pass_gate, "is_quiet_event", lambda s, event: usual(s, event) or isinstance(event, Finished))
     assert any("a skipped pass had work to do" in (repeated(seed, 8).violation or "") for seed in range(1, 9))
 
 

@@ -30,9 +30,9 @@ def diagnosis_of(daemon):
     core = daemon.pump.core
     verbs = {
         "status": lambda: core.status(daemon.now()),
-        "vms": lambda: core.vms(Selection(most=0)),
+        "vms": lambda: core.list_vms(Selection(most=0)),
         "info": lambda: filled(Info, {}),
-        "failover": core.failover,
+        "failover": core.failover_survey,
         "layout": lambda: layout_frame(core),
     }
     return diagnosed(lambda verb, _: verbs[verb]())

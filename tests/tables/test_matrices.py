@@ -156,7 +156,7 @@ def _shown(
     row: Placed, inventory: Inventory | None, quorate: bool = True, proven: bool = False, destination: Inventory | None = None
 ) -> str:
     file, ring = ConfigId(1, "1"), RingId(8, ME)
-    s = State.of(Config(ME, "boot", "run", Cluster(file, "vm", (NodeEntry(ME), NodeEntry(OTHER), NodeEntry(THIRD)))))
+    s = State.from_config(Config(ME, "boot", "run", Cluster(file, "vm", (NodeEntry(ME), NodeEntry(OTHER), NodeEntry(THIRD)))))
     reported = {ME: inventory or Inventory(complete=True), OTHER: inventory, THIRD: destination}
     peers = {node: Peer("boot", "run", file, inventory=each) for node, each in reported.items() if each is not None}
     members = tuple(peers)

@@ -121,4 +121,4 @@ Fact = (
 )
 Facts = Iterator[Fact]
 """The return type of generators that yield facts. All reactions to a fact run before the generator continues. A function that
-returns facts does nothing until the caller iterates over them, with `reactions.take` or `yield from`."""
+returns facts does nothing until the caller iterates over them, with `reactions.dispatch_facts` or `yield from`."""

@@ -234,7 +234,7 @@ class SelfChecked:
 
 @dataclass(frozen=True, slots=True)
 class DutyChecked:
-    """The result of checking a duty that `Questions.to_check` lists with the number `run`. Sent when the result changes.
+    """The result of checking a duty that `Questions.duties_to_check` lists with the number `run`. Sent when the result changes.
 
     `works` is None if the check has failed or timed out. `why` is the reason unless the duty works.
     """

@@ -32,7 +32,7 @@ async def read(node: Node, path: str) -> Cluster:
     If the file was edited by hand, log a warning and return the configuration that the core already uses instead. If a new
     version is installed during the read, read the file again.
     """
-    files = node.core.files
+    files = node.core.config_file_states
     while True:
         before = files().own.id
         try:
@@ -61,7 +61,7 @@ async def watch(node: Node) -> None:
     told: object = None
 
     def known() -> object:
-        files = node.core.files()
+        files = node.core.config_file_states()
         return files.own.id, files.in_force, files.agreed
 
     with contextlib.closing(_Stamps(str(file.versions.path), node.turned.wake)) as stamps:
@@ -69,7 +69,7 @@ async def watch(node: Node) -> None:
             await node.turned.when(lambda: (stamps.last, known()) != told)  # noqa: B023 - it is awaited here
             if (seen := (await detached(stamps.read), known())) != told:
                 await asyncio.sleep(SETTLE_S)
-                if await detached(stamps.read) == seen[0] and not node.core.files().busy:
+                if await detached(stamps.read) == seen[0] and not node.core.config_file_states().busy:
                     await _look(node)
                     await _record_rollback(node)
                     told = seen
@@ -82,7 +82,7 @@ async def _look(node: Node) -> None:
     If the file is the expected version, cache its content. Otherwise, save a copy of the cached, unedited content, and log the
     edit.
     """
-    versions, files = node.config_file.versions, node.core.files
+    versions, files = node.config_file.versions, node.core.config_file_states
     with contextlib.suppress(ConfigError):
         found, text = await detached(versions.load)
         if files().busy:
@@ -101,7 +101,7 @@ async def _record_rollback(node: Node) -> None:
     file, last = node.config_file, node.status()["rolled_back"]
     if last is None or not last["done"] or (file.undone is not None and file.undone.version == last["version"]):
         return
-    if last["lost"] and node.core.files().in_force.version <= last["version"]:
+    if last["lost"] and node.core.config_file_states().in_force.version <= last["version"]:
         return  # the master's rollback is not committed yet
     undone = Undone(last["version"], last["to"], tuple(map(NodeId, last["lost"])), time.time() - last["ms_ago"] / 1000)
     with contextlib.suppress(EffectError):  # a failed write is acceptable, because the rollback is also in the log

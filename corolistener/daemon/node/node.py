@@ -111,7 +111,9 @@ class Node:
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
         self.vms.asking = self.asking
         self.keeper = Keeper(settings.paths.run, self.observe)
-        heartbeat = partial(Heartbeat, run=settings.paths.run, cluster=lambda: self.core.files().own, master=self._acting)
+        heartbeat = partial(
+            Heartbeat, run=settings.paths.run, cluster=lambda: self.core.config_file_states().own, master=self._acting
+        )
         self.disk, self.xapi = heartbeat(settings.disk.device or ""), XapiEffects(settings, me, log, heartbeat)
         self._restart_ms = 0
         self.probes = Probes(self._needs(), self.observe, self._problems)
@@ -122,8 +124,8 @@ class Node:
         self.config = self._config(me, cluster)
         self.pump = Pump(self.config, self._effects(), self.membership, self, self._deadlines_ms(), self.vms.starts.goes_on)
         self.core: Questions = self.pump.core
-        self.checks = Checks(self.service, self.core.to_check, self.observe)
-        log.nodes = lambda: self.core.files().own.nodes
+        self.checks = Checks(self.service, self.core.duties_to_check, self.observe)
+        log.nodes = lambda: self.core.config_file_states().own.nodes
 
     async def _serve(self, action: TicketedAction) -> events.Outcome:
         perform: Perform = self.service.perform
@@ -181,7 +183,7 @@ class Node:
         self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
         self._watch()
-        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch(self.turned.when))
+        self._links = asyncio.create_task(Links(self.core.nodes_in_start_grace, self.observe).watch(self.turned.when))
 
     def _watch(self) -> None:
         """Apply the settings for watching the duties."""
@@ -202,7 +204,7 @@ class Node:
             await until(self.stepped, lambda: not self.core.retimes, RETIMING_S)
         if self.keeper.due_by(now() + timing.restart_ms + timing.heartbeat_ms):
             self._restart_ms = timing.restart_ms + timing.grace_ms
-            self._configure(self.core.files().own)
+            self._configure(self.core.config_file_states().own)
             await self.keeper.prolonged(now() + self._restart_ms)
 
     def asking(self) -> Pull:
@@ -326,7 +328,7 @@ class Node:
             self.pump.run(now())
             self._arm()
             if turned := self.turned.by(self.pump.core.turns):
-                self.vms.tell_managed(*self.core.placements())
+                self.vms.tell_managed(*self.core.version_and_placements())
         except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
@@ -349,7 +351,7 @@ class Node:
 
     def _follow_nodelist(self) -> None:
         """Pass a changed nodelist to the fence agents, which select nodes by id and by name."""
-        own = self.core.files().own
+        own = self.core.config_file_states().own
         if own.nodes is self._listed:
             return
         self._listed = own.nodes
@@ -465,11 +467,11 @@ class Node:
         if timers == self.timers:
             return
         self.timers = timers
-        self._configure(self.core.files().own)
+        self._configure(self.core.config_file_states().own)
 
     def _measured(self) -> None:
         """Update the core's configuration after the hypervisor has reported a change in this node's capacity."""
-        self.config = self._config(self.config.me, self.core.files().own)
+        self.config = self._config(self.config.me, self.core.config_file_states().own)
         self.take([events.Configured(self.config, False)])
 
     def _configure(self, cluster: Cluster, reloaded: bool = False) -> None:

@@ -76,7 +76,7 @@ class Notifications:
 
     def _briefed(self, job: Job, lasting: Lasting) -> Job:
         try:
-            names = {int(each.id): each.name or f"node {each.id}" for each in self._node.core.files().nodes}
+            names = {int(each.id): each.name or f"node {each.id}" for each in self._node.core.config_file_states().nodes}
             return briefed(job, lasting, self._findings, names, now())
         except Exception as error:  # noqa: BLE001 - it would end all notifications, and the job can be sent without the text
             self._node.log.say("bug", action="notification", why=repr(error))

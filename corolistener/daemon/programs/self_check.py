@@ -72,7 +72,7 @@ class SelfCheck:
     async def _round(self, every_ms: int) -> None:
         node = self._node
         began = now()
-        agents = self._rounds.asks_agents(every_ms * (len(node.core.files().nodes) - 1), began)
+        agents = self._rounds.asks_agents(every_ms * (len(node.core.config_file_states().nodes) - 1), began)
         report = await self._check(agents)
         if self._is_calm():
             self._rounds.ran(report, agents, began, now())

@@ -42,7 +42,7 @@ class Services:
         If the state has changed, events are queued for later, so that sending them to subscribers does not delay a takeover.
         """
         old, pump = self._outlook, self._node.pump
-        new = self._node.core.outlook(now(), old) if pump.broken is None else Outlook(version=old.version)
+        new = self._node.core.outlook_for_clients(now(), old) if pump.broken is None else Outlook(version=old.version)
         if new != old:
             self._outlook = new
             self._ring.changed(new)

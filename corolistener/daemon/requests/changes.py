@@ -26,7 +26,7 @@ def answer_to_change(local: Node, change: Change, fields: dict[str, str]) -> Cha
     done: Changed = {"version": int(fields["version"])}
     if "needed" in fields:
         done["votes"], done["needed"] = int(fields["votes"]), int(fields["needed"])
-    if local.core.files().on_probation:
+    if local.core.config_file_states().on_probation:
         done["probation_ms"] = local.config.timing.rollback_ms
     elif isinstance(change, RemoveNode):
         done["probation_ms"] = 0  # programs may rely on the key in this answer
@@ -50,7 +50,7 @@ def _first(addresses: str) -> str:
 async def staged(local: Node, text: str, current: ConfigId) -> ConfigId:
     """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
     try:
-        offered = shared.stamped(text, current.version + 1, one_line(local.core.roster().called(local.config.me)))
+        offered = shared.stamped(text, current.version + 1, one_line(local.core.nodes_and_votes().called(local.config.me)))
         await detached(partial(local.shared.stage, offered))
     except ConfigError as error:
         raise RequestRefused("refused", f"{error}; nothing was changed") from None
@@ -68,7 +68,7 @@ async def retiring_agents(
     For a successor with its id or name, they would report the old machine as off, and a VM could run twice. A node that
     has never been a member keeps the agents that were prepared for it. `node remove` reports an agent that is left.
     """
-    if not isinstance(change, RemoveNode) or not local.settings.shared.agents or not local.core.boot_of(change.id):
+    if not isinstance(change, RemoveNode) or not local.settings.shared.agents or not local.core.boot_id_of(change.id):
         yield
         return
     name = next((each["name"] for each in local.status()["nodes"] if each["id"] == change.id), "")
@@ -76,7 +76,7 @@ async def retiring_agents(
     for _ in range(TRIES):
         with contextlib.suppress(RequestRefused, ConfigError, OSError):
             base = await detached(local.shared.store.installed)
-            current = local.core.shared_settings()[0]
+            current = local.core.shared_settings_reports()[0]
             if shared.identity(base) != current:
                 raise RequestRefused("conflict", "this node lacks the shared settings in force")
             text = shared.body(base, str(local.shared.store.path))

@@ -34,7 +34,7 @@ class Drills:
         if "step" in args:
             step = DrillStep(choice_in(args, "step", [each.value for each in DrillStep]))
             self._node.take([DrillAsked(DrillOrder(node, line_in(args, "token"), step, line_in(args, "boot")))])
-        return self._node.core.drill(node, now())
+        return self._node.core.drill_prospect(node, now())
 
     @verb("drill-result")
     async def _result(self, request: Request) -> Accepted:

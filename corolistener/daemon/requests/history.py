@@ -50,7 +50,7 @@ class Past:
         since = request.args.get("since")
         if since is not None and type(since) is not int:
             raise RequestRefused("bad-request", f"since: expected a revision, found {shown(since)}")
-        before, self._basis = self._basis, self._node.core.vm_sources(self._basis)
+        before, self._basis = self._basis, self._node.core.vm_change_key(self._basis)
         if before != self._basis:
             self._newest += 1
             names = vm_changes.changed(before, self._basis) if before is not None else None

@@ -95,7 +95,9 @@ class Newcomers:
         If `added` is True, only a node that `admit` has added can be removed. This protects nodes that an operator added.
         """
         if added and node not in self._added:
-            raise RequestRefused("kept", f"{self._node.core.roster().called(node)} was in the nodelist before, and stays there")
+            raise RequestRefused(
+                "kept", f"{self._node.core.nodes_and_votes().called(node)} was in the nodelist before, and stays there"
+            )
         await until(self._node.stepped, lambda: not self._in_ring(node), LEFT_S)
         async with self._turn:
             if (await detached(self._facts)).node(node) is not None:
@@ -117,10 +119,10 @@ class Newcomers:
         """
 
         def replaced() -> bool:
-            return self._node.core.files().own.id != seen
+            return self._node.core.config_file_states().own.id != seen
 
         while True:
-            seen = self._node.core.files().own.id
+            seen = self._node.core.config_file_states().own.id
             if (place := await self._place(newcomer)) is not None:
                 return place
             await until(self._node.stepped, replaced, None)
@@ -134,7 +136,7 @@ class Newcomers:
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
         if place is not None and self._in_ring(place):
-            name = self._node.core.roster().called(place)
+            name = self._node.core.nodes_and_votes().called(place)
             why = f"{name} has an address of this machine, and is running: give this machine an address of its own"
             raise RequestRefused("address-in-use", why)
         if why := misplaced(newcomer, facts, place):

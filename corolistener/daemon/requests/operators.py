@@ -139,22 +139,22 @@ class Operators:
     async def _vms(self, request: Request) -> Vms:
         """List the VMs: all, or those in `names`, those on `node`, those with names `after` this one, at most `most` (500).
         `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are empty unless `most` is 0."""
-        return self.node.core.vms(requests.selection_in(request.args), self.unmanaged())
+        return self.node.core.list_vms(requests.selection_in(request.args), self.unmanaged())
 
     @verb("plan", CLIENT, cached=True)
     async def _plan(self, request: Request) -> Forecast:
         """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
-        return self.node.core.plan(*requests.plan_in(request.args))
+        return self.node.core.forecast_placements(*requests.plan_in(request.args))
 
     @verb("balance-plan", CLIENT, cached=True)
     async def _balance_plan(self, request: Request) -> Balance:
         """Report the moves that `balance` would make, with at most `most` (100) migrations, or those that it has left."""
-        return self.node.core.balance(requests.whole_in(request.args, "most", MOVES_MOST, MOVES))
+        return self.node.core.preview_balance(requests.whole_in(request.args, "most", MOVES_MOST, MOVES))
 
     @verb("failover", CLIENT, cached=True)
     async def _failover(self, request: Request) -> Failover:
         """Report what would prevent a failover after the loss of each member, and of half of the members."""
-        return self.node.core.failover()
+        return self.node.core.failover_survey()
 
     @verb("layout", CLIENT, cached=True)
     async def _layout(self, request: Request) -> Layout:
@@ -181,7 +181,7 @@ class Operators:
         if self.guarded is not None:
             self.guarded.asked(name)
             sharing = self.guarded.sharing(disks)
-        incoming = self.node.core.incoming(name, uuid, requests.generation_in(request.args))
+        incoming = self.node.core.incoming_migration(name, uuid, requests.generation_in(request.args))
         operation = request.args.get("operation") if request.session.peer.uid == 0 else None
         if operation == "migrate" and incoming.row is not None and outside.mark_of(incoming.row.vm):
             return await self._starts.answer_return(request, incoming.row.vm.name, uuid, sharing)
@@ -275,9 +275,9 @@ class Operators:
 
         The policy of an unmanaged VM on this node is written directly to the hypervisor.
         """
-        nodelist = [entry.id for entry in self.node.core.files().nodes]
+        nodelist = [entry.id for entry in self.node.core.config_file_states().nodes]
         wanted = PolicyRequest(requests.name_in(request.args), requests.policy_in(request.args, nodelist))
-        if why := self.node.core.contradiction(wanted, requests.also_in(request.args)):
+        if why := self.node.core.policy_contradiction(wanted, requests.also_in(request.args)):
             raise RequestRefused("contradiction", why)
         if self.edit is not None and wanted.name in dict(self.unmanaged()):
             await self.edit(wanted.name, wanted.policy)
@@ -364,10 +364,10 @@ class Operators:
         """Report what going on without the lost majority `nodes` would do. With `confirmed`: true, do it: the caller vouches
         that these nodes are off and stay off. Refused if one shows a sign of life."""
         nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
-        if confirmed and not (early := self.node.core.recovery(nodes, (), now())).refusal:
+        if confirmed and not (early := self.node.core.preview_recovery(nodes, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
         alive = await signs_of_life(lambda: stale_config.answers(self.node), self._link_queries)
-        found = self.node.core.recovery(nodes, alive, now())
+        found = self.node.core.preview_recovery(nodes, alive, now())
         if found.refusal:
             raise RequestRefused("refused", found.refusal)
         asked = partial(RecoveryAsked, nodes=nodes, by=self._by(request), alive=alive, wall_s=int(time.time()))
@@ -399,7 +399,7 @@ class Operators:
     @verb("arm")
     async def _arm(self, request: Request) -> Armed:
         """Compare what runs with the ledger, and end `disarm`. With `dry_run`: true, only compare."""
-        found, dry = self.node.core.comparison(), yes_in(request.args, "dry_run", False)
+        found, dry = self.node.core.compare_instances_with_ledger(), yes_in(request.args, "dry_run", False)
         done: Followed = {"in_force": False, "late": []} if dry else await self._follow(request, calm=True, reason="")
         return {
             **done,
@@ -486,7 +486,7 @@ class Operators:
         return fields
 
     def _by(self, request: Request) -> str:
-        return f"{_name(request.session.peer.uid)} at {called(self.node.core.files().nodes, self.node.config.me)}"
+        return f"{_name(request.session.peer.uid)} at {called(self.node.core.config_file_states().nodes, self.node.config.me)}"
 
     async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""

@@ -37,7 +37,7 @@ class RosterRequests:
 
     async def _read_links(self) -> None:
         """Read all link addresses from corosync.conf, once per file version. The core stores only each node's first address."""
-        file = self._node.core.files().own.id
+        file = self._node.core.config_file_states().own.id
         if file != self._read_for:
             self._read_for = file
             with contextlib.suppress(CorolistenerError):
@@ -51,13 +51,13 @@ class RosterRequests:
         """Report the cluster's name, votes and flags."""
         await self._read_links()
         leaving = self._voting() or self._node.core.leaving
-        return _info(self._node.core.roster(), self._links, self._sessions.ports(), leaving)
+        return _info(self._node.core.nodes_and_votes(), self._links, self._sessions.ports(), leaving)
 
     @verb("nodes", CLIENT)
     async def _nodes(self, request: Request) -> Members:
         """List the nodes with their state and votes."""
         await self._read_links()
-        roster = self._node.core.roster()
+        roster = self._node.core.nodes_and_votes()
         rows = [_row(seat, roster, self._links) for seat in roster.seats.values()]
         if roster.device:
             rows.insert(0, _device(roster))  # a quorum device is listed first, as node 0

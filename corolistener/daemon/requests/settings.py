@@ -28,7 +28,7 @@ class SettingsRequests:
         text, base = request.args.get("text"), request.args.get("base")
         if not isinstance(text, str) or not isinstance(base, str | None):
             raise RequestRefused("bad-request", "settings-change: `text` and `base` must be strings")
-        current = self._node.core.shared_settings()[0]
+        current = self._node.core.shared_settings_reports()[0]
         if base not in (None, current.sha256):
             raise RequestRefused(
                 "conflict", f"version {current.version} of the shared settings has replaced the edited version"
@@ -37,7 +37,7 @@ class SettingsRequests:
         return self._state()
 
     def _state(self) -> SharedSettings:
-        current, reports = self._node.core.shared_settings()
+        current, reports = self._node.core.shared_settings_reports()
         nodes: list[SettingsUser] = []
         for node in self._node.status()["nodes"]:
             report = reports.get(NodeId(node["id"]))

@@ -44,9 +44,9 @@ class Starts:
     async def answer(
         self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...], returns: bool = False
     ) -> MayStart:
-        if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):
+        if request.session.peer.uid == 0 and (why := self.node.core.overcommit_refusal(name, uuid)):
             return {"may": False, "why": why}
-        if request.session.peer.uid == 0 and self.node.core.claimed(name, uuid):
+        if request.session.peer.uid == 0 and self.node.core.is_start_a_placement_request(name, uuid):
             claim = StartRequest(name, self.node.config.me)
             by = self._by(request)
             try:
@@ -59,7 +59,7 @@ class Starts:
             self.node.take([StartAsked(name, uuid)])
         if request.session.peer.uid == 0:
             await self._await_promotion(name, request.progress)
-        row = self.node.core.placements()[1].get(name)
+        row = self.node.core.version_and_placements()[1].get(name)
         replaces = row is not None and row.node == self.node.config.me and not row.vm.is_same(uuid)
         limit_s = ACTIVATION_S if activates or replaces or returns else MAY_S
         why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
@@ -80,7 +80,7 @@ class Starts:
 
     async def _await_promotion(self, name: VmName, progress: Progress) -> None:
         for _ in range(PROMOTION_ROUNDS):
-            if not self.node.core.promotes(name):
+            if not self.node.core.is_mirror_promotion_pending(name):
                 return
-            await until(self.node.stepped, lambda: not self.node.core.promotes(name), ACTIVATION_S)
+            await until(self.node.stepped, lambda: not self.node.core.is_mirror_promotion_pending(name), ACTIVATION_S)
             progress({"code": "waiting"})

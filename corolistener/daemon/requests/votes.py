@@ -45,7 +45,7 @@ class VoteRequests:
 
     def changeable(self) -> Roster:
         """Return the list of nodes and their votes. Raises RequestRefused if the votes must not be changed now."""
-        roster = self._node.core.roster()
+        roster = self._node.core.nodes_and_votes()
         vote_plans.check_changeable(roster)
         return roster
 
@@ -65,7 +65,7 @@ class VoteRequests:
         answer: Changed = {"version": self.changeable().config.version}
         for _ in vote_plans.steps(self.changeable(), wanted):
             answer = await self._edit(step, progress)
-        roster = self._node.core.roster()
+        roster = self._node.core.nodes_and_votes()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
 
     async def _edit(self, edit: Callable[[Roster, bytes], bytes | None], progress: Progress) -> Changed:
@@ -82,7 +82,7 @@ class VoteRequests:
             try:
                 return await self._change(PushText(edited), progress)
             except RequestRefused as refused:
-                overtaken = refused.code == "refused" and self._node.core.roster().config != roster.config
+                overtaken = refused.code == "refused" and self._node.core.nodes_and_votes().config != roster.config
                 if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
                     raise RequestRefused(refused.code, unlabelled(refused.why)) from None
             await asyncio.sleep(AGAIN_S)
@@ -95,7 +95,7 @@ class VoteRequests:
         roster, file = self.changeable(), self._node.config_file.versions
         cluster, text = await detached(file.load)
         if cluster.id != roster.config:
-            if await until(self._node.stepped, lambda: self._node.core.roster().config != roster.config, STORED_S):
+            if await until(self._node.stepped, lambda: self._node.core.nodes_and_votes().config != roster.config, STORED_S):
                 return await self._in_force()  # the daemon was storing the next version
             raise RequestRefused(
                 "refused", f"{file.path} differs from the cluster's current version: see `corolistener config diff`"
@@ -134,7 +134,7 @@ class VoteRequests:
         """Distribute this node's corosync.conf, which must have a higher config_version."""
         file = self._node.config_file.versions
         cluster, text = await detached(file.load)
-        if cluster.id.version <= (version := self._node.core.files().in_force.version):
+        if cluster.id.version <= (version := self._node.core.config_file_states().in_force.version):
             why = f"{file.path} has config_version {cluster.id.version}, and {version} is in force"
             raise RequestRefused("not-newer", f"{why}: edit it, and write config_version: {version + 1}")
         try:
@@ -146,7 +146,7 @@ class VoteRequests:
     async def _kill(self, request: Request) -> None:
         """Terminate corosync on `node`. Optional: `reason`, and `forced`: proceed even if quorum would be lost."""
         node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
-        roster = self._node.core.roster()
+        roster = self._node.core.nodes_and_votes()
         vote_plans.check_kill(roster, node, yes_in(request.args, "forced", False))
         ring = self._node.core.ring
         await _corosync(partial(membership.kill, node, reason))

@@ -112,7 +112,7 @@ class CountdownChecker(VmRule):
     def _late_lock(self, daemon: Daemon) -> str | None:
         locks = self.vm_world.volumes.locks
         held = frozenset(name for name, (node, _) in locks.held.items() if locks.until(name) and node not in self.outlived)
-        for vm in daemon.pump.core.vms(Selection(names=held))["vms"] if held else ():
+        for vm in daemon.pump.core.list_vms(Selection(names=held))["vms"] if held else ():
             name = VmName(vm["name"])
             left_ms = locks.until(name) - self.world.heap.now
             shown = re.search(rf" n{locks.held[name][0]}'s lock, [a-z ]+ (\d+) s more", vm["advice"])

@@ -94,7 +94,7 @@ class DiagnosisChecker(Rule):
         daemon = self.world.daemons[node]
         core = daemon.pump.core
         answers = cast(Answers, core.status(Instant(daemon.now())))
-        answers["vms"] = counts(core.vms(Selection(most=0)))
+        answers["vms"] = counts(core.list_vms(Selection(most=0)))
         return [each for each in problems(answers) if each["level"] != "note"]
 
 

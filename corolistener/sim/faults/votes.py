@@ -42,7 +42,7 @@ def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
     daemon = world.daemons.get(asked)
     if daemon is None or not daemon.responsive:
         return False
-    roster, (cluster, text) = daemon.pump.core.roster(), daemon.machine.disk.load()
+    roster, (cluster, text) = daemon.pump.core.nodes_and_votes(), daemon.machine.disk.load()
     if not roster.in_step or cluster.id != roster.config:
         return False
     before = roster.votes.get(node, 1)

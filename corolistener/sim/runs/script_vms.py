@@ -248,7 +248,7 @@ class VmVerbs:
         world.observe(node, StartAsked(VmName(vm)))
         world.pass_time(LATE_MS)
         core = world.daemons[node].pump.core
-        if why := core.overcommits(VmName(vm)) or core.reason_not_to_start(VmName(vm), Instant(world.clock(node))):
+        if why := core.overcommit_refusal(VmName(vm)) or core.reason_not_to_start(VmName(vm), Instant(world.clock(node))):
             self.extra.append(f"{name}: {vm} does not start here: {why}")
         else:
             self.vm_world.start(VmName(vm), node)

@@ -15,7 +15,7 @@ class Checks:
 
     def follow(self) -> None:
         """Begin the checks that the core requires since its last step."""
-        before, self._runs = self._runs, self._daemon.pump.core.to_check()
+        before, self._runs = self._runs, self._daemon.pump.core.duties_to_check()
         for duty, run in sorted(self._runs.items() - before.items()):
             self._later(FIRST_MS, duty, run, None)
 

@@ -45,7 +45,7 @@ def _starts(world: Nodes, at: NodeId) -> None:
 def _claim(world: Nodes, node: NodeId, row: Placed) -> None:
     """Do what the daemon does when libvirt's hook asks whether a VM may start."""
     daemon = world.daemons.get(node)
-    if daemon is not None and daemon.pump.core.claimed(row.vm.name, row.vm.uuid):
+    if daemon is not None and daemon.pump.core.is_start_a_placement_request(row.vm.name, row.vm.uuid):
         world.requests += 1
         daemon.take(RequestMade(world.requests, StartRequest(row.vm.name, node), "manager"))
 

@@ -73,7 +73,7 @@ class SharedSettings:
             first = self.installed.setdefault(config.version, config)
             assert first == config or self.world.named, f"version {config.version} of the settings has two texts"
             files.installed = config
-            daemon.config = self.configured(replace(daemon.config, cluster=daemon.pump.core.files().own))
+            daemon.config = self.configured(replace(daemon.config, cluster=daemon.pump.core.config_file_states().own))
             daemon.pump.post(Configured(daemon.config))
         finish(Outcome(Result.DONE))
 

@@ -29,7 +29,7 @@ def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _
         instance = at.hypervisor.instances.get(name)
         may_begin = instance is not None and (instance.can_migrate or instance.stuck)
         if instance is not None and may_begin and at.hypervisor.answers and not at.hypervisor.jobs.get(name):
-            incoming = daemon.pump.core.incoming(name, instance.vm.uuid, instance.generation)
+            incoming = daemon.pump.core.incoming_migration(name, instance.vm.uuid, instance.generation)
             if incoming.is_user_migration():
                 migration = UserMigration(vm_world, incoming, node, to, answer)
                 migration.proceed()

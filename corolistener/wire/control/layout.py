@@ -24,9 +24,9 @@ CODEC = Codec(Layout, msgspec.msgpack, VM_NAMES)
 def layout_frame(core: "Questions") -> answers.Layout:
     """Return the answer to `layout`. Raises RequestRefused without quorum or an open ledger, or for too many VMs."""
     too_large = RequestRefused("refused", f"losses are planned for at most {VMS_MOST} VMs with at most 1 MiB of data")
-    if len(core.placements()[1]) > VMS_MOST:
+    if len(core.version_and_placements()[1]) > VMS_MOST:
         raise too_large
-    layout, bearable, tolerate = core.layout()
+    layout, bearable, tolerate = core.layout_snapshot()
     data = packed(layout)
     local = core.local_networks()
     if len(data) + len(json.dumps(local)) > DATA_MOST:

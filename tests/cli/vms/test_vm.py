@@ -148,7 +148,7 @@ def test_more_vms_than_one_answer_holds_are_all_listed(typed: Type, daemon: Told
     teller.play(["nodes 1", WATCHED, "boot", "settle", "vm create a b c on n1", "settle"])
 
     async def two_at_once(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
-        return teller.w.daemons[NodeId(1)].pump.core.vms(selection_in({**args, "most": 2}))
+        return teller.w.daemons[NodeId(1)].pump.core.list_vms(selection_in({**args, "most": 2}))
 
     daemon.answer = two_at_once
     told = json.loads(typed("vm", "list", "--json").out)

@@ -99,7 +99,7 @@ def test_a_broken_node_lets_go_of_everything_and_decides_nothing_more() -> None:
     core = acting(ROW)
     core.state.config = replace(core.state.config, cloud=CloudAddress("192.0.2.10", 32, "vmbr0"))
     core.state.instances.vms[ROW.vm.name] = Instance(ROW.vm)
-    kinds = [type(each) for each in core.surrender()]
+    kinds = [type(each) for each in core.enter_broken_mode()]
     assert kinds == [DropAddress, ReleaseLock, ReleaseLock, KillService, SuspendVm]
     assert core.next_deadline() is None
     assert core.step(SendingLost(), NOW) == []

@@ -32,7 +32,7 @@ def cluster(nodes, *faults):
 def seen(teller):
     daemon = teller.w.daemons[1]
     core = daemon.pump.core
-    answers = core.status(daemon.now()) | {"vms": counts(core.vms(Selection(most=0))), "failover": core.failover()}
+    answers = core.status(daemon.now()) | {"vms": counts(core.list_vms(Selection(most=0))), "failover": core.failover_survey()}
     return answers | {"problems": problems(answers)}
 
 
@@ -59,7 +59,7 @@ def test_a_held_node_is_an_error_and_no_advice_would_harm(story, errors):
     assert "repair the daemon, do not reboot" in text
     assert "`corolistener fence n2`" in text
     assert "in at most" not in text
-    (vm,) = teller.w.daemons[1].pump.core.vms(Selection())["vms"]
+    (vm,) = teller.w.daemons[1].pump.core.list_vms(Selection())["vms"]
     assert (vm["state"], vm["owed"], level_of_vm(vm)) == ("held", False, "error")
 
 

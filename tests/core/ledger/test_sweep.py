@@ -24,7 +24,7 @@ def lose(teller, *nodes):
 
 
 def gaps(teller):
-    return teller.w.daemons[3].pump.core.plan(frozenset([2]), False)["gaps"]
+    return teller.w.daemons[3].pump.core.forecast_placements(frozenset([2]), False)["gaps"]
 
 
 def restart(teller, node):

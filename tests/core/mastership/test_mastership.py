@@ -30,9 +30,9 @@ def test_the_result_of_an_election_is_stable() -> None:
         NodeEntry(THIRD, priority=30),
     )
     step = s.group.epoch.step
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert (s.elected.master, s.group.epoch.step) == (THIRD, step + 1)
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert (s.elected.master, s.group.epoch.step) == (THIRD, step + 1)
 
 
@@ -40,7 +40,7 @@ def test_verdicts_on_their_way_are_void_when_the_master_changes() -> None:
     s = acting().state
     s.role.verdicts.add(OTHER)
     s.in_force.nodes = (NodeEntry(ME, priority=10), NodeEntry(OTHER, priority=50))
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert s.elected.master == OTHER
     assert not s.role.verdicts
 
@@ -70,13 +70,13 @@ def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -
     s = acting().state
     s.elected.starting, s.elected.master, s.role.acting = True, None, False
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert (s.elected.master, s.elected.first) == (ME, ME)
     s.elected.starting, s.elected.master = False, None
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert (s.elected.master, s.elected.first) == (ME, ME)
     s.in_force.nodes = (NodeEntry(ME, priority=10), NodeEntry(OTHER, priority=50))
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert (s.elected.master, s.elected.first) == (OTHER, 0)
 
 
@@ -86,8 +86,8 @@ def test_a_start_goes_on_while_no_master_can_act() -> None:
     s.elected.starting, s.elected.master, s.role.acting, s.standing.epoch = True, None, False, s.group.epoch
     s.quorum.votes, s.quorum.needed = {ME: 1, OTHER: 1, THIRD: 1}, 3
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert s.elected.starting
     s.quorum.needed = 2
-    reactions.take(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.choose(s), NOW)
     assert not s.elected.starting

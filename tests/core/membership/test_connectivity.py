@@ -59,7 +59,7 @@ class Node:
 
     def __init__(self, me: int) -> None:
         nodes = tuple(NodeEntry(NodeId(each), priority=100 - each) for each in (1, 2, 3))
-        self.s = State.of(Config(NodeId(me), "boot", "run", Cluster(ConfigId(1), "x", nodes)))
+        self.s = State.from_config(Config(NodeId(me), "boot", "run", Cluster(ConfigId(1), "x", nodes)))
         self.s.mode = Mode.RUNNING
         self.s.quorum.wholes = (Whole(tuple((each.id, 1) for each in nodes)),)
         self.logged = []

@@ -37,12 +37,12 @@ def test_a_core_that_breaks_answers_after_it_has_released_everything() -> None:
     core = acting()
     core.state.group.joined = True
     ledger_requests.asked(core.state, AlarmAsked(1, False, "smoke", "now"), NOW)
-    assert core.surrender()[-1] == Answer(1, True, "ok", (("pending", "True"),))
+    assert core.enter_broken_mode()[-1] == Answer(1, True, "ok", (("pending", "True"),))
 
 
 def test_a_core_that_breaks_answers_orders_and_changes_and_refuses_new_requests() -> None:
     core = acting()
     core.state.requests.asked.until[1] = core.state.changes.requests.until[2] = NOW
-    actions = [*core.surrender(), *core.step(AlarmAsked(3, False, "smoke", "now"), NOW)]
+    actions = [*core.enter_broken_mode(), *core.step(AlarmAsked(3, False, "smoke", "now"), NOW)]
     answers = [(each.request, each.code) for each in actions if isinstance(each, Answer)]
     assert answers == [(1, "broken"), (2, "broken"), (3, "refused")]

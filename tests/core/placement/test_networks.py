@@ -30,7 +30,7 @@ def report(teller: Teller, *networks: Network) -> None:
 
 
 def plan(teller: Teller, lost: int = 1) -> dict:
-    return core(teller).plan(frozenset([lost]), False)
+    return core(teller).forecast_placements(frozenset([lost]), False)
 
 
 def test_each_node_has_its_own_devices_behind_the_name() -> None:

@@ -51,11 +51,11 @@ def core(teller: Teller, node: int):
 )
 def test_a_failover_is_promised_exactly_if_it_happens(nodes, fencing, before, lose, gaps) -> None:
     teller, survivor = cluster(nodes, fencing, *before), max(lose) + 1
-    assert [each["why"] for each in core(teller, survivor).plan(frozenset(lose), False)["gaps"]] == gaps
-    surveyed = next(each for each in core(teller, survivor).failover()["losses"] if each["lose"] in (lose, [1]))
+    assert [each["why"] for each in core(teller, survivor).forecast_placements(frozenset(lose), False)["gaps"]] == gaps
+    surveyed = next(each for each in core(teller, survivor).failover_survey()["losses"] if each["lose"] in (lose, [1]))
     assert len(lose) > 1 or [each["why"] for each in surveyed["gaps"]] == gaps
     teller.play([f"kill {' '.join(f'n{node}' for node in lose)}", "advance 60s"])
-    (vm,) = core(teller, survivor).vms(Selection())["vms"]
+    (vm,) = core(teller, survivor).list_vms(Selection())["vms"]
     assert (vm["state"] == "running") == (not gaps)
 
 
@@ -74,8 +74,10 @@ def test_the_service_is_promised_exactly_if_a_survivor_can_run_it(nodes, faults,
     teller.play([f"nodes {nodes}", "boot", "settle", *(f"fault {each}" for each in faults), "advance 15s"])
     asked = core(teller, 3)
     master = asked.state.elected.master
-    assert [each["why"] for each in asked.plan(frozenset([master]), False)["gaps"]] == ["no-master"] * (not serves)
-    assert asked.layout()[1].losses == serves
+    assert [each["why"] for each in asked.forecast_placements(frozenset([master]), False)["gaps"]] == ["no-master"] * (
+        not serves
+    )
+    assert asked.layout_snapshot()[1].losses == serves
     teller.play([f"kill n{master}", "advance 40s"])
     assert any(each.service and each.locks for each in teller.w.machines.values()) == serves
 
@@ -83,30 +85,33 @@ def test_the_service_is_promised_exactly_if_a_survivor_can_run_it(nodes, faults,
 @pytest.mark.parametrize(("commits", "fault"), [(0, "server-broken"), (1, "server-cut")])
 def test_standbys_that_do_not_follow_the_primary_are_a_gap(commits, fault) -> None:
     teller = cluster(f"3 database postgresql commits={commits} replication=on,on,on", AGENTS, "advance 6s")
-    assert core(teller, 1).layout()[1].losses == 1
+    assert core(teller, 1).layout_snapshot()[1].losses == 1
     teller.play([f"fault {fault} n2", f"fault {fault} n3", "advance 10s"])
-    assert core(teller, 1).plan(frozenset([1]), False)["gaps"] == [{"why": "not-streaming", "nodes": [2, 3]}]
-    assert core(teller, 3).layout()[1].losses == 0
+    assert core(teller, 1).forecast_placements(frozenset([1]), False)["gaps"] == [{"why": "not-streaming", "nodes": [2, 3]}]
+    assert core(teller, 3).layout_snapshot()[1].losses == 0
     teller.play(["kill n1", "advance 40s"])
     assert not any(each.service for each in teller.w.machines.values())
 
 
 def test_a_database_that_the_ledger_has_not_recorded_needs_a_replica_too() -> None:
     asked = core(cluster("3 database postgresql replication=on,off,off", AGENTS), 1)
-    assert [asked.plan(frozenset([node]), False)["gaps"] for node in (1, 2)] == [[{"why": "no-replica", "nodes": []}], []]
+    assert [asked.forecast_placements(frozenset([node]), False)["gaps"] for node in (1, 2)] == [
+        [{"why": "no-replica", "nodes": []}],
+        [],
+    ]
 
 
 def test_locks_that_last_until_a_boot_are_a_gap() -> None:
     teller = cluster("3", f"{DOG} locks=never")
-    assert core(teller, 2).plan(frozenset([1]), False)["gaps"] == [{"why": "image-locks", "nodes": []}]
-    assert core(teller, 2).layout()[1].lost == (1,)
+    assert core(teller, 2).forecast_placements(frozenset([1]), False)["gaps"] == [{"why": "image-locks", "nodes": []}]
+    assert core(teller, 2).layout_snapshot()[1].lost == (1,)
     teller.play(["kill n1", "advance 60s"])
     assert not teller.w.vm_world.executions.now["a"]
 
 
 def test_without_a_quorum_a_vm_that_has_no_instance_is_down() -> None:
     teller = cluster("3", NOTHING, "kill n1 n2 n3", "boot n1", "advance 60s")
-    told = core(teller, 1).vms(Selection(most=0))
+    told = core(teller, 1).list_vms(Selection(most=0))
     assert (told["states"], told["owed"]) == ({"down": 1}, {"no-quorum": 1})
 
 
@@ -121,15 +126,18 @@ def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover(
     examine(teller, 2, "bridge vmbr1")
     examine(teller, 3)
     asked, unknown = core(teller, 1), [{"why": "not-known-yet", "nodes": [3]}]
-    assert asked.plan(frozenset([1]), False)["gaps"] == unknown
+    assert asked.forecast_placements(frozenset([1]), False)["gaps"] == unknown
     found = tolerance.judged(layout_frame(asked), 1)
     assert (found["possible"], found["gaps"]) == (False, unknown)
     assert list(tolerance.lines(found, {}))[-1].startswith("not known yet: ")
     examine(teller, 3, "bridge vmbr1")
-    assert (asked.plan(frozenset([1]), False)["gaps"], asked.layout()[1].losses) == ([], 1)
+    assert (asked.forecast_placements(frozenset([1]), False)["gaps"], asked.layout_snapshot()[1].losses) == ([], 1)
     examine(teller, 3)
     teller.play(["kill n1", "advance 30s"])
-    assert {(vm["node"], vm["state"]) for vm in core(teller, 2).vms(Selection())["vms"]} == {(2, "running"), (3, "running")}
+    assert {(vm["node"], vm["state"]) for vm in core(teller, 2).list_vms(Selection())["vms"]} == {
+        (2, "running"),
+        (3, "running"),
+    }
 
 
 def test_the_plan_names_what_a_vm_loses() -> None:
@@ -137,8 +145,8 @@ def test_the_plan_names_what_a_vm_loses() -> None:
     later = needs.stored((), loses=Losses(media=frozenset({"/var/lib/seed.iso"}), consoles=frozenset({"192.0.2.7"})))
     teller.w.vm_world.create(replace(read_vm("b", ()), later=later), NodeId(1))
     teller.play(["settle"])
-    planned = core(teller, 1).plan(frozenset([1]), False)
-    assert list(vm_text.plan(planned, {1: "n1", 2: "n2"}, "if n1 were lost"))[3:] == [
+    planned = core(teller, 1).forecast_placements(frozenset([1]), False)
+    assert list(vm_text.forecast_placements(planned, {1: "n1", 2: "n2"}, "if n1 were lost"))[3:] == [
         "b: its console would listen on another address, unless n2 has 192.0.2.7 too",
         "b: its drive would be empty, unless n2 has /var/lib/seed.iso too",
         "if n1 were lost, 2 of 2 VMs would go to other nodes",
@@ -148,8 +156,8 @@ def test_the_plan_names_what_a_vm_loses() -> None:
 def test_the_devices_vote_must_be_on_the_survivor() -> None:
     asked = core(cluster("2 device=1", DOG), 1)
     asked.state.quorum.unserved = (NodeId(2),)
-    assert asked.plan(frozenset([1]), False)["gaps"] == [{"why": "no-device", "nodes": [2]}]
-    assert asked.plan(frozenset([2]), False)["gaps"] == []
+    assert asked.forecast_placements(frozenset([1]), False)["gaps"] == [{"why": "no-device", "nodes": [2]}]
+    assert asked.forecast_placements(frozenset([2]), False)["gaps"] == []
 
 
 @pytest.mark.parametrize(

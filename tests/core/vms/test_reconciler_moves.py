@@ -284,23 +284,23 @@ def test_a_users_migration_does_not_pass_as_the_clusters(row, source_says, is_us
     """It would run at its arrival, without the consent and the latch of its source."""
     side = Side(TARGET, row=row)
     side.hears(report(RUNNING, **source_says))
-    assert side.core.incoming("a", A.uuid, GENERATION).is_user_migration() is is_users
+    assert side.core.incoming_migration("a", A.uuid, GENERATION).is_user_migration() is is_users
 
 
 @pytest.mark.parametrize(
     ("name", "generation", "words"), [("b", GENERATION, "--dname"), ("a", 0, "lacks the cluster's metadata")]
 )
 def test_an_instance_that_the_cluster_would_destroy_is_refused(name, generation, words):
-    assert words in Side(TARGET).core.incoming(name, A.uuid, generation).why_refused()
+    assert words in Side(TARGET).core.incoming_migration(name, A.uuid, generation).why_refused()
 
 
 def test_a_namesake_does_not_use_the_move():
-    assert not Side(TARGET, row=BY_USER).core.incoming("a", "another", GENERATION).is_followed_user_move()
+    assert not Side(TARGET, row=BY_USER).core.incoming_migration("a", "another", GENERATION).is_followed_user_move()
 
 
 @pytest.mark.parametrize(("me", "row"), [(1, BY_USER), (TARGET, MOVING)], ids=["third-node", "our-move"])
 def test_only_the_target_of_a_users_move_follows_it(me, row):
-    assert not Side(me, row=row).core.incoming("a", A.uuid, GENERATION).is_followed_user_move()
+    assert not Side(me, row=row).core.incoming_migration("a", A.uuid, GENERATION).is_followed_user_move()
 
 
 @pytest.mark.parametrize(
@@ -318,7 +318,7 @@ def test_only_the_target_of_a_users_move_follows_it(me, row):
 def test_a_users_migration_waits_for_the_end_of_the_last_move(row, found, waits):
     side = Side(TARGET, *found, row=row)
     side.hears(report(RUNNING, job=JOB))
-    assert bool(side.core.incoming("a", A.uuid, GENERATION).why_must_wait()) is waits
+    assert bool(side.core.incoming_migration("a", A.uuid, GENERATION).why_must_wait()) is waits
 
 
 def test_an_operation_in_flight_opens_the_hook_only_if_it_is_our_start():

@@ -26,7 +26,7 @@ class HalfWay:
         self.uuid = self.state.replica.ledger.placements["a"].vm.uuid
 
     def incoming(self, generation=1):
-        return self.daemon.pump.core.incoming("a", self.uuid, generation)
+        return self.daemon.pump.core.incoming_migration("a", self.uuid, generation)
 
     def refusal(self, generation=1):
         followed = self.incoming(generation).is_followed_user_move()

@@ -57,13 +57,13 @@ class Target:
             creation_event=lambda: CREATED,
         )
         self.core = SimpleNamespace(
-            incoming=lambda *_: self.incoming,
+            incoming_migration=lambda *_: self.incoming,
             reason_not_to_start=self.reason_not_to_start,
-            overcommits=lambda *_: "",
-            claimed=lambda *_: False,
-            promotes=lambda _: False,
-            placements=lambda: (0, {}),
-            files=lambda: SimpleNamespace(nodes=()),
+            overcommit_refusal=lambda *_: "",
+            is_start_a_placement_request=lambda *_: False,
+            is_mirror_promotion_pending=lambda _: False,
+            version_and_placements=lambda: (0, {}),
+            config_file_states=lambda: SimpleNamespace(nodes=()),
         )
         self.operators = Operators(self, None)
 

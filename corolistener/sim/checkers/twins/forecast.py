@@ -86,14 +86,14 @@ def _losses(core: Core, dice: Random) -> Iterator[frozenset[NodeId]]:
 
 def _promised(core: Core, lost: frozenset[NodeId]) -> Promised | None:
     """Return what the three answers promise together; None if none of them says that the loss is tolerated."""
-    rows, promised = core.placements()[1], None
-    layout, bearable, _ = core.layout()
+    rows, promised = core.version_and_placements()[1], None
+    layout, bearable, _ = core.layout_snapshot()
     pinned, count = layout.pinned(), len(lost)
     fits = losses.survived(layout, pinned, count, WORK) == count or losses.search(layout, pinned, count, WORK).fits
     if fits and count <= bearable.losses:  # the verdicts of `status` and of `plan --any` (text/tolerance)
         covered = (name for name, row in rows.items() if row.on and row.node in lost and name not in pinned)
         promised = Promised.fromkeys(image_of(rows[name].vm) for name in covered)
-    plan = core.plan(lost, drained=False)
+    plan = core.forecast_placements(lost, drained=False)
     if plan["quorate"] and not (plan["gaps"] or plan["owed"] or plan["frozen"]):
         planned = {image_of(rows[VmName(each["vm"])].vm): NodeId(each["to"]) for each in plan["placements"]}
         promised = (promised or {}) | planned

@@ -30,7 +30,7 @@ class PassChecker(Rule):
         every = self.world.options.repeats
         for node, s in able.items() if every else ():
             before, self.seen[node] = self.seen.get(node), self.world.daemons[node].pump.steps
-            if before == self.seen[node] or _follows_a_write(s) or not pass_gate.at_rest(s, s.pace.last_step):
+            if before == self.seen[node] or _follows_a_write(s) or not pass_gate.may_skip_pass(s, s.pace.last_step):
                 continue
             self.skipped += 1
             if self.skipped % every == 0 and (work := _work(s)):
