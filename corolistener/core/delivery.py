@@ -133,7 +133,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
         case Refused():
             vm_requests.answered(s, message)
             if sender == s.elected.master:
-                change_requests.refused(s, message)
+                change_requests.on_request_refused(s, message)
         case Offer() | Withdrawn() | Verdict():
             if isinstance(message, Withdrawn):
                 s.group.withdrawn(message.config)
@@ -245,19 +245,19 @@ def _on_configuration_message(s: State, sender: NodeId, message: OfConfiguration
     """Handle messages that change corosync.conf or the shared settings, or report which version a node has."""
     match message:
         case Proposed():
-            change_requests.proposed(s, sender, message)
+            change_requests.on_change_proposed(s, sender, message)
         case ConfigRequest():
-            s.local_file.wanted(message, s.out)
+            s.local_file.on_file_requested(message, s.out)
         case ConfigContent():
-            s.local_file.text(message, sender, s.out)
+            s.local_file.on_content_delivered(message, sender, s.out)
         case Stored():
-            change_requests.stored(s, sender, message)
+            change_requests.on_file_stored(s, sender, message)
         case Unstored():
-            change_requests.unstored(s, sender, message)
+            change_requests.on_file_not_stored(s, sender, message)
         case Committed():
-            coordinator.committed(s, sender, message, now)
+            coordinator.on_file_committed(s, sender, message, now)
         case SettingsOffer() | SettingsVote() | SettingsReport():
-            shared_settings.delivered(s, sender, message, now)
+            shared_settings.on_settings_message(s, sender, message, now)
         case _:
             assert_never(message)
 
@@ -266,9 +266,9 @@ def _on_master_message(s: State, message: Offer | Withdrawn | Verdict, now: Inst
     """Handle messages that only the master may send. The caller has checked that the sender is still the master."""
     match message:
         case Offer():
-            change_requests.offered(s, message)
+            change_requests.on_file_offered(s, message)
         case Withdrawn():
-            coordinator.withdrawn(s, message, now)
+            coordinator.on_offer_withdrawn(s, message, now)
         case Verdict():
             reactions.dispatch_facts(s, view_changes.verdict_delivered(s, message), now)
         case _:

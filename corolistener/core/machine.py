@@ -275,7 +275,7 @@ class Core(Questions):
             case CorosyncLost():
                 reactions.dispatch_facts(s, view_changes.corosync_lost(s, now), now)
             case CorosyncReloaded():
-                reloads.reloaded(s, now)
+                reloads.on_corosync_reloaded(s, now)
             case _:
                 assert_never(event)
 
@@ -290,9 +290,9 @@ class Core(Questions):
             case LeaveAsked():
                 departure.on_leave_asked(s, event, now)
             case ChangeAsked():
-                change_requests.asked(s, event, now)
+                change_requests.on_change_requested(s, event, now)
             case SettingsAsked():
-                shared_settings.asked(s, event, now)
+                shared_settings.on_change_requested(s, event, now)
             case DrillAsked():
                 drill_orders.asked(s, event)
             case DrillPrepared():
@@ -322,7 +322,7 @@ class Core(Questions):
                 ability.self_checked(s, event)
             case CorosyncConfigVersion():
                 s.recount.started(event)
-                s.local_file.loaded(
+                s.local_file.record_running_version(
                     0 if cluster_identity.foreign(s) else event.version
                 )  # another cluster's version means nothing
             case WatchdogArmed(timeout_ms, fresh, isolated):
@@ -361,7 +361,7 @@ class Core(Questions):
         s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity
         s.out.hello = s.out.hello or announced != admission.announced(s) or old.relied_on != config.relied_on
         s.out.hello = s.out.hello or (old.vms.fences, old.vms.agents_by_name) != (config.vms.fences, config.vms.agents_by_name)
-        coordinator.configured(s, config.cluster)
+        coordinator.on_file_changed_externally(s, config.cluster)
 
     def enter_broken_mode(self) -> list[Action]:
         """After an invariant violation, stop making decisions and return the actions that release everything.

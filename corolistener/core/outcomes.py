@@ -28,7 +28,7 @@ def _on_definitions_finished(s: State, ticket: Ticket, outcome: Outcome, now: In
 
 
 def _on_local_file_finished(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    return s.local_file.finished(ticket, outcome, now, s.config.timing, s.out)
+    return s.local_file.on_action_finished(ticket, outcome, now, s.config.timing, s.out)
 
 
 OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
@@ -39,10 +39,10 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DEFINITIONS: _on_definitions_finished,
     Owner.AGENTS: agents.fenced,
     Owner.VM_WITNESS: vm_witness.finished,
-    Owner.TRANSACTION: coordinator.finished,
+    Owner.TRANSACTION: coordinator.on_action_finished,
     Owner.LOCAL_FILE: _on_local_file_finished,
-    Owner.RELOADS: reloads.finished,
-    Owner.SETTINGS: shared_settings.finished,
+    Owner.RELOADS: reloads.on_mend_finished,
+    Owner.SETTINGS: shared_settings.on_action_finished,
     Owner.INSTANCES: operations.on_operation_finished,
     Owner.TRANSFERS: watch.on_steer_finished,
     Owner.LATCHES: latches.on_latch_finished,

@@ -205,7 +205,7 @@ class Questions:
         """Return the version of the shared settings in force, and the reports of this node and of the other members."""
         s = self.state
         reports = {node: each for node, each in s.shared.reports.items() if node in s.group.present}
-        return shared_settings.current(s), reports | {s.me: SettingsReport(s.config.shared, s.shared.why)}
+        return shared_settings.current_version(s), reports | {s.me: SettingsReport(s.config.shared, s.shared.why)}
 
     def nodes_in_start_grace(self) -> tuple[NodeId, ...]:
         """Return the nodes whose fencing is postponed because they may still be booting."""

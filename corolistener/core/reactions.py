@@ -47,13 +47,13 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     CorosyncGone: (
         vm_requests.corosync_gone,
         replication.on_corosync_gone,
-        coordinator.corosync_gone,
+        coordinator.on_corosync_gone,
         mastership.corosync_gone,
     ),
     MessagesLost: (
         replication.on_messages_lost,
-        coordinator.messages_lost,
-        shared_settings.messages_lost,
+        coordinator.on_messages_lost,
+        shared_settings.on_messages_lost,
         reconciler.on_messages_lost,
         activation.on_messages_lost,
         knowledge.messages_lost,
@@ -61,9 +61,9 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         xapi.report_again,
     ),
     VotesChanged: (replication.on_votes_changed,),
-    QuorumLost: (change_requests.quorum_lost, coordinator.quorum_lost, shared_settings.quorum_lost),
+    QuorumLost: (change_requests.on_quorum_lost, coordinator.on_quorum_lost, shared_settings.on_quorum_lost),
     LeaseExpired: (reconciler.on_lease_expired, proofs.lease_expired, possible_holders.lease_expired, beats.lease_expired),
-    NodesLost: (proofs.nodes_lost, possible_holders.nodes_lost, coordinator.nodes_lost, calm.on_nodes_lost),
+    NodesLost: (proofs.nodes_lost, possible_holders.nodes_lost, coordinator.on_nodes_lost, calm.on_nodes_lost),
     RestartAnnounced: (proofs.restart_announced,),
     NodeLeft: (proofs.farewell, possible_holders.released),
     ServiceReleased: (possible_holders.released,),
@@ -78,7 +78,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         activation.on_view_formed,
         knowledge.view_formed,
         possible_holders.view_formed,
-        coordinator.view_formed,
+        coordinator.on_view_formed,
         witnesses.on_view_formed,
         eviction.view_formed,
         mastership.view_formed,
@@ -89,7 +89,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     ),
     PrimaryViewJoined: (possible_holders.primary_view_joined,),
     HelloDue: (hello.send_hello,),
-    MasterChanged: (change_requests.master_changed, vm_requests.master_changed),
+    MasterChanged: (change_requests.on_master_changed, vm_requests.master_changed),
 }
 
 

@@ -120,7 +120,7 @@ def _maintain_view_and_lease(s: State, now: Instant) -> Deadlines:
         return ()
     if s.role.farewell_at is None:
         reactions.dispatch_facts(s, view_changes.keep_up(s, now), now)
-        coordinator.report(s)
+        coordinator.report_local_file(s)
         view_changes.declare_absent(s, now)
     return *view_changes.deadline(s, now), *uplink.proceed(s, now)
 
@@ -158,8 +158,8 @@ def _reconcile_mastership(s: State, now: Instant) -> Deadlines:
 def _advance_config_changes(s: State, now: Instant) -> Deadlines:
     """Advance changes of corosync.conf and of the shared settings. This step follows mastership, because the master must take
     its duties first."""
-    coordinator.transaction(s, now)
-    return *coordinator.deadline(s), *shared_settings.proceed(s, now)
+    coordinator.advance_transaction(s, now)
+    return *coordinator.next_deadlines(s), *shared_settings.advance_changes(s, now)
 
 
 def _answer_requests(s: State, now: Instant) -> Deadlines:
@@ -269,7 +269,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
         rows = resignation.next_sync_change(s) or deciding.next_rows(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
-        rows = rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
+        rows = rows or xapi_rows.next_rows(s) or shared_settings.rows_for_accepted_offer(s) or drill_orders.next_rows(s, now)
         return rows or upkeeping.next_rows(s)
 
     relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.kept, s))

@@ -77,6 +77,6 @@ def test_only_a_manual_reload_delays_fencing_and_compares_files(manual: bool) ->
     s = State.from_config(Config(ME, "boot", "run", Cluster(KNOWN, "x", tuple(NodeEntry(NodeId(each)) for each in (1, 2, 3)))))
     s.group.pending[NodeId(2)] = Instant(0)
     s.transaction.stage = Stage.IDLE if manual else Stage.RELOADING
-    reloads.reloaded(s, Instant(7))
+    reloads.on_corosync_reloaded(s, Instant(7))
     assert s.fencing.spared_until == ({2: 7 + reloads.SPARED_MS} if manual else {})
     assert [type(each) for each in s.out.take()] == [MendConfig] * manual

@@ -106,7 +106,7 @@ def test_a_step_that_raises_shows_the_bug_and_ends_the_replay(
         if next(calls, 1) is not None:
             raise ZeroDivisionError("a bug")
 
-    monkeypatch.setattr("corolistener.core.configuration.coordinator.transaction", breaks)
+    monkeypatch.setattr("corolistener.core.configuration.coordinator.advance_transaction", breaks)
     replayed = list(journal.replay(segment))
     assert len(replayed) == 21
     assert "ZeroDivisionError: a bug" in str(replayed[-1][1])

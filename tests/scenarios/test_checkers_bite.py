@@ -39,8 +39,8 @@ SABOTAGES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
         lambda self, now, me, quorum, lease_ms: setattr(self, "ends", now + lease_ms),
     ),
     "the highest priority, whoever has what file": (election, "obstacles", lambda candidate, agreed, replicated: ()),
-    "a member's text is not asked for": (LocalFile, "ask", lambda self, holders, now, out: None),
-    "no rewrite but an operator's": (coordinator, "_own", lambda s, files, now: None),
+    "a member's text is not asked for": (LocalFile, "request_target_file", lambda self, holders, now, out: None),
+    "no rewrite but an operator's": (coordinator, "_start_masters_own_change", lambda s, files, now: None),
     "nobody is admitted again": (mastership, "_admit", lambda s: None),
     "nobody says that it has let go": (mastership, "_believed_to_hold", lambda s: False),
 }

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.core.configuration.local_file import meaning
+from corolistener.core.configuration.local_file import classify_masters_file
 from corolistener.core.membership.formation import Peer
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
@@ -195,7 +195,10 @@ def files() -> str:
     parts = []
     for (said, withdrawn), (more, failed) in itertools.product(WITHDRAWN.items(), FAILED.items()):
         cells = [
-            [name, *(meaning(own, IN_FORCE, (own, *others), withdrawn, failed).value for others in OTHERS.values())]
+            [
+                name,
+                *(classify_masters_file(own, IN_FORCE, (own, *others), withdrawn, failed).value for others in OTHERS.values()),
+            ]
             for name, own in OWN.items()
         ]
         parts.append(_drawn(f"{said}{more}.", ["master \\ other members", *OTHERS], cells))

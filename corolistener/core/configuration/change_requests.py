@@ -49,7 +49,7 @@ def cause_of(change: Change) -> Cause:
             return Cause.DIVERGED
 
 
-def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
+def on_change_requested(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
     """Send an operator request to the master. Refuse the request if there is no quorum or master, or its text is too long."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
@@ -64,18 +64,19 @@ def asked(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
     s.changes.requests.send(Proposed(event.request, event.change), Instant(now + s.config.timing.request_ms), s.out)
 
 
-def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
+def on_quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """Fail all pending change requests, because quorum was lost."""
     s.changes.requests.abandon("quorum-lost", "quorum was lost", s.out)
 
 
-def master_changed(s: ConfigurationScope, fact: MasterChanged, now: Instant) -> None:
+def on_master_changed(s: ConfigurationScope, fact: MasterChanged, now: Instant) -> None:
     """Discard the former master's configuration offer, and fail all pending change requests."""
     s.changes.offer = None
     s.changes.requests.abandon("master-changed", "the master has changed", s.out)
 
 
-def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
+def on_change_proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
+    """On the master, queue an operator's change, or refuse it if the master is busy."""
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.transaction.queue) >= QUEUE_MOST:
@@ -85,7 +86,7 @@ def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
     s.transaction.queue.append(Request(cause_of(message.change), message.change, sender, message.request))
 
 
-def named_nodes(s: ConfigurationScope) -> tuple[NodeId, ...]:
+def reserved_node_ids(s: ConfigurationScope) -> tuple[NodeId, ...]:
     """Return the ids whose next owner would inherit a VM's rules, a maintenance or the results of drills.
 
     A node on which a VM is still placed is left out. It keeps its vote, so a further id could cost the quorum.
@@ -98,7 +99,7 @@ def named_nodes(s: ConfigurationScope) -> tuple[NodeId, ...]:
     return tuple(node for node in sorted(named) if not ledger.at.get(node))
 
 
-def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
+def validate_prepared_file(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
     """Check the corosync.conf prepared for an operator's change or a rollback. Return a failed outcome if it is unsafe.
 
     The file is rejected in these cases:
@@ -111,23 +112,25 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
     request, cluster = s.transaction.request, outcome.cluster
     if ticket != s.transaction.ticket or request is None or cluster is None:
         return outcome
-    if not request.operators and request.cause is not Cause.ROLLED_BACK:
+    if not request.is_by_operator and request.cause is not Cause.ROLLED_BACK:
         return outcome
-    if why := _costs_quorum(s, cluster):
-        return Outcome(Result.FAILED, f"{why}: {_way_to_quorum(s, cluster)}")
+    if why := _why_quorum_would_be_lost(s, cluster):
+        return Outcome(Result.FAILED, f"{why}: {_advice_to_keep_quorum(s, cluster)}")
     if _needs_silent_device(s, cluster):
         mend = "first repair it, or take it out with `corolistener config push FILE`"
         return Outcome(Result.FAILED, f"the members would need the quorum device then, and it does not vote: {mend}")
-    if request.operators and (changed := _votes_changed(s, cluster)) > 1:
+    if request.is_by_operator and (changed := _count_changed_votes(s, cluster)) > 1:
         why = (
             f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
         )
         return Outcome(Result.FAILED, f"{why}: `corolistener votes N --node NODE` changes them one at a time")
-    why = _omits_unproven(s, cluster, request.operators) or (_disconnects_agents(s, cluster) if request.operators else "")
+    why = _why_node_must_stay(s, cluster, request.is_by_operator) or (
+        _why_rename_breaks_agents(s, cluster) if request.is_by_operator else ""
+    )
     return Outcome(Result.FAILED, why) if why else outcome
 
 
-def _way_to_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
+def _advice_to_keep_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
     """Return what the operator can do about a file that would cost the quorum."""
     ledger = s.replica.ledger
     listed = {entry.id for entry in (*cluster.nodes, *s.in_force.nodes)}
@@ -139,7 +142,7 @@ def _way_to_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
     return "first start the nodes that are off, and add fewer nodes at a time"
 
 
-def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) -> str:
+def _why_node_must_stay(s: ConfigurationScope, cluster: Cluster, operators: bool) -> str:
     """Return why the file must not omit a node, or ''. `operators`: True for an operator's change, False for a rollback."""
     ledger, listed = s.replica.ledger, {entry.id for entry in cluster.nodes}
     serving = [entry.id for entry in s.in_force.nodes if operators and entry.id in s.holders.unattended]
@@ -152,7 +155,7 @@ def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) ->
     return ""
 
 
-def _disconnects_agents(s: ConfigurationScope, cluster: Cluster) -> str:
+def _why_rename_breaks_agents(s: ConfigurationScope, cluster: Cluster) -> str:
     """Return why the file must not rename a node, or ''. Only the settings of the members are known."""
     names = {entry.id: entry.name for entry in cluster.nodes}
     for entry in s.in_force.nodes:
@@ -164,16 +167,16 @@ def _disconnects_agents(s: ConfigurationScope, cluster: Cluster) -> str:
     return ""
 
 
-def _votes_changed(s: ConfigurationScope, cluster: Cluster) -> int:
+def _count_changed_votes(s: ConfigurationScope, cluster: Cluster) -> int:
     """Return the total change of votes that the new file makes, counting only nodes in both nodelists
     (configuration.md#votes)."""
     before = {entry.id: entry.votes for entry in s.in_force.nodes}
     return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 
 
-def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
+def _why_quorum_would_be_lost(s: ConfigurationScope, cluster: Cluster) -> str:
     """Return why the members would lose quorum with this file; '' if they would keep quorum."""
-    here, votes = _least_majority(s, cluster, s.in_force.nodes)
+    here, votes = _narrowest_majority(s, cluster, s.in_force.nodes)
     return "" if 2 * here > votes else f"{here} of {votes} votes would be here then, and that is no quorum"
 
 
@@ -187,17 +190,17 @@ def _needs_silent_device(s: ConfigurationScope, cluster: Cluster) -> bool:
     return removes and all_in_sync and not whole.most(s.group.present, s.quorum.cast(s.group.present))
 
 
-def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
+def quorum_margin_fields(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
     """Return the reply fields `votes` (votes present) and `needed` (votes for quorum) if losing one vote would break quorum.
 
     Return () if there is a spare vote, or if the cluster has only one vote.
     """
-    here, votes = _least_majority(s, cluster)
+    here, votes = _narrowest_majority(s, cluster)
     needed = votes // 2 + 1
     return (("votes", str(here)), ("needed", str(needed))) if votes > 1 and here <= needed else ()
 
 
-def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
+def _narrowest_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEntry, ...]) -> tuple[int, int]:
     """Return (votes of the members, all votes) for the nodelist in which the members' majority is smallest.
 
     The candidates are the nodelist of `cluster` and the nodelists in `more`. Nodes in the ledger count too, even if no nodelist
@@ -215,36 +218,36 @@ def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEn
     return min(counts, key=lambda count: 2 * count[0] - count[1])
 
 
-def refused(s: ConfigurationScope, message: Refused) -> None:
+def on_request_refused(s: ConfigurationScope, message: Refused) -> None:
     if message.node == s.me:
         s.changes.requests.answer(message.request, message.code, (("why", message.why),), s.out)
 
 
-def offered(s: ConfigurationScope, message: Offer) -> None:
+def on_file_offered(s: ConfigurationScope, message: Offer) -> None:
     s.changes.offer = message
     if message.asked_by == s.me and message.request in s.changes.requests:
         fields = (("stage", "offered"), ("version", str(message.config.version)))
         s.out.do(Answer(message.request, False, "ok", fields))
         for node in s.group.present:
             if s.group.peers[node].file == message.config:
-                _progress(s, node, message.config, "stored", "")
+                _report_progress(s, node, message.config, "stored", "")
 
 
-def stored(s: ConfigurationScope, sender: NodeId, message: Stored) -> None:
+def on_file_stored(s: ConfigurationScope, sender: NodeId, message: Stored) -> None:
     peer = s.group.peers.get(sender)
     if peer is not None and peer.file != message.config:
-        _progress(s, sender, message.config, "stored", "")
+        _report_progress(s, sender, message.config, "stored", "")
     s.group.stored(sender, message)
 
 
-def unstored(s: ConfigurationScope, sender: NodeId, message: Unstored) -> None:
-    s.transaction.unstored(sender, message)
-    _progress(s, sender, message.config, "not-stored", message.why)
+def on_file_not_stored(s: ConfigurationScope, sender: NodeId, message: Unstored) -> None:
+    s.transaction.on_file_not_stored(sender, message)
+    _report_progress(s, sender, message.config, "not-stored", message.why)
     if sender != s.me:
         s.out.note(NoteCode.UNSTORED, node=sender, version=message.config.version, why=message.why)
 
 
-def _progress(s: ConfigurationScope, node: NodeId, config: ConfigId, stage: str, why: str) -> None:
+def _report_progress(s: ConfigurationScope, node: NodeId, config: ConfigId, stage: str, why: str) -> None:
     offer = s.changes.offer
     if offer is not None and offer.config == config and offer.asked_by == s.me and offer.request in s.changes.requests:
         fields = (("stage", stage), ("node", str(node)), ("members", str(len(s.group.present))), ("why", why))

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from corolistener.core.configuration import change_requests, tie_break
 from corolistener.core.configuration.changes import InForce, Probation, Rollback, WithdrawnFile
-from corolistener.core.configuration.local_file import Meaning, meaning
+from corolistener.core.configuration.local_file import Meaning, classify_masters_file
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.ledger import recovered, sync
@@ -24,24 +24,24 @@ WITHDRAW_TRIES = 6
 RELOAD_AGAIN_MS = 30_000
 
 
-def corosync_gone(s: ConfigurationScope, fact: CorosyncGone, now: Instant) -> None:
+def on_corosync_gone(s: ConfigurationScope, fact: CorosyncGone, now: Instant) -> None:
     """Drop the offered corosync.conf and stop sending the local file, because no message is delivered without corosync."""
     s.changes.offer = None
-    s.local_file.disconnected()
+    s.local_file.on_corosync_lost()
 
 
-def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
+def on_messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
     """Stop sending this node's corosync.conf, because the message was lost. Members that need the file request it again."""
     s.local_file.serving = None
 
 
-def view_formed(s: ConfigurationScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: ConfigurationScope, fact: ViewFormed, now: Instant) -> None:
     """Adopt the corosync.conf and the nodelist that the members of the new view have agreed on."""
     s.in_force.file, s.in_force.nodes = fact.formed.agreed, fact.formed.nodes
     s.changes.retired -= {entry.id for entry in s.in_force.nodes}
 
 
-def nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
+def on_nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
     """Roll back an operator's recent change, because it may have caused the loss of these nodes."""
     recent = s.changes.probation
     if recent is not None and now < recent.until and (nodes := tuple(n for n in fact.nodes if n not in recent.added)):
@@ -52,12 +52,12 @@ def nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
         s.changes.probation = None
 
 
-def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
+def on_quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """Roll back an operator's most recent change, because the change may have caused the loss of quorum.
 
     There is no master without quorum, so each node rolls back its own file.
     """
-    changes = (s.changes.rollback, s.changes.probation, _in_reload(s, now))
+    changes = (s.changes.rollback, s.changes.probation, _uncommitted_change(s, now))
     recent = [each for each in changes if each is not None and now < each.until and not each.only_adds]
     if fact.had and recent:
         newest = max(recent, key=lambda each: each.config.version)
@@ -67,7 +67,7 @@ def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     s.changes.rollback = s.changes.probation = None
 
 
-def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
+def _uncommitted_change(s: ConfigurationScope, now: Instant) -> Probation | None:
     """Return the operator's change that is stored on this node but not committed yet, or None.
 
     Such a change can need a rollback too: corosync reloads the file before the commit, and the reload can break quorum.
@@ -86,35 +86,36 @@ def _in_reload(s: ConfigurationScope, now: Instant) -> Probation | None:
     return None if offer.harmless else Probation(offer.config, offer.base, until)
 
 
-def configured(s: ConfigurationScope, cluster: Cluster) -> None:
+def on_file_changed_externally(s: ConfigurationScope, cluster: Cluster) -> None:
     """Record that this node's corosync.conf was changed outside the daemon, by an administrator or by `config pull`.
 
     The master decides later whether the changed file is newer than the file in force.
     """
-    if not s.local_file.found(cluster):
+    if not s.local_file.accept_external_change(cluster):
         return
     s.out.note(NoteCode.FOREIGN_VERSION, version=cluster.id.version, agreed=s.in_force.file.version)
     if not s.group.formed_once:
         s.in_force = InForce(cluster.id, cluster.nodes)
 
 
-def _note_retired(s: ConfigurationScope, message: Committed) -> None:
-    """A pushed file retires no node, because `node edit --address` unlists its node that way."""
+def _record_retired_nodes(s: ConfigurationScope, message: Committed) -> None:
+    """Update `Changes.retired` for a committed file. A pushed file retires no node, because `node edit --address` unlists its
+    node that way."""
     if s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_REMOVED.value:
         s.changes.retired |= {entry.id for entry in s.in_force.nodes}
     s.changes.retired -= {entry.id for entry in message.nodes}
 
 
-def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: Instant) -> None:
+def on_file_committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: Instant) -> None:
     """Put the committed file into force. All members do this at the same position in the message order."""
     s.group.came_into_force(message)
-    s.transaction.ended(message.config)
+    s.transaction.on_result_delivered(message.config)
     if sender != s.elected.master or message.config.version <= s.in_force.file.version:
         return
     _forget_failed_rollback(s)
     added = frozenset(entry.id for entry in message.nodes) - {entry.id for entry in s.in_force.nodes}
     only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
-    _note_retired(s, message)
+    _record_retired_nodes(s, message)
     s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
     s.out.note(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
@@ -124,7 +125,7 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
     s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)
     if message.asked_by == s.me:
         cluster = replace(s.local_file.cluster, nodes=message.nodes)
-        fields = (("version", str(message.config.version)), *change_requests.margin(s, cluster))
+        fields = (("version", str(message.config.version)), *change_requests.quorum_margin_fields(s, cluster))
         s.changes.requests.answer(message.request, "ok", fields, s.out)
 
 
@@ -140,21 +141,21 @@ def _forget_failed_rollback(s: ConfigurationScope) -> None:
         s.changes.last_rollback = None
 
 
-def withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
+def on_offer_withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) -> None:
     """Handle the withdrawal of an offer.
 
     The offered file is ignored for a while, so that the cluster does not adopt it from a node that is still removing it.
     """
-    s.transaction.ended(message.config)
+    s.transaction.on_result_delivered(message.config)
     s.changes.offer = None
     s.changes.withdrawn = WithdrawnFile(message.config, message.base, Instant(now + s.config.timing.transaction_ms))
     s.out.note(NoteCode.WITHDRAWN, version=message.config.version, why=message.why)
-    s.local_file.withdrawn(message.config, message.base, s.out)
+    s.local_file.on_offer_withdrawn(message.config, message.base, s.out)
     if message.asked_by == s.me:
         s.changes.requests.answer(message.request, "withdrawn", (("why", message.why),), s.out)
 
 
-def transaction(s: ConfigurationScope, now: Instant) -> None:
+def advance_transaction(s: ConfigurationScope, now: Instant) -> None:
     """Fetch the corosync.conf that this node needs. On the master, start the next change.
 
     The master first repairs differing files, then swaps priorities after a takeover, then handles operator requests.
@@ -168,33 +169,38 @@ def transaction(s: ConfigurationScope, now: Instant) -> None:
     ]
     s.changes.highest_version = max(s.changes.highest_version, *versions)
     files = s.group.files
-    s.transaction.settle(files, s.local_file, s.quorum, now, s.config.timing, s.out)
-    _withdraw_again(s, now)
-    goal = _goal(s, files)
+    s.transaction.advance_stage(files, s.local_file, s.quorum, now, s.config.timing, s.out)
+    _retry_withdrawal(s, now)
+    goal = _target_file(s, files)
     s.local_file.set_target(goal, now)
     if s.transaction.idle and goal is None:
-        s.local_file.bump_version(s.changes.highest_version + 1, s.group.present, now, s.out)
+        s.local_file.bump_version_if_behind(s.changes.highest_version + 1, s.group.present, now, s.out)
     if goal is not None and s.group.settled:
-        s.local_file.ask((node for node, file in files.items() if file == goal and node != s.me), now, s.out)
+        s.local_file.request_target_file((node for node, file in files.items() if file == goal and node != s.me), now, s.out)
     if not s.role.acting or not s.transaction.idle or not s.group.settled or s.local_file.busy:
         return
-    _start_next(s, files, now)
+    _start_next_change(s, files, now)
 
 
-def _start_next(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
+def _start_next_change(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
     """Start the first available task: the master's own change, an operator's request, or a reload that is due."""
     if now >= s.transaction.retry_at:
-        _own(s, files, now)
+        _start_masters_own_change(s, files, now)
     # The takeover comes first, unless it waits for a proof. That wait has no time limit.
     free = s.transaction.queue and (s.holders.unattended or s.duties.taken(s.config.cloud is not None))
     if free and s.transaction.idle and s.local_file.file == s.in_force.file:
-        _begin(s, s.transaction.queue.pop(0))
-    if s.transaction.idle and s.local_file.file == s.in_force.file and now >= s.changes.reload_at and _outdated(s):
+        _begin_transaction(s, s.transaction.queue.pop(0))
+    if (
+        s.transaction.idle
+        and s.local_file.file == s.in_force.file
+        and now >= s.changes.reload_at
+        and _has_member_missed_reload(s)
+    ):
         s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)
         s.out.do(ReloadConfig(s.out.ticket(), s.in_force.file))
 
 
-def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
+def _retry_withdrawal(s: ConfigurationScope, now: Instant) -> None:
     """Retry restoring the previous corosync.conf. After the last retry, the withdrawn file is no longer ignored."""
     file = s.changes.withdrawn
     if file is None or now < file.until or s.local_file.file != file.config or s.local_file.busy:
@@ -203,16 +209,16 @@ def _withdraw_again(s: ConfigurationScope, now: Instant) -> None:
         s.changes.withdrawn = None
         return
     s.changes.withdrawn = replace(file, until=Instant(now + s.config.timing.transaction_ms), tries=file.tries + 1)
-    s.local_file.withdrawn(file.config, file.base, s.out)
+    s.local_file.on_offer_withdrawn(file.config, file.base, s.out)
 
 
-def _outdated(s: ConfigurationScope) -> bool:
+def _has_member_missed_reload(s: ConfigurationScope) -> bool:
     """Return whether a member has stored the file in force but missed the reload, so that its corosync uses an older file."""
     here = (s.group.peers[node] for node in s.group.present)
     return any(0 < peer.running < s.in_force.file.version for peer in here if peer.file == s.in_force.file)
 
 
-def _goal(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | None:
+def _target_file(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | None:
     """Return the corosync.conf that must replace the local file, or None.
 
     The candidates are, in order: the offered file, the file in force, and (on the master only) the newest file of any member.
@@ -224,23 +230,23 @@ def _goal(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | No
         return s.in_force.file
     if not s.role.acting or not s.transaction.idle:
         return None
-    newest = max((file for file in _eligible(s, files) if not s.changes.is_withdrawn(file)), default=s.in_force.file)
+    newest = max((file for file in _eligible_files(s, files) if not s.changes.is_withdrawn(file)), default=s.in_force.file)
     return newest if newest.version > max(own, s.in_force.file.version) else None
 
 
-def _eligible(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> list[ConfigId]:
+def _eligible_files(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> list[ConfigId]:
     """Return the members' files that may come into force: not those of nodes that a recovery has gone on without."""
     named = sync.nodes_named_in_recovery(s.replica.ledger)
     return [file for node, file in files.items() if node not in named]
 
 
-def _begin(s: ConfigurationScope, request: Request) -> None:
+def _begin_transaction(s: ConfigurationScope, request: Request) -> None:
     version, here = s.changes.highest_version + 1, presence.called(s, s.me)
-    request = replace(request, named=change_requests.named_nodes(s))
+    request = replace(request, named=change_requests.reserved_node_ids(s))
     s.transaction.begin(request, s.local_file.file, version, s.group.present, here, s.out)
 
 
-def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
+def _start_masters_own_change(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
     """Start a change that no operator requested: a rollback, a repair of differing files, or a takeover's priority swap."""
     file, agreed = s.local_file.file, s.in_force.file
     if s.changes.withdrawn is not None and now < s.changes.withdrawn.until:
@@ -248,28 +254,28 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
     if file == agreed and s.changes.rollback is not None:
         watch, s.changes.rollback = s.changes.rollback, None
         if now < watch.until:
-            _begin(s, Request(Cause.ROLLED_BACK, RevertTo(watch.base.version)))
+            _begin_transaction(s, Request(Cause.ROLLED_BACK, RevertTo(watch.base.version)))
             return
     withdrawn = s.changes.withdrawn.config if s.changes.withdrawn is not None else None
-    unusable = s.local_file.failures >= GIVE_UP_NEWER or max(files.values(), default=None) not in _eligible(s, files)
-    match meaning(file, agreed, files.values(), withdrawn, unusable):
+    unusable = s.local_file.failures >= GIVE_UP_NEWER or max(files.values(), default=None) not in _eligible_files(s, files)
+    match classify_masters_file(file, agreed, files.values(), withdrawn, unusable):
         case Meaning.NEXT:
             s.transaction.roll_forward(s.local_file.cluster, agreed, files, now, s.config.timing, s.out)
         case Meaning.DIVERGED:
-            _begin(s, Request(Cause.DIVERGED, BumpVersion()))
+            _begin_transaction(s, Request(Cause.DIVERGED, BumpVersion()))
         case Meaning.IN_FORCE if agreed.version < (least := recovered.required_config_version(s.replica.ledger)):
             s.changes.highest_version = max(s.changes.highest_version, least - 1)
-            _begin(s, Request(Cause.RECOVERED, BumpVersion()))
+            _begin_transaction(s, Request(Cause.RECOVERED, BumpVersion()))
         case Meaning.IN_FORCE:
             _swap_priorities(s)
-            _switch_arbiter(s, now)
+            _switch_arbiter_if_due(s, now)
         case Meaning.OUTDATED:
             pass
 
 
-def _switch_arbiter(s: ConfigurationScope, now: Instant) -> None:
-    if s.transaction.idle and not s.transaction.queue and tie_break.due(s, now):
-        _begin(s, Request(Cause.ARBITER, SetArbiter(not s.local_file.cluster.arbiter)))
+def _switch_arbiter_if_due(s: ConfigurationScope, now: Instant) -> None:
+    if s.transaction.idle and not s.transaction.queue and tie_break.is_arbiter_switch_due(s, now):
+        _begin_transaction(s, Request(Cause.ARBITER, SetArbiter(not s.local_file.cluster.arbiter)))
 
 
 def _swap_priorities(s: ConfigurationScope) -> None:
@@ -281,24 +287,24 @@ def _swap_priorities(s: ConfigurationScope) -> None:
     if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
         swap = swapped(s.in_force.nodes, s.me)
         if swap:
-            _begin(s, Request(Cause.TAKEOVER, SetPriorities(swap)))
+            _begin_transaction(s, Request(Cause.TAKEOVER, SetPriorities(swap)))
 
 
-def report(s: ConfigurationScope) -> None:
+def report_local_file(s: ConfigurationScope) -> None:
     """If this node's corosync.conf has changed, report the change to the other members."""
-    if s.me in s.group.peers and (stored := s.local_file.tell()) is not None:
+    if s.me in s.group.peers and (stored := s.local_file.take_unsent_report()) is not None:
         s.out.do(Multicast(stored))
 
 
-def finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Process the outcome of an action of the transaction. Return False if that transaction was abandoned."""
-    outcome = change_requests.prepared(s, ticket, outcome)
-    return s.transaction.finished(ticket, outcome, s.local_file, now, s.config.timing, s.out)
+    outcome = change_requests.validate_prepared_file(s, ticket, outcome)
+    return s.transaction.on_action_finished(ticket, outcome, s.local_file, now, s.config.timing, s.out)
 
 
-def deadline(s: ConfigurationScope) -> list[Instant]:
-    """Return when `transaction` must run again: for a timeout, a retry or a reload."""
-    at = [s.transaction.retry_at if s.transaction.idle else s.transaction.deadline, *s.local_file.deadline()]
+def next_deadlines(s: ConfigurationScope) -> list[Instant]:
+    """Return when `advance_transaction` must run again: for a timeout, a retry or a reload."""
+    at = [s.transaction.retry_at if s.transaction.idle else s.transaction.deadline, *s.local_file.retry_deadlines()]
     if s.changes.withdrawn is not None:
         at.append(s.changes.withdrawn.until)
     if s.role.acting:

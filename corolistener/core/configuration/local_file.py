@@ -39,7 +39,7 @@ class Meaning(Enum):
     """The master's file must be replaced first: the master fetches a newer file, or undoes a withdrawn change."""
 
 
-def meaning(
+def classify_masters_file(
     file: ConfigId, in_force: ConfigId, files: Collection[ConfigId], withdrawn: ConfigId | None, failed: bool
 ) -> Meaning:
     """Return the next step for the master's own `file`. tests/tables/files.txt shows all cases.
@@ -104,15 +104,15 @@ class LocalFile:
         """True while corosync.conf is being written. The file's content is unknown until the write ends."""
         return self.install is not None or self.withdraw is not None
 
-    def loaded(self, version: int) -> None:
+    def record_running_version(self, version: int) -> None:
         """Record the version that corosync runs with."""
         self.running = version
 
-    def announced(self) -> None:
+    def mark_reported(self) -> None:
         """Record that this node's file has been reported to the other members in a Hello."""
         self.told = Stored(self.file, self.running)
 
-    def tell(self) -> Stored | None:
+    def take_unsent_report(self) -> Stored | None:
         """Return a report about this node's corosync.conf for the other members; None if they already have that report."""
         now = Stored(self.file, self.running)
         if self.busy or now == self.told:
@@ -120,7 +120,7 @@ class LocalFile:
         self.told = now
         return now
 
-    def found(self, cluster: Cluster) -> bool:
+    def accept_external_change(self, cluster: Cluster) -> bool:
         """Record a corosync.conf that was changed outside the daemon. Return True if this node accepts the changed file.
 
         A write in flight may overwrite the changed file. In that case the result is False, and the changed file is accepted
@@ -129,10 +129,10 @@ class LocalFile:
         self.seen = cluster if self.busy else None
         if self.busy or cluster.id == self.file:
             return False
-        self._replace(cluster)
+        self._set_current_file(cluster)
         return True
 
-    def _replace(self, cluster: Cluster) -> None:
+    def _set_current_file(self, cluster: Cluster) -> None:
         if cluster.id.version != self.file.version:
             self.replaced = self.file.version
         self.file, self.cluster = cluster.id, cluster
@@ -142,44 +142,44 @@ class LocalFile:
         if target != self.target:
             self.target, self.failures, self.ask_at = target, 0, now
 
-    def ask(self, holders: Iterable[NodeId], now: Instant, out: Out) -> None:
+    def request_target_file(self, holders: Iterable[NodeId], now: Instant, out: Out) -> None:
         """Request the target file from a node that has the file. The request is repeated until the file arrives."""
         source = min(holders, default=None)
         if self.target is not None and source is not None and not self.busy and now >= self.ask_at:
             self.ask_at = Instant(now + ASK_AGAIN_MS)
             out.do(Multicast(ConfigRequest(self.target, source)))
 
-    def deadline(self) -> list[Instant]:
+    def retry_deadlines(self) -> list[Instant]:
         """Return the times of the next retries: requesting the target file, and raising the local file's version."""
         asks, stale = self.target is not None and not self.busy, self.running > self.file.version
         return [self.ask_at] * asks + [self.bump_at] * stale
 
-    def wanted(self, message: ConfigRequest, out: Out) -> None:
+    def on_file_requested(self, message: ConfigRequest, out: Out) -> None:
         """Send corosync.conf in reply to a member's request. Further requests are ignored while that multicast is in flight."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
             self.serving, self.serve = self.file, out.ticket(Owner.LOCAL_FILE)
             out.do(ReadConfig(self.serve, self.file))
 
-    def text(self, message: ConfigContent, sender: NodeId, out: Out) -> None:
+    def on_content_delivered(self, message: ConfigContent, sender: NodeId, out: Out) -> None:
         if sender == self.me:
             self.serving = None
         elif message.config == self.target and not self.busy:
-            self.put(message.config, message.text, out)
+            self.start_install(message.config, message.text, out)
 
-    def put(self, config: ConfigId, text: bytes, out: Out) -> None:
+    def start_install(self, config: ConfigId, text: bytes, out: Out) -> None:
         """Write `text` to the local corosync.conf. No other write may be in flight."""
         self.writing, self.install = config, out.ticket(Owner.LOCAL_FILE)
         out.do(InstallConfig(self.install, config, text))
 
-    def withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
+    def on_offer_withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
         """Restore the file that this node had before the withdrawn offer.
 
         This is safe even while the offered file is still being written, because the write and the restore run in order.
         """
         if self.withdraw is None and (self.file == config or self.writing == config):
-            self._take_back(config, base, out)
+            self._start_restore(config, base, out)
 
-    def _take_back(self, config: ConfigId, base: ConfigId, out: Out) -> None:
+    def _start_restore(self, config: ConfigId, base: ConfigId, out: Out) -> None:
         self.withdraw, self.back = out.ticket(Owner.LOCAL_FILE), (config, base)
         out.do(WithdrawConfig(self.withdraw, config, base))
 
@@ -189,14 +189,14 @@ class LocalFile:
         self.reload_alone, self.alone = True, out.ticket(Owner.LOCAL_FILE)
         out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
 
-    def bump_version(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
+    def bump_version_if_behind(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
         """Raise the file's version if corosync has loaded a higher version. `version` must be a new, unused number."""
         if self.running > self.file.version and not self.busy and self.alone is None and now >= self.bump_at:
             self.bump_at = Instant(now + BUMP_AGAIN_MS)
             self.reload_alone, self.alone = False, out.ticket(Owner.LOCAL_FILE)
             out.do(PrepareConfig(self.alone, self.file, version, BumpVersion(), members))
 
-    def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> bool:
+    def on_action_finished(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> bool:
         """Process the outcome of an action. Return False if this object did not start the action."""
         done = outcome.result is Result.DONE
         if ticket == self.serve:
@@ -207,30 +207,30 @@ class LocalFile:
                 self.serving = None
         elif ticket == self.install:
             config, self.install, self.writing = self.writing, None, None
-            self._installed(outcome, done, now, timing, out)
+            self._on_install_finished(outcome, done, now, timing, out)
             if outcome.result is Result.TIMED_OUT and self.withdraw is None and config is not None:
                 # The write timed out but may still complete. Undo the write, so that the content on disk is certain again.
-                self._take_back(config, self.file, out)
+                self._start_restore(config, self.file, out)
         elif ticket == self.withdraw:
             self.withdraw = None
-            self._take_over(outcome)
+            self._record_file_after_write(outcome)
             if outcome.result is Result.TIMED_OUT and self.back is not None:
-                self._take_back(*self.back, out)
+                self._start_restore(*self.back, out)
         elif ticket == self.alone:
             self.alone = None
-            self._prepared_alone(outcome, done, out)
+            self._on_local_change_prepared(outcome, done, out)
         else:
             return False
         return True
 
-    def _take_over(self, outcome: Outcome) -> None:
+    def _record_file_after_write(self, outcome: Outcome) -> None:
         cluster = outcome.cluster if outcome.result is Result.DONE else self.seen
         self.seen = None
         if cluster is not None:
-            self._replace(cluster)
+            self._set_current_file(cluster)
 
-    def _installed(self, outcome: Outcome, done: bool, now: Instant, timing: Timing, out: Out) -> None:
-        self._take_over(outcome)
+    def _on_install_finished(self, outcome: Outcome, done: bool, now: Instant, timing: Timing, out: Out) -> None:
+        self._record_file_after_write(outcome)
         reload, self.reload_alone, self.why = self.reload_alone, False, outcome.why or outcome.result.value
         if done:
             out.note(NoteCode.STORED, version=self.file.version, sha=self.file.sha256[:8])
@@ -242,13 +242,13 @@ class LocalFile:
             out.note(NoteCode.UNSTORED, version=self.target.version, why=outcome.why)
             out.do(Multicast(Unstored(self.target, outcome.why, outcome.result is Result.REFUSED)))
 
-    def _prepared_alone(self, outcome: Outcome, done: bool, out: Out) -> None:
+    def _on_local_change_prepared(self, outcome: Outcome, done: bool, out: Out) -> None:
         if done and outcome.cluster is not None and not self.busy:
-            self.put(outcome.cluster.id, outcome.text, out)
+            self.start_install(outcome.cluster.id, outcome.text, out)
         else:
             self.reload_alone = False
             out.note(NoteCode.EFFECT_FAILED, action="change-alone", why=outcome.why)
 
-    def disconnected(self) -> None:
+    def on_corosync_lost(self) -> None:
         """Stop tracking the file that is being sent: the connection to corosync is lost, so the file will not be delivered."""
         self.serving = None

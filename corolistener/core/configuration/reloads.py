@@ -16,7 +16,7 @@ SPARED_MS = 20_000
 """How long (ms) after such a reload no member is fenced: enough to replace a file, restart corosync and connect its links."""
 
 
-def reloaded(s: ConfigurationScope, now: Instant) -> None:
+def on_corosync_reloaded(s: ConfigurationScope, now: Instant) -> None:
     """Delay fencing, and have this node's file compared with the other files. Do nothing during a change by the cluster."""
     if s.changes.offer is not None or not s.transaction.idle:
         return
@@ -25,9 +25,9 @@ def reloaded(s: ConfigurationScope, now: Instant) -> None:
         s.out.do(MendConfig(s.out.ticket(Owner.RELOADS), s.local_file.file, s.in_force.file))
 
 
-def finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_mend_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record that this node's file was replaced. Return False if the action failed, so that the caller logs the failure."""
     if outcome.cluster is not None:
         s.out.note(NoteCode.OUTVOTED, **dict(outcome.facts))
-        coordinator.configured(s, outcome.cluster)
+        coordinator.on_file_changed_externally(s, outcome.cluster)
     return outcome.result is Result.DONE

@@ -36,50 +36,50 @@ WHY_MOST = 400
 OfSettings = SettingsOffer | SettingsVote | SettingsReport
 
 
-def current(s: ConfigurationScope) -> ConfigId:
+def current_version(s: ConfigurationScope) -> ConfigId:
     """Return the version that a change must start from: the ledger's, or this node's while the ledger has no row."""
     return s.config.shared.id if (recorded := settings_row.recorded_version(s)) == NO_SETTINGS else recorded
 
 
-def obstacle(s: ConfigurationScope) -> str:
+def why_unfit_for_master(s: ConfigurationScope) -> str:
     """Return why this node's settings keep it from being master, or ''."""
     stuck = s.shared.failures >= FAILURES_MOST
     return f"it cannot use version {s.shared.agreed.version} of the shared settings" if stuck else ""
 
 
-def _term(s: ConfigurationScope) -> Version | None:
+def _open_ledger_term(s: ConfigurationScope) -> Version | None:
     return replace(s.replica.version, index=0) if s.replica.open else None
 
 
 # -- events
 
 
-def asked(s: ConfigurationScope, event: SettingsAsked, now: Instant) -> None:
+def on_change_requested(s: ConfigurationScope, event: SettingsAsked, now: Instant) -> None:
     """Take an operator's request. The next pass offers it."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
     s.shared.requests.expect(event.request, Instant(now + s.config.timing.request_ms))
-    if event.base != current(s):
-        _conflict(s, event.request)
+    if event.base != current_version(s):
+        _answer_conflict(s, event.request)
     else:
         s.shared.proposals[event.request] = Proposal(event.config, settings_row.recorded_version(s))
 
 
-def delivered(s: ConfigurationScope, sender: NodeId, message: OfSettings, now: Instant) -> None:
+def on_settings_message(s: ConfigurationScope, sender: NodeId, message: OfSettings, now: Instant) -> None:
     """Handle a member's message. All members do this at the same position in the message order."""
     if isinstance(message, SettingsOffer):
-        _offered(s, sender, message, now)
+        _on_offer(s, sender, message, now)
     elif isinstance(message, SettingsVote):
-        _voted(s, sender, message)
+        _on_vote(s, sender, message)
     else:
         s.shared.reports[sender] = message
 
 
-def _offered(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: Instant) -> None:
+def _on_offer(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: Instant) -> None:
     shared, own = s.shared, s.config.shared.id
-    _prune(s, now)
-    if (offer.term, offer.base) != (_term(s), settings_row.recorded_version(s)):
+    _drop_stale_polls(s, now)
+    if (offer.term, offer.base) != (_open_ledger_term(s), settings_row.recorded_version(s)):
         return
     if offer.config in shared.polls or len(shared.polls) >= POLLS_MOST:
         return
@@ -92,10 +92,10 @@ def _offered(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: I
     s.out.do(StageSettings(ticket, offer.config, (sender,)))
 
 
-def _voted(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
+def _on_vote(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
     """Count only the first vote of a member. So no objection can follow the votes on which the master has acted."""
     shared, poll = s.shared, s.shared.polls.get(vote.config)
-    if poll is None or poll.term != _term(s) or sender not in s.group.present or sender in poll.accepted:
+    if poll is None or poll.term != _open_ledger_term(s) or sender not in s.group.present or sender in poll.accepted:
         return
     if not vote.why:
         poll.accepted.add(sender)
@@ -107,7 +107,7 @@ def _voted(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
         shared.requests.answer(number, "refused", (("why", why),), s.out)
 
 
-def finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Vote after an offered version was checked, or record the result of an installation."""
     shared = s.shared
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
@@ -125,14 +125,14 @@ def finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Insta
     return True
 
 
-def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
+def on_quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """End the open requests, because only a quorum can tell their outcome."""
     for number in [number for number, each in s.shared.proposals.items() if each.won]:
-        _done(s, number)
+        _answer_success(s, number)
     s.shared.requests.abandon("quorum-lost", "quorum was lost", s.out)
 
 
-def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
+def on_messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
     """Send this node's report and offers again."""
     s.shared.told = s.shared.seeded = None
     for each in s.shared.proposals.values():
@@ -142,46 +142,46 @@ def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> No
 # -- the pass
 
 
-def next_rows(s: ConfigurationScope) -> Rows:
+def rows_for_accepted_offer(s: ConfigurationScope) -> Rows:
     """Return the master's change for the first offer that all members have accepted.
 
     These members must be enough to commit. Then every later quorum has a node with the text.
     """
     for config, poll in s.shared.polls.items():
-        valid = (poll.term, poll.base) == (_term(s), settings_row.recorded_version(s))
+        valid = (poll.term, poll.base) == (_open_ledger_term(s), settings_row.recorded_version(s))
         if valid and poll.accepted.issuperset(s.group.present) and replication.can_commit(s, poll.accepted):
             return Rows(extras=(settings_row.row_for_version(config),))
     return EMPTY
 
 
-def proceed(s: ConfigurationScope, now: Instant) -> list[Instant]:
+def advance_changes(s: ConfigurationScope, now: Instant) -> list[Instant]:
     """Follow the ledger's row, and advance this node's requests. Return the deadlines."""
     shared, recorded = s.shared, settings_row.recorded_version(s)
     if recorded == s.config.shared.id == shared.agreed == NO_SETTINGS and not shared.proposals and not shared.polls:
         shared.unsure = False
         return []
-    _prune(s, now)
-    term = _term(s) if replication.committed_index(s) >= s.replica.version.index and s.group.settled else None
+    _drop_stale_polls(s, now)
+    term = _open_ledger_term(s) if replication.committed_index(s) >= s.replica.version.index and s.group.settled else None
     if term is not None and recorded != shared.agreed:
         shared.agreed, shared.failures, shared.why, shared.retry_at = recorded, 0, "", now
-    _install(s, now)
+    _install_agreed_version(s, now)
     for number, proposal in list(shared.proposals.items()):
-        _follow(s, number, proposal, term, now)
-    _seed(s, term)
-    _report(s)
+        _advance_proposal(s, number, proposal, term, now)
+    _offer_initial_settings(s, term)
+    _report_version_in_use(s)
     timeouts = list(shared.requests.expire(now, s.out))
     shared.proposals = {number: each for number, each in shared.proposals.items() if number in shared.requests}
     shared.unsure = term is None and (recorded != shared.agreed or recorded == NO_SETTINGS or bool(shared.proposals))
     return [shared.retry_at, *timeouts, *(poll.until for poll in shared.polls.values())]
 
 
-def _prune(s: ConfigurationScope, now: Instant) -> None:
-    valid = _term(s), settings_row.recorded_version(s)
+def _drop_stale_polls(s: ConfigurationScope, now: Instant) -> None:
+    valid = _open_ledger_term(s), settings_row.recorded_version(s)
     polls = s.shared.polls.items()
     s.shared.polls = {config: poll for config, poll in polls if now < poll.until and (poll.term, poll.base) == valid}
 
 
-def _install(s: ConfigurationScope, now: Instant) -> None:
+def _install_agreed_version(s: ConfigurationScope, now: Instant) -> None:
     """Install the committed version, even if this node's has a higher number: then a recovery has given that version up."""
     shared = s.shared
     if shared.agreed in (NO_SETTINGS, s.config.shared.id):
@@ -195,40 +195,40 @@ def _install(s: ConfigurationScope, now: Instant) -> None:
         s.out.do(InstallSettings(shared.installing, shared.agreed, tuple(sources)))
 
 
-def _follow(s: ConfigurationScope, number: int, proposal: Proposal, term: Version | None, now: Instant) -> None:
+def _advance_proposal(s: ConfigurationScope, number: int, proposal: Proposal, term: Version | None, now: Instant) -> None:
     """Answer a request when its outcome is certain, or offer it in this term. `term` is None unless it is fully committed."""
     shared = s.shared
     proposal.won = proposal.won or shared.agreed == proposal.config
     if number not in shared.requests:
         return
     if proposal.won:
-        if _installed_everywhere(s) or now >= shared.requests.until[number]:
-            _done(s, number)
+        if _is_installed_everywhere(s) or now >= shared.requests.until[number]:
+            _answer_success(s, number)
     elif term is None or (term == proposal.term and shared.agreed == proposal.base):
         return
     elif shared.agreed != proposal.base:
-        _conflict(s, number)
+        _answer_conflict(s, number)
     elif s.group.has_view:
         proposal.term = term
         s.out.do(Multicast(SettingsOffer(proposal.config, proposal.base, term)))
 
 
-def _installed_everywhere(s: ConfigurationScope) -> bool:
+def _is_installed_everywhere(s: ConfigurationScope) -> bool:
     """Return whether every member has reported the version in force, or a failure."""
     reports = (s.shared.reports.get(node) for node in s.group.present)
     return all(each is not None and (each.why or each.uses.id == s.shared.agreed) for each in reports)
 
 
-def _done(s: ConfigurationScope, number: int) -> None:
+def _answer_success(s: ConfigurationScope, number: int) -> None:
     s.shared.requests.answer(number, "ok", (("version", str(s.shared.proposals[number].config.version)),), s.out)
 
 
-def _conflict(s: ConfigurationScope, number: int) -> None:
-    why = f"version {current(s).version} of the shared settings is in force, but this change starts from another"
+def _answer_conflict(s: ConfigurationScope, number: int) -> None:
+    why = f"version {current_version(s).version} of the shared settings is in force, but this change starts from another"
     s.shared.requests.answer(number, "conflict", (("why", why),), s.out)
 
 
-def _seed(s: ConfigurationScope, term: Version | None) -> None:
+def _offer_initial_settings(s: ConfigurationScope, term: Version | None) -> None:
     """Offer this node's file once in each term while the ledger has no row: after `init`, or after the loss of the ledger."""
     own, due = s.config.shared.id, term != s.shared.seeded and s.group.has_view
     if term is not None and due and s.shared.agreed == NO_SETTINGS != own:
@@ -236,9 +236,9 @@ def _seed(s: ConfigurationScope, term: Version | None) -> None:
         s.out.do(Multicast(SettingsOffer(own, NO_SETTINGS, term)))
 
 
-def _report(s: ConfigurationScope) -> None:
+def _report_version_in_use(s: ConfigurationScope) -> None:
     """Tell the members which version this node uses: once in each term, and after each change."""
-    term, report = _term(s), SettingsReport(s.config.shared, s.shared.why)
+    term, report = _open_ledger_term(s), SettingsReport(s.config.shared, s.shared.why)
     used = s.shared.agreed != NO_SETTINGS
     if used and term is not None and s.group.has_view and s.shared.told != (term, report):
         s.shared.told = term, report

@@ -10,7 +10,7 @@ from corolistener.core.membership import presence
 from corolistener.ids import Instant
 
 
-def wanted(s: ConfigurationScope) -> bool:
+def is_arbiter_wanted(s: ConfigurationScope) -> bool:
     """Return whether the settings ask for the arbiter, and the cluster has equal halves and no other quorum device."""
     cluster = s.local_file.cluster
     even = len(cluster.nodes) % 2 == 0 and all(each.votes == 1 for each in cluster.nodes)
@@ -18,17 +18,17 @@ def wanted(s: ConfigurationScope) -> bool:
     return asked and even and (cluster.arbiter or not cluster.device)
 
 
-def obstacle(s: ConfigurationScope, now: Instant) -> str:
-    """Return why corosync.conf cannot follow `wanted` now, or ''."""
+def why_switch_must_wait(s: ConfigurationScope, now: Instant) -> str:
+    """Return why corosync.conf cannot follow `is_arbiter_wanted` now, or ''."""
     behind = sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING)
     for node in sorted(arbiter.every(s)):
         if node not in s.group.present or node in behind or s.replica.committed < 0:
             return f"{presence.called(s, node)} is not a member in sync"
-        if wanted(s) and not beats.moves(s, node, now):
+        if is_arbiter_wanted(s) and not beats.moves(s, node, now):
             return f"the heartbeat of {presence.called(s, node)} does not move on the disk"
     return ""
 
 
-def due(s: ConfigurationScope, now: Instant) -> bool:
+def is_arbiter_switch_due(s: ConfigurationScope, now: Instant) -> bool:
     """Return whether the master must add or remove the arbiter now."""
-    return wanted(s) != s.local_file.cluster.arbiter and not obstacle(s, now)
+    return is_arbiter_wanted(s) != s.local_file.cluster.arbiter and not why_switch_must_wait(s, now)

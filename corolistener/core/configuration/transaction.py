@@ -68,13 +68,13 @@ class Request:
     """The ids that a new node gets only if the operator asks for them."""
 
     @property
-    def operators(self) -> bool:
+    def is_by_operator(self) -> bool:
         return self.asked_by != 0
 
     @property
     def may_cost_nodes(self) -> bool:
         """Whether this is an operator's change that may break the ring. Edits of name, priority or replication are harmless."""
-        return self.operators and self.cause is not Cause.NODE_EDITED and not self.harmless
+        return self.is_by_operator and self.cause is not Cause.NODE_EDITED and not self.harmless
 
 
 @dataclass(slots=True)
@@ -116,14 +116,14 @@ class Transaction:
     ) -> None:
         """Offer a file that this node already has, because an earlier master died before the file came into force."""
         self.request, self.base, self.cluster = Request(Cause.FOUND_NEWER, None), agreed, cluster
-        self._offer(members, now, timing, out)
+        self._send_offer(members, now, timing, out)
 
     def abandon(self) -> None:
         """Drop the transaction, because this node is no longer master. The new master completes the change."""
         self.stage, self.request, self.cluster, self.ticket = Stage.IDLE, None, None, None
         self.queue.clear()
 
-    def _offer(self, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out) -> None:
+    def _send_offer(self, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out) -> None:
         assert self.cluster is not None
         assert self.request is not None
         self.stage, self.deadline, self.refusals, self.reloads = Stage.OFFERED, Instant(now + timing.transaction_ms), {}, 0
@@ -134,18 +134,18 @@ class Transaction:
         offer = Offer(cluster.id, self.base, request.cause.value, cluster.nodes, request.asked_by, request.number)
         out.do(Multicast(replace(offer, harmless=request.harmless)))
 
-    def unstored(self, node: NodeId, message: Unstored) -> None:
+    def on_file_not_stored(self, node: NodeId, message: Unstored) -> None:
         """Record that a member cannot store the offered file."""
         if self.stage is Stage.OFFERED and self.cluster is not None and message.config == self.cluster.id:
             self.refusals[node] = message.why or "unknown reason"
             self.refused = self.refused or message.refused
 
-    def settle(
+    def advance_stage(
         self, files: Mapping[NodeId, ConfigId], local_file: LocalFile, quorum: Quorum, now: Instant, timing: Timing, out: Out
     ) -> None:
         """Move the transaction to its next stage once the master has written the file, or the members have answered."""
         if self.stage is Stage.INSTALLING and not local_file.busy:
-            self._installed(files, local_file, now, timing, out)
+            self._on_install_ended(files, local_file, now, timing, out)
         if self.stage is Stage.ENDING and now >= self.deadline:
             self.stage, self.request, self.cluster = Stage.IDLE, None, None
         if self.stage is not Stage.OFFERED or self.cluster is None:
@@ -153,67 +153,71 @@ class Transaction:
         stored = {node for node, file in files.items() if file == self.cluster.id}
         if (self.asked & set(files)) - stored - set(self.refusals) and now < self.deadline:
             return
-        if quorum.holds(stored) and not (self.refused and self.request is not None and self.request.operators):
+        if quorum.holds(stored) and not (self.refused and self.request is not None and self.request.is_by_operator):
             self.stage, self.ticket = Stage.RELOADING, out.ticket(Owner.TRANSACTION)
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
-        self._withdraw(self._shortfall(stored, len(files), self.cluster.nodes), now, timing, out)
+        self._withdraw_offer(self._describe_shortfall(stored, len(files), self.cluster.nodes), now, timing, out)
 
-    def _shortfall(self, stored: set[NodeId], members: int, nodes: Iterable[NodeEntry]) -> str:
+    def _describe_shortfall(self, stored: set[NodeId], members: int, nodes: Iterable[NodeEntry]) -> str:
         """Return an error text: how many members stored the offered file, and why the other members did not."""
         whys = [f"{called(nodes, node)}: {why}" for node, why in sorted(self.refusals.items()) if node not in stored]
         return f"stored by {len(stored)} of {members} members ({'; '.join(whys) or 'no answer'})"
 
-    def _installed(self, members: Iterable[NodeId], local_file: LocalFile, now: Instant, timing: Timing, out: Out) -> None:
+    def _on_install_ended(
+        self, members: Iterable[NodeId], local_file: LocalFile, now: Instant, timing: Timing, out: Out
+    ) -> None:
         if self.cluster is not None and local_file.file == self.cluster.id:
-            self._offer(members, now, timing, out)
+            self._send_offer(members, now, timing, out)
         else:
-            operators = self.request is not None and self.request.operators
-            self._failed(f"{self.here}: {local_file.why}" if operators else local_file.why, now, timing, out)
+            operators = self.request is not None and self.request.is_by_operator
+            self._abort_with_error(f"{self.here}: {local_file.why}" if operators else local_file.why, now, timing, out)
 
-    def _withdraw(self, why: str, now: Instant, timing: Timing, out: Out) -> None:
+    def _withdraw_offer(self, why: str, now: Instant, timing: Timing, out: Out) -> None:
         assert self.cluster is not None
         assert self.request is not None
         request = self.request
         out.do(Multicast(Withdrawn(self.cluster.id, self.base, why, request.asked_by, request.number)))
         self.stage, self.deadline = Stage.ENDING, Instant(now + timing.transaction_ms)
-        if not request.operators:
-            self._back_off(now, timing)
+        if not request.is_by_operator:
+            self._schedule_retry(now, timing)
 
-    def ended(self, config: ConfigId) -> None:
+    def on_result_delivered(self, config: ConfigId) -> None:
         """End the transaction, because its commit or withdrawal was delivered."""
         if self.stage is Stage.ENDING and self.cluster is not None and self.cluster.id == config:
             self.stage, self.request, self.cluster = Stage.IDLE, None, None
 
-    def _back_off(self, now: Instant, timing: Timing) -> None:
+    def _schedule_retry(self, now: Instant, timing: Timing) -> None:
         self.failures += 1
         self.retry_at = Instant(now + timing.pause_ms(self.failures))
 
-    def finished(self, ticket: Ticket, outcome: Outcome, local_file: LocalFile, now: Instant, timing: Timing, out: Out) -> bool:
+    def on_action_finished(
+        self, ticket: Ticket, outcome: Outcome, local_file: LocalFile, now: Instant, timing: Timing, out: Out
+    ) -> bool:
         """Process the outcome of an action. Return False if the transaction did not start the action."""
         if ticket != self.ticket:
             return False
         self.ticket = None
         if self.stage is Stage.RELOADING:
-            self._reloaded(outcome, now, timing, out)
+            self._on_reload_finished(outcome, now, timing, out)
         elif outcome.result is not Result.DONE or outcome.cluster is None or local_file.busy:
-            self._failed(outcome.why or outcome.result.value, now, timing, out)
+            self._abort_with_error(outcome.why or outcome.result.value, now, timing, out)
         else:
             self.cluster, self.stage = outcome.cluster, Stage.INSTALLING
             self.request = self.request and replace(self.request, harmless=("ring", "same") in outcome.facts)
-            local_file.put(outcome.cluster.id, outcome.text, out)
+            local_file.start_install(outcome.cluster.id, outcome.text, out)
         return True
 
-    def _failed(self, why: str, now: Instant, timing: Timing, out: Out) -> None:
+    def _abort_with_error(self, why: str, now: Instant, timing: Timing, out: Out) -> None:
         request, self.request, self.cluster, self.stage = self.request, None, None, Stage.IDLE
         assert request is not None
-        if request.operators:
+        if request.is_by_operator:
             out.do(Multicast(Refused(request.asked_by, request.number, "refused", why)))
             return
-        self._back_off(now, timing)
+        self._schedule_retry(now, timing)
         out.note(NoteCode.EFFECT_FAILED, action=request.cause.value, why=why, again_ms=self.retry_at - now)
 
-    def _reloaded(self, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> None:
+    def _on_reload_finished(self, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> None:
         assert self.cluster is not None
         assert self.request is not None
         self.reloads += 1
@@ -223,7 +227,7 @@ class Transaction:
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
         if not done:
-            self._withdraw(f"corosync did not reload: {outcome.why or outcome.result.value}", now, timing, out)
+            self._withdraw_offer(f"corosync did not reload: {outcome.why or outcome.result.value}", now, timing, out)
             return
         request, cluster = self.request, self.cluster
         self.stage, self.deadline, self.failures = Stage.ENDING, Instant(now + timing.transaction_ms), 0

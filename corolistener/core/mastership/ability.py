@@ -85,7 +85,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         if due is not None and now >= due:
             problem.why = problem.found
     ability.fencing = FENCING if s.storages.fencing_since is not None else ""
-    ability.settings = shared_settings.obstacle(s)
+    ability.settings = shared_settings.why_unfit_for_master(s)
     if now >= ability.barred_until:
         forgive(s)
     if s.role.acting and ability.unable and s.elected.master not in (None, s.me):

@@ -38,7 +38,11 @@ def _on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
 def arbiter_of(s: StatusScope, now: Instant) -> Arbiter | None:
     """Return the arbiter's state; None if neither corosync.conf has an arbiter nor the settings ask for one."""
     if not s.local_file.cluster.arbiter:
-        return Arbiter(state="off", why=tie_break.obstacle(s, now), holders=[], without=[]) if tie_break.wanted(s) else None
+        return (
+            Arbiter(state="off", why=tie_break.why_switch_must_wait(s, now), holders=[], without=[])
+            if tie_break.is_arbiter_wanted(s)
+            else None
+        )
     if s.arbiter.undecided:
         why = s.arbiter.refusal
         state = "refused" if why else "bidding"

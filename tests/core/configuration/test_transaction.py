@@ -38,7 +38,7 @@ def rewriting(change: Change = REMOVAL) -> State:
 
 @pytest.mark.parametrize("change", [REMOVAL, PushText(b""), RevertTo(1)])
 def test_a_node_that_may_run_vms_stays_whatever_leaves_it_out(change: Change) -> None:
-    found = change_requests.prepared(rewriting(change), T, WITHOUT)
+    found = change_requests.validate_prepared_file(rewriting(change), T, WITHOUT)
     assert found.result is Result.FAILED
     assert found.why.startswith("node 3 may still run a, and nothing proves that it does not")
 
@@ -67,16 +67,16 @@ def _another_ticket(s: State) -> None:
 def test_and_else_it_may_go(change: Callable[[State], None]) -> None:
     s = rewriting()
     change(s)
-    assert change_requests.prepared(s, T, WITHOUT) is WITHOUT
+    assert change_requests.validate_prepared_file(s, T, WITHOUT) is WITHOUT
 
 
 def test_what_failed_or_leaves_nobody_out_is_as_it_was() -> None:
     failed = Outcome(Result.FAILED, "no such node")
-    assert change_requests.prepared(rewriting(), T, failed) is failed
+    assert change_requests.validate_prepared_file(rewriting(), T, failed) is failed
     cluster = WITHOUT.cluster
     assert cluster is not None
     all_there = replace(WITHOUT, cluster=replace(cluster, nodes=(*cluster.nodes, NodeEntry(GONE))))
-    assert change_requests.prepared(rewriting(), T, all_there) is all_there
+    assert change_requests.validate_prepared_file(rewriting(), T, all_there) is all_there
 
 
 def adding(*votes: int, device: int = 0) -> Outcome:
@@ -103,7 +103,7 @@ def test_a_file_that_would_cost_the_quorum_is_refused_before_it_is_written(
     s = rewriting()
     _proven(s)
     s.quorum.two_node, s.quorum.device = two_node, casts
-    found = change_requests.prepared(s, T, wanted)
+    found = change_requests.validate_prepared_file(s, T, wanted)
     assert (found is wanted) is not bool(why)
     assert found is wanted or (found.result is Result.FAILED and found.why.startswith(f"{why} would be here then"))
 
@@ -130,7 +130,7 @@ def test_one_vote_to_spare_or_none(wanted: Outcome, two_node: bool, casts: int, 
     assert wanted.cluster is not None
     if len(wanted.cluster.nodes) == 1:
         s.replica.ledger.take(Rows(dismissed=(OTHER,)))
-    assert " ".join(value for _, value in change_requests.margin(s, wanted.cluster)) == found
+    assert " ".join(value for _, value in change_requests.quorum_margin_fields(s, wanted.cluster)) == found
 
 
 def test_one_of_two_nodes_may_change_the_file_alone() -> None:
@@ -145,27 +145,27 @@ def test_one_of_two_nodes_may_change_the_file_alone() -> None:
     )
     del s.group.peers[OTHER]
     s.replica.ledger.take(Rows(dismissed=(GONE,), forgotten=(VmName("a"),)))
-    assert change_requests.prepared(s, T, WITHOUT) is WITHOUT
-    found = change_requests.prepared(s, T, adding(1, 1, 1))
+    assert change_requests.validate_prepared_file(s, T, WITHOUT) is WITHOUT
+    found = change_requests.validate_prepared_file(s, T, adding(1, 1, 1))
     assert found.why.startswith("1 of 3 votes would be here then")
 
 
 def test_a_rollback_does_not_remove_a_node_that_may_run_vms_either() -> None:
     s = rewriting()
     s.transaction.request = Request(Cause.ROLLED_BACK, RevertTo(1))
-    assert change_requests.prepared(s, T, WITHOUT).why.startswith("node 3 may still run a")
+    assert change_requests.validate_prepared_file(s, T, WITHOUT).why.startswith("node 3 may still run a")
 
 
 def test_what_the_cluster_itself_needs_is_not_refused_for_that() -> None:
     s = rewriting()
     _our_own(s)
     wanted = adding(1, 1, 1, 1)
-    assert change_requests.prepared(s, T, wanted) is wanted
+    assert change_requests.validate_prepared_file(s, T, wanted) is wanted
 
 
 def test_a_file_may_change_one_vote_but_not_two() -> None:
     s = rewriting()
     _proven(s)
-    assert change_requests.prepared(s, T, adding(2, 1, 1)).result is Result.DONE
+    assert change_requests.validate_prepared_file(s, T, adding(2, 1, 1)).result is Result.DONE
     for votes in ((3, 1, 1), (2, 1, 0)):
-        assert "changes 2 votes at once" in change_requests.prepared(s, T, adding(*votes)).why
+        assert "changes 2 votes at once" in change_requests.validate_prepared_file(s, T, adding(*votes)).why

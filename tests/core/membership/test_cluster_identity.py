@@ -50,7 +50,7 @@ def test_what_runs_is_what_the_file_says(runs: CorosyncConfigVersion, why: str) 
 def test_the_address_may_change_in_a_file_that_skips_versions() -> None:
     core = Core(Config(ME, "boot", "process", CLUSTER))
     core.step(CorosyncConfigVersion(7, "VMmanager", ME, ("10.0.0.3",)), Instant(1))
-    core.state.local_file.found(Cluster(ConfigId(20, "b"), "VMmanager", (NodeEntry(ME, address="10.0.0.9"),)))
+    core.state.local_file.accept_external_change(Cluster(ConfigId(20, "b"), "VMmanager", (NodeEntry(ME, address="10.0.0.9"),)))
     assert foreign(core.state) == ""
 
 
