@@ -205,7 +205,7 @@ def _on_presence_message(
         case DutiesReleased():
             reactions.dispatch_facts(s, view_changes.duties_released_delivered(s, sender), now)
         case DiskReport():
-            paths.delivered(s, sender, message)
+            paths.on_disk_report(s, sender, message)
         case Able():
             ability.delivered(s, sender, message)
         case _:

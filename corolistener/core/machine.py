@@ -128,7 +128,7 @@ class Core(Questions):
         self._take_in(event, now)
         transport.notice_stall(s, now)
         if isinstance(event, TimePassed):  # after a pause of this process, the result of the beat may still be queued
-            beats.notice_hang(s, now)
+            beats.mark_slow_if_overdue(s, now)
         if quiet and before == pass_gate.pass_inputs(s) and pass_gate.may_skip_pass(s, now):
             self._send_beats_and_feed(now)
             self.turns += isinstance(event, Delivered) and not isinstance(event.message, Heartbeat)
@@ -156,7 +156,7 @@ class Core(Questions):
             keeper.renew(self.state, now)
         feeding.feed_or_starve(self.state, now)
         permit.follow_lease(self.state, now)
-        beats.proceed(self.state, now)
+        beats.start_beat_if_due(self.state, now)
 
     def _restart_timeouts_after_stall(self, now: Instant) -> None:
         """If this process was stalled, restart the other members' timeouts, because it could not receive their messages."""

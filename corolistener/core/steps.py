@@ -81,10 +81,10 @@ def _advance_departure(s: State, now: Instant) -> Deadlines:
 def _run_arbiter(s: State, now: Instant) -> Deadlines:
     """Decide between two halves. This step runs before membership, because the quorum depends on it."""
     before = s.arbiter.won, s.arbiter.refusal
-    arbiter.proceed(s, sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
+    arbiter.bid_or_erase_mark(s, sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
     if before != (s.arbiter.won, s.arbiter.refusal):
         reactions.dispatch_facts(s, view_changes.weigh(s), now)
-    return arbiter.deadline(s)
+    return arbiter.next_deadlines(s)
 
 
 def _track_storage_outages(s: State, now: Instant) -> Deadlines:
@@ -279,9 +279,9 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
 
 def _beat_on_disk(s: State, now: Instant) -> Deadlines:
     """Beat on the heartbeat disk. This step follows VMs and fencing, because the beat carries their promise and requests."""
-    beats.proceed(s, now)
-    paths.proceed(s, now)
-    return paths.deadline(s)
+    beats.start_beat_if_due(s, now)
+    paths.report_and_track_paths(s, now)
+    return paths.next_deadlines(s)
 
 
 def _control_corosync(s: State, now: Instant) -> Deadlines:
@@ -336,7 +336,7 @@ def next_deadline(s: State) -> Instant | None:
     beat_at = s.lease.next_at if s.lease.in_flight is None and s.group.joined else None
     feed_at = s.watchdog.feed_at if s.watchdog.timeout_ms and s.watchdog.feeding is None else None
     stalls_at = s.lease.stalls_at(s.config.timing.stalled_ms)
-    return _earliest_after((s.pace.due, s.lease.ends, beat_at, feed_at, stalls_at, beats.deadline(s)), s.pace.last_step)
+    return _earliest_after((s.pace.due, s.lease.ends, beat_at, feed_at, stalls_at, beats.next_deadline(s)), s.pace.last_step)
 
 
 def _earliest_after(at: Deadlines, last: Instant) -> Instant | None:

@@ -30,29 +30,29 @@ RETRY_MS = 100
 """The first back-off of a node that was outbid, for each node with a lower id."""
 
 
-def proceed(s: DiskScope, behind: Collection[NodeId], now: Instant) -> None:
+def bid_or_erase_mark(s: DiskScope, behind: Collection[NodeId], now: Instant) -> None:
     """Bid while the members are a half, and erase the mark in a majority. `behind`: the nodes that are not in sync."""
     arbiter = s.arbiter
     if not s.local_file.cluster.arbiter:
         arbiter.claim, arbiter.won, arbiter.absent, arbiter.refusal = None, NOBODY, NOBODY, ""
         arbiter.beaten = False
     elif s.group.settled and s.me in s.group.peers:
-        side = _side(s)
+        side = _responsive_members(s)
         most = all(whole.kept(side) for whole in s.quorum.wholes)
         half = not most and all(whole.met(side) for whole in s.quorum.wholes)
-        _enter(s, every(s) - side if half else NOBODY, now)
+        _track_other_half(s, all_voters(s) - side if half else NOBODY, now)
         if most:
             arbiter.master = s.elected.master or arbiter.master
             if s.replica.abstains:
-                _bar_itself(s, now)
+                _mark_against_self(s, now)
             else:
-                _erase(s, side.difference(behind), now)
+                _erase_synced_from_mark(s, side.difference(behind), now)
         elif arbiter.undecided:
-            _contend(s, side, now)
-    _cast(s)
+            _contend_for_vote(s, side, now)
+    _update_device_vote(s)
 
 
-def deadline(s: DiskScope) -> list[Instant]:
+def next_deadlines(s: DiskScope) -> list[Instant]:
     """Return when the next ballot may begin, and when a member's silence shows."""
     if not s.local_file.cluster.arbiter:
         return []
@@ -61,65 +61,70 @@ def deadline(s: DiskScope) -> list[Instant]:
     return [s.arbiter.bid_at, *silent]
 
 
-def every(s: DiskScope) -> frozenset[NodeId]:
+def all_voters(s: DiskScope) -> frozenset[NodeId]:
     """Return all nodes whose votes count."""
     return NOBODY.union(*(whole.nodes for whole in s.quorum.wholes))
 
 
-def _side(s: DiskScope) -> frozenset[NodeId]:
+def _responsive_members(s: DiskScope) -> frozenset[NodeId]:
     """Return the members that confirm heartbeats. One that hangs would cost the lease before it is declared absent."""
     seen = s.group.seen
     least = seen.get(s.me, 0) - s.config.timing.lease_ms // 2
     return frozenset(node for node in s.group.present if seen.get(node, least) >= least)
 
 
-def _enter(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> None:
+def _track_other_half(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> None:
     """Begin anew if the other half has changed."""
     arbiter = s.arbiter
     if absent != arbiter.absent:
         arbiter.absent, arbiter.bid, arbiter.tries, arbiter.refusal = absent, NOBODY, 0, ""
         arbiter.beaten = False
-        arbiter.bid_at = Instant(now + YIELD_MS * yields(s, absent))
+        arbiter.bid_at = Instant(now + YIELD_MS * should_yield_first_ballot(s, absent))
         if s.departure.emptying is not None:
             arbiter.bid_at = Instant(now + LEAVING_YIELD_MS)
         if presence.lacks_storage(s):
             arbiter.bid_at = Instant(arbiter.bid_at + 2 * YIELD_MS)
         if arbiter.undecided:
-            beats.hurry(s, now)  # the loser must learn soon that it has lost
+            beats.speed_up_beats(s, now)  # the loser must learn soon that it has lost
 
 
-def yields(s: DiskScope, absent: frozenset[NodeId]) -> bool:
+def should_yield_first_ballot(s: DiskScope, absent: frozenset[NodeId]) -> bool:
     """Return whether the other half has the preferred node, and that node may be bidding."""
-    prefer, nodes = s.config.disk.prefer if s.config.disk is not None else "", every(s)
+    prefer, nodes = s.config.disk.prefer if s.config.disk is not None else "", all_voters(s)
     named = s.arbiter.master if prefer == "master" else NodeId(int(prefer)) if prefer.isdigit() else None
     node = named if named is not None and named in nodes else min(nodes)
     marked = s.arbiter.claim is not None and node in s.arbiter.claim.mark
     return node in absent and not (marked or node in s.group.ring_nodes or s.group.gone.get(node) == "farewell")
 
 
-def _contend(s: DiskScope, side: frozenset[NodeId], now: Instant) -> None:
+def _contend_for_vote(s: DiskScope, side: frozenset[NodeId], now: Instant) -> None:
     """Take the next step, if the last reading has followed the write of this node's claim."""
     if s.mode is Mode.LEAVING and not s.arbiter.bid:
-        _refuse(s, "this node is leaving, and would take the vote with it")
-    elif why := _no_path(s):
+        _set_refusal(s, "this node is leaving, and would take the vote with it")
+    elif why := _why_disk_unusable(s):
         if s.lease.ends is None:  # while the lease lasts, the path may come back in time
-            _refuse(s, why)
-    elif read_back(s):
-        claims = _claims(s)
-        against = marked_against(s, claims, side)
-        s.arbiter.beaten = bool(against) or _is_deserted(s)
-        _refuse(s, "" if overrules(s) else unknown(s, claims) or against or outdated(s, side))
+            _set_refusal(s, why)
+    elif is_own_claim_read_back(s):
+        claims = _claims_last_read(s)
+        against = describe_mark_against_half(s, claims, side)
+        s.arbiter.beaten = bool(against) or _has_other_half_dropped_claim(s)
+        _set_refusal(
+            s,
+            ""
+            if is_overruled_by_operator(s)
+            else describe_missing_claims(s, claims) or against or why_ledger_forbids_bid(s, side),
+        )
         if not s.arbiter.refusal:
-            _advance(s, {s.me: Claim()} | claims, now)
+            _advance_ballot(s, {s.me: Claim()} | claims, now)
 
 
-def _is_deserted(s: DiskScope) -> bool:
+def _has_other_half_dropped_claim(s: DiskScope) -> bool:
     """Return whether a node of the other half has written a cell without a claim: its cluster no longer has two halves."""
     cells = (s.disk.cells.get(node) for node in s.arbiter.absent)
     return any(cell is not None and cell.claim is None for cell in cells)
 
 
-def overrules(s: DiskScope) -> bool:
+def is_overruled_by_operator(s: DiskScope) -> bool:
     """Return whether an operator has let this half go on. Its mark then refuses the former winner, should that return.
 
     After a boot, a higher mark is that of a later recovery.
@@ -127,18 +132,18 @@ def overrules(s: DiskScope) -> bool:
     return s.replica.overruled and not admission.booted(s) and any(s.arbiter.absent <= named for named in s.quorum.without)
 
 
-def outdated(s: DiskScope, side: frozenset[NodeId]) -> str:
+def why_ledger_forbids_bid(s: DiskScope, side: frozenset[NodeId]) -> str:
     """Return why the ledger forbids a bid, or ''. The other half may have gone on while the disk was away."""
     if s.replica.doubt:
         return f"this node's ledger may be outdated: {s.replica.doubt}"
     return "" if s.quorum.most(side, 1) else "this half is out of sync, and the other may have a newer ledger"
 
 
-def unready(s: DiskScope) -> str:
+def why_not_ready_for_split(s: DiskScope) -> str:
     """Return why some half could not win a split that came now, or ''."""
-    claims = _claims(s)
-    marked = NOBODY.union(*(claim.mark for claim in claims.values())) & every(s)
-    if why := _no_path(s) or unknown(s, claims):
+    claims = _claims_last_read(s)
+    marked = NOBODY.union(*(claim.mark for claim in claims.values())) & all_voters(s)
+    if why := _why_disk_unusable(s) or describe_missing_claims(s, claims):
         return why
     if marked:
         return f"{presence.listed(s, marked)} is not yet in sync"
@@ -146,12 +151,12 @@ def unready(s: DiskScope) -> str:
     return "the heartbeat disk is too slow for a vote within a lease" if slow else ""
 
 
-def unclaimed(s: DiskScope) -> bool:
+def is_any_claim_missing(s: DiskScope) -> bool:
     """Return whether the last reading lacked a node's claim, so that no half can win."""
-    return bool(unknown(s, _claims(s)))
+    return bool(describe_missing_claims(s, _claims_last_read(s)))
 
 
-def _no_path(s: DiskScope) -> str:
+def _why_disk_unusable(s: DiskScope) -> str:
     if s.config.disk is None:
         return "the settings of this node have no [disk] device"
     if s.guard.diskless:
@@ -161,25 +166,25 @@ def _no_path(s: DiskScope) -> str:
     return s.disk.why and f"this node cannot use the heartbeat disk: {s.disk.why}"
 
 
-def _claims(s: DiskScope) -> dict[NodeId, Claim]:
+def _claims_last_read(s: DiskScope) -> dict[NodeId, Claim]:
     """Return the claims of the last reading. A cell that went back may have lost a mark, and counts when it moves again."""
-    cells = (cell for node, cell in s.disk.cells.items() if node == s.me or not s.disk.went_back(node))
+    cells = (cell for node, cell in s.disk.cells.items() if node == s.me or not s.disk.has_cell_gone_back(node))
     return {cell.node: cell.claim for cell in cells if cell.claim is not None}
 
 
-def read_back(s: DiskScope) -> bool:
+def is_own_claim_read_back(s: DiskScope) -> bool:
     """Return whether the last reading has this node's claim, as this process has written it."""
     own = s.disk.cells.get(s.me)
     return bool(s.disk.life) and own is not None and (own.incarnation, own.claim) == (s.config.incarnation, s.arbiter.claim)
 
 
-def unknown(s: DiskScope, claims: dict[NodeId, Claim]) -> str:
+def describe_missing_claims(s: DiskScope, claims: dict[NodeId, Claim]) -> str:
     """Return whose claim is missing, or ''. That node may have won on another disk, or before this disk was formatted."""
-    missing = every(s) - claims.keys()
+    missing = all_voters(s) - claims.keys()
     return f"the disk does not say whether {presence.listed(s, missing)} went on alone" if missing else ""
 
 
-def marked_against(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[NodeId]) -> str:
+def describe_mark_against_half(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[NodeId]) -> str:
     """Return which mark leaves this half out, or ''. A mark with a lower ballot than one of this half has never won."""
     marks = [((claim.marked, node), frozenset(claim.mark)) for node, claim in claims.items()]
     ours = max((rank for rank, mark in marks if mark >= s.arbiter.absent and not mark & side), default=(0, 0))
@@ -192,81 +197,81 @@ def marked_against(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[No
     return f"{winner} has won the vote without {presence.listed(s, mark & side)}, and may have a newer ledger"
 
 
-def _advance(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
+def _advance_ballot(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
     arbiter, mine = s.arbiter, claims[s.me]
-    if arbiter.bid and outbid(s, claims):
+    if arbiter.bid and is_outbid(s, claims):
         arbiter.bid, arbiter.tries = NOBODY, arbiter.tries + 1
         lower = sum(node < s.me for node in claims)
         arbiter.bid_at = Instant(now + lower * s.config.timing.pause_ms(arbiter.tries, RETRY_MS))
     if not arbiter.bid:
-        if now >= arbiter.bid_at and not holds_back(s, now):
+        if now >= arbiter.bid_at and not should_delay_bid(s, now):
             arbiter.bid = arbiter.absent
-            _write(s, replace(mine, ballot=1 + max(claim.ballot for claim in claims.values())), now)
+            _set_claim(s, replace(mine, ballot=1 + max(claim.ballot for claim in claims.values())), now)
     elif mine.marked != mine.ballot:
-        _write(s, Claim(mine.ballot, tuple(sorted(arbiter.bid)), mine.ballot), now)
+        _set_claim(s, Claim(mine.ballot, tuple(sorted(arbiter.bid)), mine.ballot), now)
     else:
         arbiter.won = arbiter.bid
         s.out.note(NoteCode.ARBITER_WON, without=",".join(map(str, mine.mark)))
 
 
-def holds_back(s: DiskScope, now: Instant) -> bool:
+def should_delay_bid(s: DiskScope, now: Instant) -> bool:
     """Return whether this node may be without a network, while a node of the other half may be alive (safety rule 41)."""
     if s.config.disk is None or not uplink.doubted_ms(s, now):
         return False
     watched = now >= s.group.ring_since + s.config.disk.stale_ms
-    return not watched or any(beats.moves(s, node, now) for node in s.arbiter.absent)
+    return not watched or any(beats.is_node_beating(s, node, now) for node in s.arbiter.absent)
 
 
-def outbid(s: DiskScope, claims: dict[NodeId, Claim]) -> bool:
+def is_outbid(s: DiskScope, claims: dict[NodeId, Claim]) -> bool:
     """Return whether another node has a higher ballot. An ended ballot counts too, because its mark may still land."""
     return max(claims, key=lambda node: (claims[node].ballot, node)) != s.me
 
 
-def _bar_itself(s: DiskScope, now: Instant) -> None:
+def _mark_against_self(s: DiskScope, now: Instant) -> None:
     """Write a mark against this node, so that it cannot win after a boot with its old ledger (core/ledger/abstention)."""
     claim = s.arbiter.claim or Claim()
     if s.disk.life and s.me not in claim.mark:
-        ballot = 1 + max(each.ballot for each in (claim, *_claims(s).values()))
-        _write(s, Claim(ballot, (s.me,), ballot), now)
+        ballot = 1 + max(each.ballot for each in (claim, *_claims_last_read(s).values()))
+        _set_claim(s, Claim(ballot, (s.me,), ballot), now)
 
 
-def bars_itself(s: DiskScope) -> bool:
+def is_barred_from_winning(s: DiskScope) -> bool:
     """Return whether no arbiter can let this node go on alone."""
     claim = s.arbiter.claim
-    return not s.local_file.cluster.arbiter or (claim is not None and s.me in claim.mark and read_back(s))
+    return not s.local_file.cluster.arbiter or (claim is not None and s.me in claim.mark and is_own_claim_read_back(s))
 
 
-def _erase(s: DiskScope, in_sync: frozenset[NodeId], now: Instant) -> None:
+def _erase_synced_from_mark(s: DiskScope, in_sync: frozenset[NodeId], now: Instant) -> None:
     """Take the members out of the mark, once a majority has stored that they are in sync."""
     arbiter, claim = s.arbiter, s.arbiter.claim or Claim()
-    if not s.disk.life or not synced(s, in_sync):
+    if not s.disk.life or not is_committed_with_majority(s, in_sync):
         return
-    mark = tuple(node for node in claim.mark if node not in in_sync and node in every(s))
+    mark = tuple(node for node in claim.mark if node not in in_sync and node in all_voters(s))
     if arbiter.claim is None or mark != claim.mark:
         if arbiter.won:
             s.out.note(NoteCode.ARBITER_FREE)
-        _write(s, replace(claim, mark=mark), now)
+        _set_claim(s, replace(claim, mark=mark), now)
 
 
-def synced(s: DiskScope, in_sync: frozenset[NodeId]) -> bool:
+def is_committed_with_majority(s: DiskScope, in_sync: frozenset[NodeId]) -> bool:
     """Return whether the whole ledger is committed in this view, and has a majority in sync that includes this node."""
     most = s.me in in_sync and all(whole.kept(in_sync) for whole in s.quorum.wholes)
     return most and s.replica.committed == s.replica.version.index
 
 
-def _write(s: DiskScope, claim: Claim, now: Instant) -> None:
+def _set_claim(s: DiskScope, claim: Claim, now: Instant) -> None:
     """Change the claim. A vote that was won ends first, because it rests on the former claim."""
     s.arbiter.claim, s.arbiter.won = claim, NOBODY
     s.disk.beat_at = now
 
 
-def _refuse(s: DiskScope, why: str) -> None:
+def _set_refusal(s: DiskScope, why: str) -> None:
     if why and why != s.arbiter.refusal:
         s.out.note(NoteCode.ARBITER_REFUSED, why=why)
     s.arbiter.refusal = why
 
 
-def _cast(s: DiskScope) -> None:
+def _update_device_vote(s: DiskScope) -> None:
     """Tell corosync for which rings the device votes. A new process leaves the former one's vote alone while it bids."""
     arbiter, cluster = s.arbiter, s.local_file.cluster
     bidding = not s.group.formed_once or (arbiter.undecided and not arbiter.refusal)

@@ -18,7 +18,7 @@ UNKNOWN = "unknown"
 """The promise that a process inherits if its slot is unreadable. No request has this token."""
 
 
-def proceed(s: DiskScope, now: Instant) -> None:
+def start_beat_if_due(s: DiskScope, now: Instant) -> None:
     """Begin the next beat if it is due. The first beat of a process only reads."""
     config, disk = s.config.disk, s.disk
     if config is None or s.mode is Mode.LEFT or s.guard.detached or s.guard.diskless:
@@ -26,12 +26,12 @@ def proceed(s: DiskScope, now: Instant) -> None:
     if disk.ticket is None and now >= disk.beat_at:
         disk.ticket, disk.began = s.out.ticket(Owner.DISK), now
         disk.beat_at = Instant(now + (min(HURRY_MS, config.beat_ms) if now < disk.hurry_until else config.beat_ms))
-        disk.sequence = disk.sequence + 1 if life_landed(s) else 1
-        disk.writing = _cell(s, now) if disk.life else None
-        s.out.do(BeatDisk(disk.ticket, disk.writing, config.stale_ms, _mail(s) if disk.life else ()))
+        disk.sequence = disk.sequence + 1 if is_own_life_on_disk(s) else 1
+        disk.writing = _build_own_cell(s, now) if disk.life else None
+        s.out.do(BeatDisk(disk.ticket, disk.writing, config.stale_ms, _request_cells_to_write(s) if disk.life else ()))
 
 
-def life_landed(s: DiskScope) -> bool:
+def is_own_life_on_disk(s: DiskScope) -> bool:
     """Return whether a cell of this life is on the disk. Until then, the next process may choose the same life.
 
     So the sequence waits at 1. Otherwise a late write of this process could outrank all cells of the next one.
@@ -40,45 +40,45 @@ def life_landed(s: DiskScope) -> bool:
     return s.disk.sequence > 1 or (own is not None and (own.incarnation, own.life) == (s.config.incarnation, s.disk.life))
 
 
-def notice_hang(s: DiskScope, now: Instant) -> None:
+def mark_slow_if_overdue(s: DiskScope, now: Instant) -> None:
     """Count the path as slow if the beat in flight is overdue. It is lost only when a single call takes `stale_ms`."""
     disk = s.disk
-    if disk.ticket is not None and now >= disk.began + late_ms(s) and not (disk.slow or disk.why):
+    if disk.ticket is not None and now >= disk.began + overdue_after_ms(s) and not (disk.slow or disk.why):
         disk.slow, disk.turn = True, disk.turn + 1
-        s.out.note(NoteCode.DISK_SLOW, limit_ms=late_ms(s))
+        s.out.note(NoteCode.DISK_SLOW, limit_ms=overdue_after_ms(s))
 
 
-def deadline(s: DiskScope) -> Instant | None:
+def next_deadline(s: DiskScope) -> Instant | None:
     """Return when the next beat is due, or when the beat in flight is overdue."""
     if not s.has_disk:
         return None
-    return s.disk.beat_at if s.disk.ticket is None else Instant(s.disk.began + late_ms(s))
+    return s.disk.beat_at if s.disk.ticket is None else Instant(s.disk.began + overdue_after_ms(s))
 
 
-def late_ms(s: DiskScope) -> int:
+def overdue_after_ms(s: DiskScope) -> int:
     """Return the time after which a beat is overdue."""
     config = s.config.disk
     return 0 if config is None else min(LATE_BEATS * config.beat_ms, config.stale_ms)
 
 
-def hurry(s: DiskScope, now: Instant) -> None:
+def speed_up_beats(s: DiskScope, now: Instant) -> None:
     """Beat at once, and quickly for a while."""
     if s.config.disk is not None:
-        s.disk.hurry(now, s.config.disk.stale_ms)
+        s.disk.speed_up_beats(now, s.config.disk.stale_ms)
 
 
-def lease_expired(s: DiskScope, fact: LeaseExpired, now: Instant) -> None:
+def on_lease_expired(s: DiskScope, fact: LeaseExpired, now: Instant) -> None:
     """Look for a poison request, because the other nodes may go on without this node."""
     if s.lease.ends is not None:
-        hurry(s, now)
+        speed_up_beats(s, now)
 
 
-def cluster(s: DiskScope) -> str:
+def cluster_id(s: DiskScope) -> str:
     """Return the id by which cells and requests name this cluster; '' until the ledger has a final owner."""
     return s.replica.ledger.cluster if s.replica.ledger.owned else ""
 
 
-def _cell(s: DiskScope, now: Instant) -> Cell:
+def _build_own_cell(s: DiskScope, now: Instant) -> Cell:
     disk = s.disk
     return Cell(
         node=s.me,
@@ -86,7 +86,7 @@ def _cell(s: DiskScope, now: Instant) -> Cell:
         sequence=disk.sequence,
         boot=s.config.boot,
         incarnation=s.config.incarnation,
-        cluster=cluster(s),
+        cluster=cluster_id(s),
         ring=s.group.ring,
         quorate=s.quorate,
         leased=s.lease.valid(now),
@@ -99,7 +99,7 @@ def _cell(s: DiskScope, now: Instant) -> Cell:
     )
 
 
-def _mail(s: DiskScope) -> tuple[Mail, ...]:
+def _request_cells_to_write(s: DiskScope) -> tuple[Mail, ...]:
     """Return the request cells that the master must write: a late write of a former master may have replaced its requests."""
     disk = s.disk
     if disk.requests is None:
@@ -109,115 +109,116 @@ def _mail(s: DiskScope) -> tuple[Mail, ...]:
     return tuple(sorted([*missing, *withdrawn], key=lambda mail: mail.node))
 
 
-def finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_beat_finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Take in the result of a beat."""
     disk, reading = s.disk, outcome.disk
     disk.ticket = None
     if outcome.result is not Result.DONE or reading is None:
-        _failed(s, outcome.why or outcome.result.value)
-    elif _foreign(s, reading):
+        _record_failure(s, outcome.why or outcome.result.value)
+    elif _is_foreign_disk(s, reading):
         disk.life = 0  # only read from now on
-        _failed(s, "the disk belongs to another cluster")
+        _record_failure(s, "the disk belongs to another cluster")
     else:
-        _read(s, reading, now)
-        _own_cell(s, now)
+        _record_reading(s, reading, now)
+        _verify_own_cell(s, now)
     return True
 
 
-def _foreign(s: DiskScope, reading: Reading) -> bool:
+def _is_foreign_disk(s: DiskScope, reading: Reading) -> bool:
     """Return True if the cells of the other nodes all name another cluster."""
     named = {cell.cluster for cell in reading.cells if cell.node != s.me}
-    return bool(cluster(s) and named) and named.isdisjoint(("", cluster(s)))
+    return bool(cluster_id(s) and named) and named.isdisjoint(("", cluster_id(s)))
 
 
-def _read(s: DiskScope, reading: Reading, now: Instant) -> None:
-    disk, ours = s.disk, cluster(s)
+def _record_reading(s: DiskScope, reading: Reading, now: Instant) -> None:
+    disk, ours = s.disk, cluster_id(s)
     cells = {cell.node: cell for cell in reading.cells if cell.node == s.me or not ours or cell.cluster in ("", ours)}
-    if disk.why or (now >= disk.began + late_ms(s) and disk.took_ms < late_ms(s)):
+    if disk.why or (now >= disk.began + overdue_after_ms(s) and disk.took_ms < overdue_after_ms(s)):
         disk.back_at = now
     disk.before, disk.cells = disk.cells, cells
     disk.unreadable = (*reading.unreadable, *(cell.node for cell in reading.cells if cell.node not in cells))
     disk.mail, disk.file = {mail.node: mail for mail in reading.mail}, reading.file
     for node, cell in cells.items():
-        if cell.rank > disk.ranks.setdefault(node, cell.rank) or _reborn(disk.before.get(node), cell):
+        if cell.rank > disk.ranks.setdefault(node, cell.rank) or _moves_after_reformat(disk.before.get(node), cell):
             disk.ranks[node], disk.moved[node] = cell.rank, now
         disk.turn += bool(cell.answered)
     disk.turn += s.arbiter.undecided
-    _look_for_heirs(s, now)
+    _record_takeover_signs(s, now)
 
 
-def _look_for_heirs(s: DiskScope, now: Instant) -> None:
+def _record_takeover_signs(s: DiskScope, now: Instant) -> None:
     """Record whether other nodes may have taken the VMs of this node, if it has no lease (core/vms/abandonment)."""
     disk = s.disk
     if s.lease.valid(now):
         disk.written_off = False
         return
-    ledgers = [cell.proven for cell in _fresh(s, now) if cell.leased and cell.proven is not None]
+    ledgers = [cell.proven for cell in _fresh_peer_cells(s, now) if cell.leased and cell.proven is not None]
     disk.written_off = any(s.me in proven for proven in ledgers)
-    if ledgers or _no_quorum_elsewhere(s, now):
+    if ledgers or _is_other_quorum_ruled_out(s, now):
         disk.spared_at = disk.began
-    if not any(cell.leased for cell in _fresh(s, now)):
+    if not any(cell.leased for cell in _fresh_peer_cells(s, now)):
         disk.alone_at = disk.began
 
 
-def _fresh(s: DiskScope, now: Instant) -> list[Cell]:
+def _fresh_peer_cells(s: DiskScope, now: Instant) -> list[Cell]:
     """Return the cells of the other nodes that have just moved."""
-    return [cell for node, cell in s.disk.cells.items() if node != s.me and is_fresh(s, node, now)]
+    return [cell for node, cell in s.disk.cells.items() if node != s.me and is_cell_fresh(s, node, now)]
 
 
-def is_fresh(s: DiskScope, node: NodeId, now: Instant) -> bool:
+def is_cell_fresh(s: DiskScope, node: NodeId, now: Instant) -> bool:
     """Return True if the cell of a node has moved within the last few beats."""
-    return node in s.disk.moved and now < s.disk.moved[node] + late_ms(s)
+    return node in s.disk.moved and now < s.disk.moved[node] + overdue_after_ms(s)
 
 
-def _reborn(before: Cell | None, cell: Cell) -> bool:
+def _moves_after_reformat(before: Cell | None, cell: Cell) -> bool:
     """Return True if a cell moves although its rank is low. After a new format, the lives begin at 1 again."""
     return before is not None and before.incarnation == cell.incarnation and before.rank < cell.rank
 
 
-def _no_quorum_elsewhere(s: DiskScope, now: Instant) -> bool:
+def _is_other_quorum_ruled_out(s: DiskScope, now: Instant) -> bool:
     """Return True if too many nodes say that they have no lease for the rest to be a quorum."""
-    idle = {s.me} | {cell.node for cell in _fresh(s, now) if not cell.leased}
+    idle = {s.me} | {cell.node for cell in _fresh_peer_cells(s, now) if not cell.leased}
     rest = {node for whole in s.quorum.wholes for node in whole.nodes} - idle
     return not s.quorum.most(rest, max(s.quorum.offered, s.local_file.cluster.device))
 
 
-def _own_cell(s: DiskScope, now: Instant) -> None:
+def _verify_own_cell(s: DiskScope, now: Instant) -> None:
     """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
     disk, own = s.disk, s.disk.cells.get(s.me)
     if disk.writing is not None and own == disk.writing:
         disk.turn += disk.read_at is None  # the members wait for the first report of the path
         disk.read_at, disk.took_ms = disk.began, now - disk.began
-        if disk.why or (disk.slow and disk.took_ms < late_ms(s) // 2):  # half, so that a beat near the limit does not flap
+        # half, so that a beat near the limit does not flap
+        if disk.why or (disk.slow and disk.took_ms < overdue_after_ms(s) // 2):
             disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
             s.out.note(NoteCode.DISK_BACK)
         return
     if disk.writing is not None:
-        _failed(s, "this node's cell is not as it was written")
+        _record_failure(s, "this node's cell is not as it was written")
     else:
         disk.beat_at, disk.turn = now, disk.turn + 1
     if not disk.life:
         disk.promise.inherit(own.promised if own is not None else UNKNOWN * (s.me in disk.unreadable))
-        s.arbiter.inherit(own.claim if own is not None else None)
+        s.arbiter.inherit_claim(own.claim if own is not None else None)
     later = 1 if own is None else own.life + (own.incarnation != s.config.incarnation)
     if later > disk.life:
         disk.life, disk.sequence = later, 0
 
 
-def _failed(s: DiskScope, why: str) -> None:
+def _record_failure(s: DiskScope, why: str) -> None:
     if not s.disk.why:
         s.out.note(NoteCode.DISK_LOST, why=why)
         s.disk.turn += 1
     s.disk.why, s.disk.slow = why, False
 
 
-def moves(s: DiskScope, node: NodeId, now: Instant) -> bool:
+def is_node_beating(s: DiskScope, node: NodeId, now: Instant) -> bool:
     """Return True if this node has seen the cell of `node` move within `stale_ms`, by its own clock."""
     at = s.disk.moved.get(node)
     return s.config.disk is not None and at is not None and now < at + s.config.disk.stale_ms
 
 
-def promised(s: DiskScope) -> bool:
+def may_have_promised(s: DiskScope) -> bool:
     """Return True if this node has promised in its current absence to run nothing, or cannot know that yet.
 
     Another node may then have gone on alone. The absence ends when the node is admitted to a view with a committed ledger.

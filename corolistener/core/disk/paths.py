@@ -19,31 +19,31 @@ from corolistener.core.protocol.messages import DiskReport
 from corolistener.ids import Instant, NodeId
 
 
-def lost_alone(s: DiskScope, node: NodeId, now: Instant) -> bool:
+def has_lost_disk_alone(s: DiskScope, node: NodeId, now: Instant) -> bool:
     """Return True if this member has had no path to the disk for `stale_ms`, while another member had one all that time."""
     since = s.disk.apart.get(node)
-    return since is not None and now >= since + _alone_ms(s)
+    return since is not None and now >= since + _lost_alone_after_ms(s)
 
 
-def _alone_ms(s: DiskScope) -> int:
+def _lost_alone_after_ms(s: DiskScope) -> int:
     """Return `stale_ms`, but at least the time in which the other members notice and report a hang."""
     config = s.config.disk
-    return 0 if config is None else max(config.stale_ms, beats.late_ms(s) + 2 * config.beat_ms)
+    return 0 if config is None else max(config.stale_ms, beats.overdue_after_ms(s) + 2 * config.beat_ms)
 
 
-def proceed(s: DiskScope, now: Instant) -> None:
+def report_and_track_paths(s: DiskScope, now: Instant) -> None:
     """Report this node's path when it has changed, and log the members that have lost theirs."""
     disk = s.disk
     if s.guard.diskless:  # forget the disk of a former state file
         disk.slow, disk.reports, disk.apart = False, {}, {}
     if not s.has_disk:
         return
-    _report(s)
+    _report_own_path(s)
     disk.reports = {node: report for node, report in disk.reports.items() if node in s.group.peers}
     without = [node for node, works in sorted(disk.works.items()) if not works]
     witnessed = any(each.works for each in disk.reports.values())
     disk.apart = {node: disk.apart.get(node, now) for node in without} if witnessed else {}
-    _log(s, [node for node in without if lost_alone(s, node, now)], len(without) == len(s.group.peers) > 1)
+    _log_lost_paths(s, [node for node in without if has_lost_disk_alone(s, node, now)], len(without) == len(s.group.peers) > 1)
 
 
 class DiskReportKey(NamedTuple):
@@ -53,7 +53,7 @@ class DiskReportKey(NamedTuple):
     epoch: Epoch
 
 
-def _report(s: DiskScope) -> None:
+def _report_own_path(s: DiskScope) -> None:
     disk = s.disk
     known = bool(disk.why) or disk.slow or disk.read_at is not None
     heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
@@ -63,7 +63,7 @@ def _report(s: DiskScope) -> None:
         s.out.do(Multicast(report))
 
 
-def _log(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
+def _log_lost_paths(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
     if gone:
         s.tell("disk", NoteCode.DISK_GONE)
     elif alone:
@@ -72,16 +72,16 @@ def _log(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
         s.out.told.pop("disk", None)
 
 
-def delivered(s: DiskScope, sender: NodeId, message: DiskReport) -> None:
+def on_disk_report(s: DiskScope, sender: NodeId, message: DiskReport) -> None:
     if s.has_disk:
         s.disk.reports[sender] = message
 
 
-def view_formed(s: DiskScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: DiskScope, fact: ViewFormed, now: Instant) -> None:
     """Report again, for the new members."""
     s.disk.reported.clear()
 
 
-def deadline(s: DiskScope) -> list[Instant]:
-    """Return the times at which `lost_alone` becomes True."""
-    return [Instant(since + _alone_ms(s)) for since in s.disk.apart.values()]
+def next_deadlines(s: DiskScope) -> list[Instant]:
+    """Return the times at which `has_lost_disk_alone` becomes True."""
+    return [Instant(since + _lost_alone_after_ms(s)) for since in s.disk.apart.values()]

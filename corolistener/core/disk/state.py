@@ -26,7 +26,7 @@ class Promise:
     rejoining: Instant | None = None
     admitted: bool = False
 
-    def follow(self, leased: bool, admitted: bool, quorate: bool, now: Instant) -> None:
+    def update_standing(self, leased: bool, admitted: bool, quorate: bool, now: Instant) -> None:
         """Record this node's standing. A lease ends the giving up, and admission ends the promise."""
         self.rejoining = None if leased or not quorate else now if self.rejoining is None else self.rejoining
         if leased:
@@ -42,7 +42,7 @@ class Promise:
         self.token, self.kept = token, False
         self.since = now if self.since is None else self.since
 
-    def keep(self, kept: bool) -> bool:
+    def set_kept(self, kept: bool) -> bool:
         """Record whether the cell may answer the request. Return True if that has changed."""
         was, self.kept = self.kept, kept
         return was != kept
@@ -74,7 +74,7 @@ class Arbiter:
     master: NodeId | None = None
     told: tuple[Whole, frozenset[NodeId]] | None = None
 
-    def inherit(self, claim: Claim | None) -> None:
+    def inherit_claim(self, claim: Claim | None) -> None:
         """Continue the claim that the former process has left on the disk."""
         self.claim = claim
 
@@ -156,14 +156,14 @@ class DiskState:
         """For each member that has reported: whether it has a path to the disk."""
         return {node: each.works or each.slow or each.file for node, each in self.reports.items()}
 
-    def went_back(self, node: NodeId) -> bool:
+    def has_cell_gone_back(self, node: NodeId) -> bool:
         """Return True if the node's cell is older than one that was read before, as after the restore of a backup."""
         return self.cells[node].rank < self.ranks[node]
 
-    def hurry(self, now: Instant, for_ms: int) -> None:
+    def speed_up_beats(self, now: Instant, for_ms: int) -> None:
         """Beat at once, and quickly for the next `for_ms`, because another node waits or may be about to write."""
         self.beat_at, self.hurry_until = now, Instant(now + for_ms)
 
-    def ask(self, requests: dict[NodeId, Mail] | None) -> None:
+    def set_poison_requests(self, requests: dict[NodeId, Mail] | None) -> None:
         """Set the poison requests that the request cells must hold; None if this node must not write them."""
         self.requests = requests

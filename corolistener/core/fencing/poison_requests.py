@@ -22,16 +22,16 @@ def proceed(s: FencingScope, now: Instant) -> None:
         return
     decides = (s.role.acting and s.replica.open) or alone.leads(s, now)  # otherwise the answer would be of no use
     if not (decides and s.quorate and s.group.settled):
-        s.disk.ask(None)
+        s.disk.set_poison_requests(None)
         return
     fencing, at = s.fencing, s.replica.version
     for node in _to_ask(s, now):
         fencing.tokens[node] = new_token(s)
         s.out.note(NoteCode.POISON_SENT, node=node)
-        beats.hurry(s, now)
-    sender = s.me, s.config.incarnation, beats.cluster(s), Version(at.seq, at.term)
+        beats.speed_up_beats(s, now)
+    sender = s.me, s.config.incarnation, beats.cluster_id(s), Version(at.seq, at.term)
     requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.here(s, node)}
-    s.disk.ask(requests)
+    s.disk.set_poison_requests(requests)
     for node, mail in requests.items():
         if answered(s, mail) and (s.config.xapi is None or was_reset(s, mail, now)):
             fencing.observed(Proven(node, proofs.announced(s, node).boot, ProofKind.DISK, f"node {node}"))

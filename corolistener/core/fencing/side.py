@@ -44,7 +44,7 @@ def _ballot_ends(s: FencingScope, now: Instant) -> Instant | None:
     if s.config.disk is None or not s.arbitrated or not s.arbiter.undecided or s.arbiter.refusal:
         return None
     bids_at = max(now, s.arbiter.bid_at)
-    if arbiter.holds_back(s, now):
+    if arbiter.should_delay_bid(s, now):
         watched_at = s.group.ring_since + s.config.disk.stale_ms
         if now < watched_at:
             bids_at = Instant(watched_at)
@@ -52,7 +52,7 @@ def _ballot_ends(s: FencingScope, now: Instant) -> Instant | None:
             return None
         else:
             bids_at = Instant(now + uplink.doubted_ms(s, now))
-    return Instant(bids_at + beats.late_ms(s))
+    return Instant(bids_at + beats.overdue_after_ms(s))
 
 
 def members_of(s: FencingScope) -> Members:

@@ -68,7 +68,7 @@ def on_note_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Inst
 def may_announce(s: LedgerScope) -> bool:
     """Return whether this node's Hello may say that it abstains."""
     mine = s.replica.abstention
-    return bool(mine.binds and mine.noted) and state_disk.is_failing(s) and arbiter.bars_itself(s)
+    return bool(mine.binds and mine.noted) and state_disk.is_failing(s) and arbiter.is_barred_from_winning(s)
 
 
 def _has_stored_withdrawal(s: LedgerScope) -> bool:

@@ -16,7 +16,7 @@ no proof can have existed (`is_ledger_current`):
 | agent, operator | its boot id differs from the one in its row |
 | a timeout | its lease has lapsed for too long, or this process cannot know for how long (`update_unproven_flag`) |
 | farewell | the same; with two_node, where timeouts prove nothing, it has resigned before (core/ledger/resignation) |
-| disk | it has given the promise itself, and its cell keeps that (`beats.promised`) |
+| disk | it has given the promise itself, and its cell keeps that (`beats.may_have_promised`) |
 
 With the arbiter on the heartbeat disk, a node also knows it while it has the vote (core/disk/arbiter).
 """
@@ -127,7 +127,7 @@ def is_ledger_current(s: LedgerScope) -> bool:
         return False
     if s.arbiter.won and s.quorum.exclusive and s.quorum.holds(s.group.present) and not s.replica.doubt:
         return True
-    intact = is_boot_in_sync(s, s.me, s.config.boot) and not s.replica.doubt and not beats.promised(s)
+    intact = is_boot_in_sync(s, s.me, s.config.boot) and not s.replica.doubt and not beats.may_have_promised(s)
     return intact and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
 
 

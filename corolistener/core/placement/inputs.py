@@ -32,7 +32,7 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
-        able = able and not paths.lost_alone(s, node, s.pace.last_step)
+        able = able and not paths.has_lost_disk_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
             taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
             taken |= knowledge.lacks(s, node)

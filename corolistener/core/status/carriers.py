@@ -80,7 +80,7 @@ def _closed(s: StatusScope, node: NodeId) -> str:
         return "maintenance"
     if peer.disallowed:
         return "disallowed"
-    if paths.lost_alone(s, node, s.pace.last_step):
+    if paths.has_lost_disk_alone(s, node, s.pace.last_step):
         return "disk-lost"
     if peer.health.state_disk:
         return "state-disk"

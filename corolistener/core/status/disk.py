@@ -28,7 +28,7 @@ def _on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
     if node in disk.unreadable:
         return "unreadable"
     cell = disk.cells.get(node)
-    if cell is None or not beats.moves(s, node, now):
+    if cell is None or not beats.is_node_beating(s, node, now):
         return "unknown" if disk.sequence <= beats.LATE_BEATS else "still"
     if s.group.includes(node) and (node != s.me or cell.leased):
         return "moves"
@@ -49,7 +49,7 @@ def arbiter_of(s: StatusScope, now: Instant) -> Arbiter | None:
     elif s.arbiter.won:
         state, why = "won", ""
     else:
-        why = arbiter.unready(s)
+        why = arbiter.why_not_ready_for_split(s)
         state = "not-ready" if why else "ready"
     winners, without = holders(s.disk.cells.values())
     return {"state": state, "why": why, "holders": list(winners), "without": list(without)}

@@ -156,7 +156,9 @@ def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     """Return whether the other members would have a quorum. The device's vote counts only if each of them has it."""
     rest, quorum = frozenset(s.group.present) - lost, s.quorum
     if s.arbitrated:
-        return replace(quorum, left_out=arbiter.NOBODY if arbiter.unready(s) else arbiter.every(s) - rest).holds(rest)
+        return replace(
+            quorum, left_out=arbiter.NOBODY if arbiter.why_not_ready_for_split(s) else arbiter.all_voters(s) - rest
+        ).holds(rest)
     votes = _device_votes(s) if quorum.device or quorum.unserved else 0
     return replace(quorum, device=votes if rest.isdisjoint(quorum.unserved) else 0).holds(rest)
 

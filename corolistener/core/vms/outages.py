@@ -42,7 +42,7 @@ def _all_local_failures(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]
     """Return the failures that were found, and the storage of a heartbeat disk that only this node lost."""
     tested = detected_failures(s)
     holding = s.config.vms.disk_storage
-    lost = holding and paths.lost_alone(s, s.me, now) and all(each.storage != holding for each in tested)
+    lost = holding and paths.has_lost_disk_alone(s, s.me, now) and all(each.storage != holding for each in tested)
     return (*tested, StorageFailure(holding, "the heartbeat disk on it does not work")) if lost else tested
 
 

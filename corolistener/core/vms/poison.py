@@ -19,7 +19,7 @@ def obey_request(s: VmsScope, now: Instant) -> None:
     if s.config.disk is None and not s.disk.promise.token:
         return
     promise, leased = s.disk.promise, s.lease.valid(now)
-    promise.follow(leased, leased and admission.admitted(s, replication.committed_index(s)), s.quorate, now)
+    promise.update_standing(leased, leased and admission.admitted(s, replication.committed_index(s)), s.quorate, now)
     mail = s.disk.mail.get(s.me)
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return
@@ -28,7 +28,7 @@ def obey_request(s: VmsScope, now: Instant) -> None:
         s.out.note(NoteCode.POISONED, by=mail.by)
         s.lease.void(now)
         promise.give(mail.token, now)
-        beats.hurry(s, now)
+        beats.speed_up_beats(s, now)
 
 
 def is_left_behind(s: VmsScope, now: Instant) -> bool:
@@ -50,19 +50,19 @@ def _rejoin_deadlines(s: VmsScope) -> list[Instant]:
 
 def is_request_current(s: VmsScope, mail: Mail, now: Instant) -> bool:
     """Return True if the request is not from an earlier absence of this node, and its sender lives and has a lease."""
-    if not beats.is_fresh(s, mail.by, now):
+    if not beats.is_cell_fresh(s, mail.by, now):
         return False
     sender, mine, its = s.disk.cells.get(mail.by), s.replica.version, mail.ledger
     going_on = sender is not None and sender.incarnation == mail.incarnation and sender.leased and sender.quorate
-    return going_on and mail.cluster == beats.cluster(s) and (mine.seq, mine.term) <= (its.seq, its.term)
+    return going_on and mail.cluster == beats.cluster_id(s) and (mine.seq, mine.term) <= (its.seq, its.term)
 
 
 def update_answer(s: VmsScope, now: Instant) -> None:
     """Let the cell answer the request while the promise is on the disk and nothing runs here."""
     promise = s.disk.promise
     kept = promise.since is not None and is_promise_stored(s) and are_vms_given_up(s) and not may_service_run(s)
-    if promise.keep(kept):
-        beats.hurry(s, now)
+    if promise.set_kept(kept):
+        beats.speed_up_beats(s, now)
         if kept:
             s.out.note(NoteCode.POISON_ANSWERED)
 

@@ -84,8 +84,8 @@ def _would_have_quorum(s: VmsScope, others: Collection[NodeId]) -> bool:
     """
     if s.quorum.holds(others):
         return True
-    bids = s.arbitrated and any(s.disk.works.get(node) for node in others) and not arbiter.unclaimed(s)
-    return bids and replace(s.quorum, left_out=arbiter.every(s).difference(others)).holds(others)
+    bids = s.arbitrated and any(s.disk.works.get(node) for node in others) and not arbiter.is_any_claim_missing(s)
+    return bids and replace(s.quorum, left_out=arbiter.all_voters(s).difference(others)).holds(others)
 
 
 def _request_or_end_drain(s: VmsScope, now: Instant) -> None:

@@ -65,7 +65,7 @@ def done(s: XapiScope, now: Instant) -> bool:
     if not s.has_row or stack.row(s.me).proof:
         return False
     stack.joined_at = now if stack.joined_at is None else stack.joined_at
-    ties = tie_break.is_arbiter_wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.unready(s)))
+    ties = tie_break.is_arbiter_wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.why_not_ready_for_split(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
     armed = stack.own.bound and guard.settled(s) and not retiming.needs_new_timeout(s)

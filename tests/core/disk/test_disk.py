@@ -51,19 +51,24 @@ def test_a_heartbeat_from_before_the_promise_gives_no_lease():
 
 def test_a_node_is_bound_until_it_is_admitted():
     teller = played("advance 1s")
-    assert not beats.promised(state(teller, 3))
+    assert not beats.may_have_promised(state(teller, 3))
     teller.play(["cut n3", "advance 5s", "fault disk-cut n3", "daemon-kill n3", "daemon-start n3", "advance 1s"])
-    assert beats.promised(state(teller, 3)), "it cannot read its cell"
+    assert beats.may_have_promised(state(teller, 3)), "it cannot read its cell"
     teller.play(["fault-ends disk-cut n3", "advance 2s"])
-    assert beats.promised(state(teller, 3)), "its cell has the promise"
+    assert beats.may_have_promised(state(teller, 3)), "its cell has the promise"
     teller.play(["heal", "settle"])
-    assert not beats.promised(state(teller, 3))
+    assert not beats.may_have_promised(state(teller, 3))
     assert not teller.w.shared_disk.content.read().mail
 
 
 def test_a_path_is_lost_alone_only_after_stale_ms_in_which_others_had_one():
     def alone():
-        return {(at, of) for at in (1, 3) for of in (1, 2, 3) if paths.lost_alone(state(teller, at), of, teller.w.clock(at))}
+        return {
+            (at, of)
+            for at in (1, 3)
+            for of in (1, 2, 3)
+            if paths.has_lost_disk_alone(state(teller, at), of, teller.w.clock(at))
+        }
 
     teller = played("fault disk-cut n1 all; advance 12s")
     assert not alone()
@@ -97,7 +102,7 @@ def test_a_node_that_notices_an_outage_first_has_not_lost_the_disk_alone():
     teller = played("fault disk-cut n3; fault disk-hangs n1; fault disk-hangs n2")
     for _ in range(100):
         teller.play(["advance 200ms"])
-        assert not paths.lost_alone(state(teller, 3), 3, teller.w.clock(3))
+        assert not paths.has_lost_disk_alone(state(teller, 3), 3, teller.w.clock(3))
     assert not any(state(teller, 3).disk.works.values())
 
 
@@ -106,7 +111,7 @@ def test_a_file_is_never_lost_alone(monkeypatch):
     read = SharedDisk.read
     monkeypatch.setattr(SharedDisk, "read", lambda self: replace(read(self), file=True))
     teller = played("fault disk-cut n3; advance 30s")
-    assert not any(paths.lost_alone(state(teller, at), 3, teller.w.clock(at)) for at in (1, 3))
+    assert not any(paths.has_lost_disk_alone(state(teller, at), 3, teller.w.clock(at)) for at in (1, 3))
     assert not any(each.works for each in state(teller, 3).disk.reports.values())
     assert lines(teller, 1) == [
         "the heartbeats of 2 of 3 nodes move",

@@ -64,7 +64,7 @@ def _counts_as_silent_at(s: VmsScope, node: NodeId) -> Instant | None:
     """Return from when the node counts as off, or as cut from the storage; None if this node cannot tell."""
     moved_at = s.disk.moved.get(node, Instant(0))
     if _was_switched_off(s, node):
-        return Instant(moved_at + beats.late_ms(s))
+        return Instant(moved_at + beats.overdue_after_ms(s))
     if s.config.disk is None or s.disk.why:
         return None
     return Instant(max(moved_at, s.disk.back_at or 0) + s.config.disk.stale_ms)
