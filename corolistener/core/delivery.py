@@ -178,7 +178,7 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case PingRequest() | PingResult():
             vm_witness.delivered(s, sender, message, now)
         case DrillOrder() | DrillEcho():
-            drill_orders.delivered(s, sender, message, now)
+            drill_orders.on_message_delivered(s, sender, message, now)
         case MirrorReport():
             knowledge.delivered(s, sender, message)
         case VolumeReport():

@@ -294,9 +294,9 @@ class Core(Questions):
             case SettingsAsked():
                 shared_settings.on_change_requested(s, event, now)
             case DrillAsked():
-                drill_orders.asked(s, event)
+                drill_orders.on_drill_asked(s, event)
             case DrillPrepared():
-                drill_orders.prepared(s, event)
+                drill_orders.on_drill_prepared(s, event)
             case RequestMade():
                 vm_requests.asked(s, event, now)
             case LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():

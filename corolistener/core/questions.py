@@ -8,7 +8,7 @@ from corolistener.answers.vms import Balance, Failover, Forecast, LocalNetwork, 
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
 from corolistener.core.drill import orders as drill_orders
-from corolistener.core.drill.prospect import prospect_of
+from corolistener.core.drill.prospect import build_prospect
 from corolistener.core.fencing import holds
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, health
@@ -130,11 +130,11 @@ class Questions:
     @property
     def prepares_drill(self) -> bool:
         """Whether this node must get ready for a drill (`DrillPrepared`), and stay so."""
-        return self.broken is None and drill_orders.prepares(self.state)
+        return self.broken is None and drill_orders.must_prepare_for_power_loss(self.state)
 
     def drill_prospect(self, node: NodeId, now: Instant) -> Prospect:
         """Return whether a node may be drilled, and what this node hears of the drill."""
-        return prospect_of(self.state, node, now)
+        return build_prospect(self.state, node, now)
 
     def may_keeper_restart(self, now: Instant) -> bool:
         """Return whether this node's keeper may restart. It confirms the holds of other nodes too, which must not lapse."""

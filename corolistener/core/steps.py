@@ -202,7 +202,7 @@ def _sync_belongings(s: State, now: Instant) -> Deadlines:
 
 def _advance_drill(s: State, now: Instant) -> Deadlines:
     """Follow a drill. This step runs before the VM step, which feeds the watchdog."""
-    return drill_orders.proceed(s, now)
+    return drill_orders.obey_or_expire_order(s, now)
 
 
 def _update_hold(s: State, now: Instant) -> Deadlines:
@@ -269,7 +269,12 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
         rows = resignation.next_sync_change(s) or deciding.next_rows(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
-        rows = rows or xapi_rows.next_rows(s) or shared_settings.rows_for_accepted_offer(s) or drill_orders.next_rows(s, now)
+        rows = (
+            rows
+            or xapi_rows.next_rows(s)
+            or shared_settings.rows_for_accepted_offer(s)
+            or drill_orders.clean_up_after_drill(s, now)
+        )
         return rows or upkeeping.next_rows(s)
 
     relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.kept, s))

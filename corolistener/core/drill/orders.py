@@ -23,20 +23,20 @@ ECHO_MS = 200
 IDLE_ECHO_MS = 1000
 
 
-def prepared(s: StatusScope, event: DrillPrepared) -> None:
+def on_drill_prepared(s: StatusScope, event: DrillPrepared) -> None:
     s.drill.locked = event.locked
 
 
-def asked(s: StatusScope, event: DrillAsked) -> None:
-    if _can_speak(s):
+def on_drill_asked(s: StatusScope, event: DrillAsked) -> None:
+    if _can_multicast(s):
         s.out.do(Multicast(event.order))
 
 
-def _can_speak(s: StatusScope) -> bool:
+def _can_multicast(s: StatusScope) -> bool:
     return s.group.joined and s.group.settled and s.group.has_view
 
 
-def delivered(s: StatusScope, sender: NodeId, message: DrillOrder | DrillEcho, now: Instant) -> None:
+def on_message_delivered(s: StatusScope, sender: NodeId, message: DrillOrder | DrillEcho, now: Instant) -> None:
     """Record an echo or an order. Of two commands, the first one wins."""
     drill = s.drill
     if isinstance(message, DrillEcho):
@@ -55,7 +55,7 @@ def delivered(s: StatusScope, sender: NodeId, message: DrillOrder | DrillEcho, n
     drill.live = message.step is not DrillStep.END
 
 
-def prepares(s: StatusScope) -> bool:
+def must_prepare_for_power_loss(s: StatusScope) -> bool:
     """Return whether this node must be ready to lose its power."""
     order = s.drill.order
     if order is None or s.drill.node != s.me or order.boot != s.config.boot:
@@ -63,48 +63,48 @@ def prepares(s: StatusScope) -> bool:
     return order.step in (DrillStep.PREPARE, DrillStep.STARVE, DrillStep.AGENT)
 
 
-def proceed(s: StatusScope, now: Instant) -> list[Instant]:
+def obey_or_expire_order(s: StatusScope, now: Instant) -> list[Instant]:
     """Let the order lapse, or obey it. Return when to look again."""
     drill = s.drill
-    drill.live = drill.live and now < _lapses_at(s)
+    drill.live = drill.live and now < _order_expires_at(s)
     drill.starves = False
-    if not prepares(s):
+    if not must_prepare_for_power_loss(s):
         drill.locked = None
     if not drill.live and drill.order is not None and drill.order.step is DrillStep.AGENT and presence.here(s, drill.sender):
         drill.order = None  # the command has died, but not with its node
     if drill.order is None or not drill.live:
-        return [_lapses_at(s)] if _left_over(s) else []
+        return [_order_expires_at(s)] if _nodes_left_in_maintenance(s) else []
     if drill.node != s.me or drill.order.boot != s.config.boot:
-        return [_lapses_at(s)]
-    return [_lapses_at(s), _obey(s, drill.order, now)]
+        return [_order_expires_at(s)]
+    return [_order_expires_at(s), _obey_and_echo(s, drill.order, now)]
 
 
-def _lapses_at(s: StatusScope) -> Instant:
+def _order_expires_at(s: StatusScope) -> Instant:
     """A daemon that has heard no order counts from its ring or its start, because the drill may have reset its node."""
     since = s.drill.heard_at if s.drill.order is not None else max(s.group.ring_since, s.adopt_until or 0)
     return Instant(since + s.config.timing.lease_ms + LAPSE_MS)
 
 
-def _obey(s: StatusScope, order: DrillOrder, now: Instant) -> Instant:
+def _obey_and_echo(s: StatusScope, order: DrillOrder, now: Instant) -> Instant:
     drill = s.drill
-    why = _hindrance(s, now) if prepares(s) else ""
+    why = _why_must_not_go_down(s, now) if must_prepare_for_power_loss(s) else ""
     drill.starves = order.step is DrillStep.STARVE and not why and now < drill.heard_at + STARVE_MS
     every_ms = ECHO_MS if drill.struck else IDLE_ECHO_MS
     if now >= drill.said_at + every_ms:
         drill.said_at = now
         starved_ms = now - s.watchdog.fed_at if drill.starves else 0
-        if _can_speak(s):
+        if _can_multicast(s):
             s.out.do(Multicast(DrillEcho(order, why, s.watchdog.timeout_ms, starved_ms, drill.locked or ())))
     return Instant(drill.said_at + every_ms)
 
 
-def _hindrance(s: StatusScope, now: Instant) -> str:
+def _why_must_not_go_down(s: StatusScope, now: Instant) -> str:
     """Return why this node must not go down now, or ''."""
-    if why := prospect.refusal(s, s.me) or _occupied(s):
+    if why := prospect.why_drill_is_refused(s, s.me) or _why_still_in_use(s):
         return why
     if s.mode is not Mode.RUNNING or not s.lease.valid(now) or replication.committed_index(s) < s.replica.version.index:
         return "the members have not settled"
-    if prospect.gaps(s, s.me):
+    if prospect.failover_gaps(s, s.me):
         return "the cluster could not bear its loss"
     probation = s.changes.probation
     if s.changes.offer is not None or (probation is not None and now < probation.until):
@@ -114,7 +114,7 @@ def _hindrance(s: StatusScope, now: Instant) -> str:
     return "it writes its caches out" if s.drill.locked is None else ""
 
 
-def _occupied(s: StatusScope) -> str:
+def _why_still_in_use(s: StatusScope) -> str:
     ledger = s.replica.ledger
     if s.me not in ledger.maintenance:
         return "it is not in maintenance"
@@ -129,7 +129,7 @@ def _occupied(s: StatusScope) -> str:
     return "" if s.config.serving.absent or s.duties.service_stopped else "it still runs the service"
 
 
-def next_rows(s: StatusScope, now: Instant) -> Rows:
+def clean_up_after_drill(s: StatusScope, now: Instant) -> Rows:
     """Return the master's change that clears up after a drill."""
     drill = s.drill
     if drill.order is not None and not drill.live and drill.order.step is DrillStep.AGENT:
@@ -141,14 +141,14 @@ def next_rows(s: StatusScope, now: Instant) -> Rows:
             return Rows(
                 extras=drill_results.changed(s.replica.ledger, DrillRequest(order.node, drill_results.AGENT, text=text))
             )
-    nodes = _left_over(s)
-    if not nodes or (drill.order is None and now < _lapses_at(s)):
+    nodes = _nodes_left_in_maintenance(s)
+    if not nodes or (drill.order is None and now < _order_expires_at(s)):
         return EMPTY
     for node in nodes:
         s.out.note(NoteCode.READMITTED, node=node, by="the end of its drill")
     return Rows(recalled=nodes)
 
 
-def _left_over(s: StatusScope) -> tuple[NodeId, ...]:
+def _nodes_left_in_maintenance(s: StatusScope) -> tuple[NodeId, ...]:
     rows = s.replica.ledger.maintenance.values()
     return tuple(sorted(row.node for row in rows if MARK in row.later and row.node != s.drill.node))

@@ -13,8 +13,8 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
 
 
-def refusal(s: StatusScope, node: NodeId) -> str:
-    """Return what forbids a drill, apart from `gaps` and the VMs that a drain would move; '' if nothing does."""
+def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
+    """Return what forbids a drill, apart from `failover_gaps` and the VMs that a drain would move; '' if nothing does."""
     name = presence.called(s, node)
     if s.config.xapi is not None:
         return "in xapi mode, corolistener does not know the VMs of a host"
@@ -32,7 +32,7 @@ def refusal(s: StatusScope, node: NodeId) -> str:
     return ""
 
 
-def gaps(s: StatusScope, node: NodeId) -> list[Gap]:
+def failover_gaps(s: StatusScope, node: NodeId) -> list[Gap]:
     """Return why the cluster could not bear the node's loss. A means that has failed may be tried again without a proof."""
     found = failover.gaps(s, frozenset({node}), any_time=True)
     if any(drill_results.has_failed(s.replica.ledger, node, means) for means in (AGENT, WATCHDOG)):
@@ -40,29 +40,29 @@ def gaps(s: StatusScope, node: NodeId) -> list[Gap]:
     return found
 
 
-def prospect_of(s: StatusScope, node: NodeId, now: Instant) -> Prospect:
-    why = refusal(s, node)
+def build_prospect(s: StatusScope, node: NodeId, now: Instant) -> Prospect:
+    why = why_drill_is_refused(s, node)
     order = s.drill.order
     return {
         "refusal": why,
-        "gaps": [] if why else gaps(s, node),
+        "gaps": [] if why else failover_gaps(s, node),
         "boot": s.group.peers[node].boot if node in s.group.present else "",
-        "watchdog_ms": _watchdog_ms(s, node),
+        "watchdog_ms": _testable_watchdog_ms(s, node),
         "margin_ms": s.config.timing.margin_ms,
         "endurance": outages.of_node(s, node),
         "token": order.token if order is not None and s.drill.live else "",
-        "echo": _echo(s, now),
+        "echo": _latest_echo(s, now),
     }
 
 
-def _watchdog_ms(s: StatusScope, node: NodeId) -> int:
+def _testable_watchdog_ms(s: StatusScope, node: NodeId) -> int:
     known = proofs.announced(s, node)
     if drill_results.has_failed(s.replica.ledger, node, WATCHDOG):
         return waiver.device_ms(known)
     return known.watchdog_ms if s.quorum.exclusive and ProofKind.WATCHDOG in proofs.accepted(s, node) else 0
 
 
-def _echo(s: StatusScope, now: Instant) -> Echo | None:
+def _latest_echo(s: StatusScope, now: Instant) -> Echo | None:
     echo = s.drill.echo
     if echo is None or echo.order != s.drill.order:
         return None
