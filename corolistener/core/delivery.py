@@ -176,7 +176,7 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case Granted():
             vm_requests.answered(s, message)
         case PingRequest() | PingResult():
-            vm_witness.delivered(s, sender, message, now)
+            vm_witness.on_ping_message(s, sender, message, now)
         case DrillOrder() | DrillEcho():
             drill_orders.on_message_delivered(s, sender, message, now)
         case MirrorReport():
@@ -229,7 +229,7 @@ def _on_ledger_message(
                 relocation.log_and_clear_alarm(s, message.rows, before)
                 s.pace.count_news(adopted.count_adoption_rows(message.rows), now)
         case Confirm():
-            proofs.confirmed(s, message, now)
+            proofs.on_operator_confirmation(s, message, now)
         case Alarm():
             relocation.on_alarm_delivered(s, message)
         case OpenLedger():

@@ -19,7 +19,7 @@ def send_hello(s: State, fact: HelloDue, now: Instant) -> None:
     told = NO_INVENTORY if device.must_hide_instances(s) else told
     s.instances.record_sent_inventory(told)
     s.local_file.mark_reported()
-    s.fencing.announced()
+    s.fencing.on_hello_sent()
     s.out.do(Multicast(_build_hello(s, told)))
 
 

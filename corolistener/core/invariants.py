@@ -197,7 +197,7 @@ def _vms_need_a_lease(s: State, now: Instant) -> bool:
 
 def _check_only_lost_are_fenced(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
-        barred = not (s.role.acting or alone.leads(s, now)) or s.replica.ledger.panic is not None
+        barred = not (s.role.acting or alone.is_leading_half(s, now)) or s.replica.ledger.panic is not None
         if isinstance(action, Fence) and (barred or presence.here(s, action.node)):
             return f"fences node {action.node}"
     return None
@@ -207,7 +207,7 @@ def _check_evictions(s: State, actions: list[Action], now: Instant) -> str | Non
     for action in actions:
         if isinstance(action, KillNode):
             peer = s.group.peers.get(action.node)
-            unreconciled = peer is not None and peer.disallowed and eviction.may_be_ended(s, action.node)
+            unreconciled = peer is not None and peer.disallowed and eviction.may_be_evicted(s, action.node)
             if not s.role.acting or not (unreconciled or hold_ending.may_evict(s, action.node)):
                 return f"evicts node {action.node}, although that is not allowed"
     return None

@@ -329,7 +329,7 @@ class Core(Questions):
                 device.record_timeout(s, timeout_ms, fresh)
                 stages.continue_isolation(s, isolated)
             case Linked(nodes):
-                s.fencing.reached(nodes)
+                s.fencing.record_linked_nodes(nodes)
             case LinksSurveyed():
                 connectivity.surveyed(s, event, now)
             case KeeperSeen() | KeeperActed():

@@ -142,7 +142,7 @@ class Questions:
         if self.broken is not None or not s.lease.valid(now):
             return False
         beats = now < s.hold.report.heard_upto + s.lease.duration_ms
-        confirms = beats and bool(holds.held(s, now))
+        confirms = beats and bool(holds.held_nodes(s, now))
         return admission.admitted(s, replication.committed_index(s)) and not confirms
 
     def duties_to_check(self) -> dict[str, int]:

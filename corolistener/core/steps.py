@@ -110,7 +110,7 @@ def _update_arming(s: State, now: Instant) -> Deadlines:
 
 def _track_quorum_outage(s: State, now: Instant) -> Deadlines:
     """Notice an outage of the quorum. This step runs before membership, whose Hello reports it."""
-    return (start_grace.watch(s, now),)
+    return (start_grace.track_quorum_outage(s, now),)
 
 
 def _maintain_view_and_lease(s: State, now: Instant) -> Deadlines:
@@ -133,8 +133,8 @@ def _reconcile_mastership(s: State, now: Instant) -> Deadlines:
     mastership.act(s, now)
     device.stop_or_arm_as_needed(s)  # before any duty or VM is started, because both wait for the watchdog
     possible_holders.track(s, now)
-    proofs.count_absence(s, now)
-    holds.follow(s, now)
+    proofs.record_absences(s, now)
+    holds.update_foreign_holds(s, now)
     keeper.renew(s, now)  # before any duty is taken
     possible_holders.forget(s, now)
     delegation.proceed(s, now)
@@ -248,16 +248,16 @@ def _log_reminders(s: State, now: Instant) -> Deadlines:
 def _fence_lost_nodes(s: State, now: Instant) -> Deadlines:
     """Fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
     node is off and the new placements of its VMs."""
-    vm_witness.forget(s)
-    poison_requests.proceed(s, now)
-    agents.proceed(s, now)
-    alone.proceed(s, now)
+    vm_witness.drop_ended_hearings(s)
+    poison_requests.send_and_check_requests(s, now)
+    agents.reconcile_fence_agents(s, now)
+    alone.go_on_alone_if_proven(s, now)
     return (
-        *schedule.deadline(s, now),
-        *agents.deadline(s),
-        *proofs.deadline(s, now),
-        *alone.deadline(s),
-        *vm_witness.deadline(s),
+        *schedule.next_deadlines(s, now),
+        *agents.next_deadlines(s),
+        *proofs.reminder_deadlines(s, now),
+        *alone.next_deadlines(s),
+        *vm_witness.next_deadlines(s),
     )
 
 
@@ -292,11 +292,11 @@ def _beat_on_disk(s: State, now: Instant) -> Deadlines:
 def _control_corosync(s: State, now: Instant) -> Deadlines:
     """Evict members, correct votequorum, and stop or start corosync. This step runs last, because these actions change
     the ring on which all other steps based their decisions."""
-    eviction.end(s, now)
-    hold_ending.proceed(s, partial(forecast.against_reset, s), now)
+    eviction.evict_overdue_member(s, now)
+    hold_ending.end_due_holds(s, partial(forecast.against_reset, s), now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
-    return *eviction.deadline(s), *recount.deadline(s), *connectivity.deadline(s)
+    return *eviction.cleanup_deadlines(s), *recount.deadline(s), *connectivity.deadline(s)
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (

@@ -116,7 +116,7 @@ inline store(n, stage) {
 #endif
 }
 
-/* `holds._follow`. A node that was elsewhere during a stall is taken as pending: with a daemon, its loss would end the lease. */
+/* `holds._update_foreign_hold`. A node that was elsewhere during a stall is taken as pending: with a daemon, its loss would end the lease. */
 inline master_enters_ring() {
     if
     :: !ENOUGH(ledger[MASTER], seen & RING(MASTER)) && (leased || !ENOUGH(ledger[MASTER], RING(MASTER))) -> end_lease()

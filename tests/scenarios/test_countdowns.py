@@ -91,7 +91,7 @@ SABOTAGES = {
         ("agents watchdog=120s", "agent n3 hangs; kill n3; advance 20s"),
     ),
     "a new master is taken to have seen the loss": (
-        (countdown, "_is_counted", lambda s, node, now: node in s.fencing.gone),
+        (countdown, "_do_master_timeouts_run", lambda s, node, now: node in s.fencing.gone),
         (
             "watchdog=20s",
             "kill n1 n3; advance 15s; power n1; advance 8s; daemon-stop n2; advance 30s",
@@ -99,7 +99,7 @@ SABOTAGES = {
         ),
     ),
     "signs of life are taken not to prolong a grace period": (
-        (countdown, "awaited_until", lambda s, node, now: now + start_grace.left_ms(s, node, now)),
+        (countdown, "grace_ends_by", lambda s, node, now: now + start_grace.remaining_ms(s, node, now)),
         ("", "kill n1 n2 n3; power n1; power n2; power n3 no-daemon; advance 90s"),
     ),
     "a node is taken to renew no lock after its loss": (

@@ -8,7 +8,7 @@ from typing import get_args
 import pytest
 from commands import cases, play
 
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.core.protocol.requests import OperatorRequest
@@ -112,7 +112,7 @@ def test_each_request_is_given_with_each_of_its_flags(kind):
 @pytest.mark.parametrize("state", NodeState)
 def test_each_state_of_a_node_is_reached(state):
     site = reached("running", NODE_STATES[state])
-    assert state_of(site.world.daemons[1].pump.core.state, site.home) is state
+    assert node_state_of(site.world.daemons[1].pump.core.state, site.home) is state
 
 
 @pytest.mark.parametrize("pause", [each for each in Pause if each not in UNPLAYED_PAUSES])

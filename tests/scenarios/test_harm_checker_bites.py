@@ -30,7 +30,7 @@ CASES = {
     "a returning quorum does not wait": Case(
         "nodes 3; vms agents watchdog=off",
         f"{ALL_CUT}; advance 15s; cut n2; advance 4s; heal; advance 3s",
-        (start_grace, "watch", lambda s, now: None),
+        (start_grace, "track_quorum_outage", lambda s, now: None),
         "node 2 loses its power .is switched off",
     ),
     "a half without a network fences": Case(
@@ -42,7 +42,7 @@ CASES = {
     "an agent runs on without a quorum": Case(
         "nodes 3; vms agents",
         "agent n2 works 4s; cut n2; advance 1s; daemon-kill n3; advance 10s",
-        (agents, "cancel_needless", lambda s, now: None),
+        (agents, "cancel_needless_agents", lambda s, now: None),
         "node 2 loses its power .is switched off",
     ),
     "a timer frees locks that no node waits for": Case(

@@ -165,7 +165,7 @@ def test_the_checkers_see_a_leak_that_the_daemon_misses(after, finding, monkeypa
 
 def test_the_checkers_see_an_isolation_that_ends_too_soon(monkeypatch):
     monkeypatch.setattr(stages, "_why_may_have_run_elsewhere", lambda s, vms: "")
-    monkeypatch.setattr("corolistener.core.fencing.eviction.outdated", lambda s, node: [])
+    monkeypatch.setattr("corolistener.core.fencing.eviction.outdated_instances", lambda s, node: [])
     with pytest.raises(Violated, match="ends its isolation"):
         taken_and_back()
 

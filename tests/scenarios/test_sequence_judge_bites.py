@@ -27,9 +27,9 @@ def _never_suspends(instance, *rest):
 
 
 SABOTAGES = {
-    "a half never goes on": ([(alone, "proceed", lambda s, now: None)], "pair: n1 dies", "v1 is down"),
+    "a half never goes on": ([(alone, "go_on_alone_if_proven", lambda s, now: None)], "pair: n1 dies", "v1 is down"),
     "a needless fence": (
-        [(schedule, "needless", lambda s, node: False)],
+        [(schedule, "is_fencing_needless", lambda s, node: False)],
         "pair-agents: n1 drained, n2 cable-brief",
         "v2 has lost its memory on n2 for nothing",
     ),
@@ -39,7 +39,7 @@ SABOTAGES = {
         "v1 has lost its memory on n1 for nothing",
     ),
     "a lost node runs on, and its proof comes at once": (
-        [(targets, "desired_state", _never_suspends), (kinds.ByWatchdog, "deadline_ms", lambda self, known, timing: 0)],
+        [(targets, "desired_state", _never_suspends), (kinds.ByWatchdog, "timeout_ms", lambda self, known, timing: 0)],
         "three: n2 cable-brief",
         "v2 has run twice",
     ),
@@ -115,7 +115,7 @@ def test_an_outdated_instance_that_runs_again_is_found(taken_over):
 
 def test_a_host_that_went_on_alone_is_no_excuse_after_the_hosts_have_met(monkeypatch):
     room, _ = play.told(events.read("pair: n1 cable-long"), 6)
-    monkeypatch.setattr(alone, "proceed", lambda s, now: None)
+    monkeypatch.setattr(alone, "go_on_alone_if_proven", lambda s, now: None)
     room.begin(*events.read("pair: n2 dies").events)
     room.advance(play.QUIET_MS)
     assert "v2 is down" in room.referee.ending().wrong

@@ -19,13 +19,13 @@ def test_maintenance_and_drills_end_with_a_node_on_which_a_stopped_vm_stays():
     teller.play(["advance 1s", "kill n3", "advance 30s"])
     ledger = teller.vm_world.newest()
     assert ledger.maintenance
-    assert drill_results.listed(ledger)
+    assert drill_results.last_results(ledger)
 
     teller.play(["remove n1 n3", "advance 5s"])
     ledger = teller.vm_world.newest()
     assert ledger.placements["a"].node == 3
     assert not ledger.maintenance
-    assert not drill_results.listed(ledger)
+    assert not drill_results.last_results(ledger)
 
 
 def listed(teller: Teller) -> list[int]:

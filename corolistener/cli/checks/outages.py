@@ -99,8 +99,8 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False, able: b
     without_locks = unlocked(kind_of(settings.vms.uri), storages, {}, settings.vms.has_mirrors())
     means = endurance.Means(
         timing,
-        Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=offers.offer(isolates, ())),
-        kinds.accepted(VmConfig(proofs=fencing.proofs), weak=""),
+        Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=offers.build_offer_fields(isolates, ())),
+        kinds.valid_proof_kinds(VmConfig(proofs=fencing.proofs), weak=""),
         exclusive=not two_node,
         agent=bool(settings.agents) and ProofKind.AGENT in fencing.proofs,
         locks=not storages or not without_locks.issuperset(storages),
@@ -108,7 +108,7 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False, able: b
     )
     lock_ms = max((ms for _, ms in lasting(kind_of(settings.vms.uri), storages, {})), default=0)
     reports = fast and on_one_server([settings.disk.device or "", *storages])
-    return endurance.of([means], lock_ms, settings.vms.release_locks, reports)
+    return endurance.cluster_endurance([means], lock_ms, settings.vms.release_locks, reports)
 
 
 def sentences(figures: Endurance, settings: Settings) -> list[str]:

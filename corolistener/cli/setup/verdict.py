@@ -75,7 +75,7 @@ def premature(status: Diagnosed) -> bool:
 def _forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
     """Yield the verdict for the first node, on the assumption that the other nodes have the same hardware."""
     fencing, armed = found.fencing, bool(status["nodes"][0]["watchdog_ms"])
-    watchdog = armed and ProofKind.WATCHDOG in kinds.accepted(found.vm_config(watched=False), weak)
+    watchdog = armed and ProofKind.WATCHDOG in kinds.valid_proof_kinds(found.vm_config(watched=False), weak)
     if not watchdog and not found.agents:
         why = weak if armed and weak else "no watchdog is used"
         if fencing.watchdog_module is not None and not armed:

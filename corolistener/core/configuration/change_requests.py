@@ -92,7 +92,7 @@ def reserved_node_ids(s: ConfigurationScope) -> tuple[NodeId, ...]:
     A node on which a VM is still placed is left out. It keeps its vote, so a further id could cost the quorum.
     """
     ledger = s.replica.ledger
-    named = {*ledger.maintenance, *drill_results.nodes(ledger)}
+    named = {*ledger.maintenance, *drill_results.nodes_with_results(ledger)}
     for row in ledger.placements.values():
         named.update(row.vm.nodes or ())
         named.update(preferences.of(row.vm).scores)
@@ -146,7 +146,7 @@ def _why_node_must_stay(s: ConfigurationScope, cluster: Cluster, operators: bool
     """Return why the file must not omit a node, or ''. `operators`: True for an operator's change, False for a rollback."""
     ledger, listed = s.replica.ledger, {entry.id for entry in cluster.nodes}
     serving = [entry.id for entry in s.in_force.nodes if operators and entry.id in s.holders.unattended]
-    for node in (*proofs.awaiting_recovery(s), *serving):
+    for node in (*proofs.nodes_awaiting_recovery(s), *serving):
         if node not in listed and ledger.proven(node) is None:
             names = ", ".join(row.vm.name for row in ledger.on(node) if row.on) or "the service"
             word = presence.argument(s, node)

@@ -20,7 +20,7 @@ def on_corosync_reloaded(s: ConfigurationScope, now: Instant) -> None:
     """Delay fencing, and have this node's file compared with the other files. Do nothing during a change by the cluster."""
     if s.changes.offer is not None or not s.transaction.idle:
         return
-    s.fencing.spare({*s.group.present, *s.group.pending}, Instant(now + SPARED_MS))
+    s.fencing.delay_fencing({*s.group.present, *s.group.pending}, Instant(now + SPARED_MS))
     if not s.local_file.busy:
         s.out.do(MendConfig(s.out.ticket(Owner.RELOADS), s.local_file.file, s.in_force.file))
 

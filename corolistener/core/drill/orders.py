@@ -139,7 +139,9 @@ def clean_up_after_drill(s: StatusScope, now: Instant) -> Rows:
         if survived:
             text = f"{presence.called(s, drill.sender)}, which ran it, went off instead"
             return Rows(
-                extras=drill_results.changed(s.replica.ledger, DrillRequest(order.node, drill_results.AGENT, text=text))
+                extras=drill_results.rows_for_request(
+                    s.replica.ledger, DrillRequest(order.node, drill_results.AGENT, text=text)
+                )
             )
     nodes = _nodes_left_in_maintenance(s)
     if not nodes or (drill.order is None and now < _order_expires_at(s)):

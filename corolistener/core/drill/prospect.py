@@ -56,10 +56,10 @@ def build_prospect(s: StatusScope, node: NodeId, now: Instant) -> Prospect:
 
 
 def _testable_watchdog_ms(s: StatusScope, node: NodeId) -> int:
-    known = proofs.announced(s, node)
+    known = proofs.announcement_of(s, node)
     if drill_results.has_failed(s.replica.ledger, node, WATCHDOG):
         return waiver.device_ms(known)
-    return known.watchdog_ms if s.quorum.exclusive and ProofKind.WATCHDOG in proofs.accepted(s, node) else 0
+    return known.watchdog_ms if s.quorum.exclusive and ProofKind.WATCHDOG in proofs.accepted_kinds(s, node) else 0
 
 
 def _latest_echo(s: StatusScope, now: Instant) -> Echo | None:

@@ -15,83 +15,83 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 
-def leads(s: FencingScope, now: Instant) -> bool:
+def is_leading_half(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
     running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
     half = running and s.elected.master == s.me and replication.is_quorate_but_cannot_commit(s)
-    return half and not s.quorum.awaits_count and verdict.on_ledger(side.members_of(s)) == verdict.ACTS
+    return half and not s.quorum.awaits_count and verdict.on_ledger(side.member_facts(s)) == verdict.ACTS
 
 
-def stale(s: FencingScope) -> bool:
+def is_half_possibly_stale(s: FencingScope) -> bool:
     """Return whether the members are a half that must take nothing, because the other half may be going on without a vote."""
-    if not start_grace.is_half(s) or side.newcomers(s):
+    if not start_grace.are_members_a_half(s) or side.are_all_missing_nodes_new(s):
         return False
     forgot = bool(s.replica.doubt) or s.replica.version == witnesses.NOTHING
     return (forgot and s.quorum.exclusive) or sync.may_be_stale(s)
 
 
-def barred(s: FencingScope) -> str:
+def why_half_is_barred(s: FencingScope) -> str:
     """Return why no proof lets this half go on; '' if a proof would, as far as this node knows."""
-    found = verdict.on_ledger(side.members_of(s))
+    found = verdict.on_ledger(side.member_facts(s))
     lasting = isinstance(found, NeedsOperator) and found.why in (Need.INCOMPLETE, Need.OUTDATED)
-    return side_text.sentence(s, found) if lasting else ""
+    return side_text.describe_verdict(s, found) if lasting else ""
 
 
-def proceed(s: FencingScope, now: Instant) -> None:
+def go_on_alone_if_proven(s: FencingScope, now: Instant) -> None:
     """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
     outvoted = s.quorum.without and s.matched and not s.quorate
-    if outvoted and now >= _met_at(s) and (why := side_text.obstacle(s, now)):
+    if outvoted and now >= _peers_expected_by(s) and (why := side_text.why_cannot_go_on_alone(s, now)):
         s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
     if not replication.is_quorate_but_cannot_commit(s) or any(presence.here(s, node) for node in sync.absent_in_sync_nodes(s)):
         return
-    if leads(s, now):
-        _go_on(s, now)
+    if is_leading_half(s, now):
+        _open_term_if_all_proven(s, now)
     elif s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided:
-        why = barred(s)
+        why = why_half_is_barred(s)
         if why and sync.absent_in_sync_nodes(s):  # a node that joins is a member before its vote counts
             s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
 
 
-def _met_at(s: FencingScope) -> Instant:
+def _peers_expected_by(s: FencingScope) -> Instant:
     """Return when a node that has just started would have met the others. Until then, their absence is not worth a log line."""
     return Instant(s.group.ring_since + s.config.timing.lease_ms)
 
 
-def _go_on(s: FencingScope, now: Instant) -> None:
+def _open_term_if_all_proven(s: FencingScope, now: Instant) -> None:
     found = {node: proof_about(s, node, now) for node in sync.absent_in_sync_nodes(s)}
     unproven = tuple(node for node, proof in found.items() if proof is None)
     for node in unproven:
-        if node in s.fencing.gone and start_grace.over(s, node, now):
-            proofs.remind(s, node, now)
-    if all(_is_outvoted(s, node, now) for node in unproven):
-        _open_term(s, tuple(proof for proof in found.values() if proof is not None), unproven)
+        if node in s.fencing.gone and start_grace.check_grace_over(s, node, now):
+            proofs.log_missing_proof(s, node, now)
+    if all(_may_drop_held_node(s, node, now) for node in unproven):
+        _open_term_if_ready(s, tuple(proof for proof in found.values() if proof is not None), unproven)
 
 
-def _open_term(s: FencingScope, proven: tuple[Proven, ...], held: tuple[NodeId, ...]) -> None:
+def _open_term_if_ready(s: FencingScope, proven: tuple[Proven, ...], held: tuple[NodeId, ...]) -> None:
     idle = s.replica.opening != s.group.epoch and not s.replica.proposing
     if idle and witnesses.has_newest_ledger(s):
         for proof in proven:
             if s.replica.ledger.proven(proof.node) is None:
-                proofs.log(s, proof)
+                proofs.log_proof(s, proof)
         replication.open_term(s, proven, held)
 
 
-def _is_outvoted(s: FencingScope, node: NodeId, now: Instant) -> bool:
+def _may_drop_held_node(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether a held node may go out of sync without a proof. It keeps its VMs, but can no longer be current."""
-    held = holds.may_go_on(s, node) and holds.is_held(s, node, now)
-    return held and now >= schedule.given_up_at(s, node, now)
+    held = holds.may_still_renew(s, node) and holds.is_held(s, node, now)
+    return held and now >= schedule.stops_being_current_at(s, node, now)
 
 
 def proof_about(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
     """Return the proof about a missing node, or None. No timeout counts while the node may still believe that it is current."""
     recorded = s.replica.ledger.proven(node)
     if recorded is None:
-        return schedule.valid(s, node, now, half=True)
-    if kinds.KINDS[recorded.kind].needs_clock and now < schedule.given_up_at(s, node, now):
+        return schedule.valid_proof(s, node, now, half=True)
+    if kinds.KINDS[recorded.kind].needs_clock and now < schedule.stops_being_current_at(s, node, now):
         return None
     return recorded
 
 
-def deadline(s: FencingScope) -> list[Instant]:
+def next_deadlines(s: FencingScope) -> list[Instant]:
     """Return when to log the lack of a quorum."""
-    return [_met_at(s)] if s.quorum.without else []
+    return [_peers_expected_by(s)] if s.quorum.without else []

@@ -18,42 +18,42 @@ LOCKS = "locks"
 MEANS = (AGENT, WATCHDOG, LOCKS)
 
 
-def _key(node: NodeId, means: str) -> str:
+def _row_key(node: NodeId, means: str) -> str:
     return f"{node} {means}"
 
 
 def has_failed(ledger: Ledger, node: NodeId, means: str) -> bool:
-    return (FAILED, _key(node, means)) in ledger.extras
+    return (FAILED, _row_key(node, means)) in ledger.extras
 
 
-def trusted(ledger: Ledger, node: NodeId, kinds: Iterable[ProofKind]) -> tuple[ProofKind, ...]:
+def trusted_proof_kinds(ledger: Ledger, node: NodeId, kinds: Iterable[ProofKind]) -> tuple[ProofKind, ...]:
     """Return those kinds of proof about the node that have not failed a drill."""
     return tuple(kind for kind in kinds if not has_failed(ledger, node, kind.value))
 
 
-def changed(ledger: Ledger, request: DrillRequest) -> tuple[Extra, ...]:
+def rows_for_request(ledger: Ledger, request: DrillRequest) -> tuple[Extra, ...]:
     """Return the change that stores a result, or clears the node's failures."""
     if not request.means:
-        return tuple(each for each in removed(ledger, request.node) if each.kind == FAILED)
-    key = _key(request.node, request.means)
+        return tuple(each for each in rows_to_remove_node(ledger, request.node) if each.kind == FAILED)
+    key = _row_key(request.node, request.means)
     text = json.dumps({"at": request.at, "text": request.text})
     if request.passed:
         return Extra(FAILED, key), Extra(PASSED, key, text)
     return Extra(FAILED, key, text), Extra(PASSED, key)
 
 
-def removed(ledger: Ledger, node: NodeId) -> tuple[Extra, ...]:
+def rows_to_remove_node(ledger: Ledger, node: NodeId) -> tuple[Extra, ...]:
     """Return the change that removes all results of a node."""
-    rows = (Extra(kind, _key(node, means)) for kind in (FAILED, PASSED) for means in MEANS)
+    rows = (Extra(kind, _row_key(node, means)) for kind in (FAILED, PASSED) for means in MEANS)
     return tuple(each for each in rows if (each.kind, each.key) in ledger.extras)
 
 
-def nodes(ledger: Ledger) -> set[NodeId]:
+def nodes_with_results(ledger: Ledger) -> set[NodeId]:
     """Return the nodes that have a result."""
-    return {NodeId(each["node"]) for each in listed(ledger)}
+    return {NodeId(each["node"]) for each in last_results(ledger)}
 
 
-def listed(ledger: Ledger) -> list[DrillResult]:
+def last_results(ledger: Ledger) -> list[DrillResult]:
     """Return the last result of each node and means."""
     found: list[DrillResult] = []
     for row in ledger.extras.values():

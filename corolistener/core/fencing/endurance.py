@@ -22,7 +22,7 @@ class Means:
     """What a cluster has to deal with the loss of one node.
 
     - `known`: the node's announcement.
-    - `accepted`: the kinds of proof that are valid for the node (`kinds.accepted`).
+    - `accepted`: the kinds of proof that are valid for the node (`kinds.valid_proof_kinds`).
     - `exclusive`: False with two_node, where no timeout is a proof.
     - `agent`: True if every other node can switch the node off.
     - `locks`: True if a suspended VM may hold an image lock that other nodes would wait for.
@@ -38,63 +38,63 @@ class Means:
     heartbeat: bool = False
 
 
-def deadline_ms(means: Means) -> int | None:
+def proof_timeout_ms(means: Means) -> int | None:
     """Return after how long the node's absence is a proof; None if no timeout is a proof."""
-    waits = [evidence.deadline_ms(kind, means.known, means.timing) for kind in means.accepted if means.exclusive]
-    return _shortest(waits)
+    waits = [evidence.proof_timeout_ms(kind, means.known, means.timing) for kind in means.accepted if means.exclusive]
+    return _shortest_duration(waits)
 
 
-def least_ms(means: Means) -> int | None:
-    """Return the same, counted from the end of the node's lease."""
-    return deadline_ms(replace(means, known=replace(means.known, lease_ms=0)))
+def proof_timeout_after_lease_ms(means: Means) -> int | None:
+    """Return `proof_timeout_ms`, counted from the end of the node's lease."""
+    return proof_timeout_ms(replace(means, known=replace(means.known, lease_ms=0)))
 
 
-def patience_ms(means: Means) -> int | None:
+def lock_retention_ms(means: Means) -> int | None:
     """Return how long the node keeps its image locks without a lease and without any news; None if it keeps them."""
-    least = least_ms(means)
+    least = proof_timeout_after_lease_ms(means)
     return max(least, WITH_AGENT_MS) if least is not None and means.agent else least
 
 
-def network_ms(means: Means) -> int | None:
+def survivable_ring_outage_ms(means: Means) -> int | None:
     """Return the longest outage of the whole ring that the VMs survive; None if they survive any."""
-    patience = patience_ms(means)
+    patience = lock_retention_ms(means)
     if patience is None or not means.locks or means.heartbeat:
         return None
     return max(0, patience - REJOIN_MS)
 
 
-def with_storage_ms(means: Means) -> int | None:
+def survivable_full_outage_ms(means: Means) -> int | None:
     """Return the same for an outage that includes the storage and the heartbeat disk.
 
     QEMU cannot confirm a suspension while a write is pending. So a watchdog on which the others rely resets the node,
     unless the node isolates its VMs.
     """
-    if offers.isolates(means.known):
+    if offers.isolates_its_vms(means.known):
         return None
-    return _shortest([network_ms(replace(means, heartbeat=False)), unsuspended_ms(means)])
+    return _shortest_duration([survivable_ring_outage_ms(replace(means, heartbeat=False)), outage_without_reset_ms(means)])
 
 
-def unsuspended_ms(means: Means) -> int | None:
+def outage_without_reset_ms(means: Means) -> int | None:
     """Return the longest outage of the ring without a reset, if a VM cannot be suspended; None if the node is never reset."""
     watchdog_ms = means.known.watchdog_ms
-    if offers.isolates(means.known) or not watchdog_ms or least_ms(means) is None:
+    if offers.isolates_its_vms(means.known) or not watchdog_ms or proof_timeout_after_lease_ms(means) is None:
         return None
     return max(0, watchdog_ms - means.timing.feed_ms(watchdog_ms) - REJOIN_MS)
 
 
 def failover_ms(means: Means) -> int | None:
     """Return the time from the node's death to the proof by a timeout; None if only an agent or an operator gives a proof."""
-    deadline = deadline_ms(means)
+    deadline = proof_timeout_ms(means)
     return None if deadline is None else means.timing.detection_ms + deadline
 
 
-def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False, reports: bool = False) -> Endurance:
+def cluster_endurance(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False, reports: bool = False) -> Endurance:
     """Return what a cluster of these nodes endures. `lock_ms`: how long the storage keeps the locks of a dead node."""
     failovers = [failover_ms(each) for each in nodes]
     return Endurance(
-        network_ms=_shortest(map(network_ms, nodes)),
-        with_storage_ms=_shortest(map(with_storage_ms, nodes)),
-        unsuspended_ms=_shortest(map(unsuspended_ms, nodes)),
+        network_ms=_shortest_duration(map(survivable_ring_outage_ms, nodes)),
+        with_storage_ms=_shortest_duration(map(survivable_full_outage_ms, nodes)),
+        unsuspended_ms=_shortest_duration(map(outage_without_reset_ms, nodes)),
         failover_ms=None if None in failovers else max(filter(None, failovers), default=None),
         agents=all(each.agent for each in nodes),
         lock_ms=None if lock_ms == UNTIL_BOOT else lock_ms,
@@ -103,5 +103,5 @@ def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False, reports
     )
 
 
-def _shortest(durations: Iterable[int | None]) -> int | None:
+def _shortest_duration(durations: Iterable[int | None]) -> int | None:
     return min((each for each in durations if each is not None), default=None)

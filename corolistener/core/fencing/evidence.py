@@ -122,47 +122,47 @@ class Fencing:
     """When each member last began its timeouts anew, because it was new or had missed a view. Only countdowns read this."""
 
     @property
-    def missed(self) -> bool:
+    def has_absence_records(self) -> bool:
         """True if any node is recorded as unreachable, or if there is evidence that a node is off."""
         return bool(self.gone or self.evidence or self.tokens)
 
-    def announced(self) -> None:
+    def on_hello_sent(self) -> None:
         """Record that this node has sent a Hello."""
         self.unsaid = False
 
-    def observed(self, seen: Proven) -> None:
+    def record_evidence(self, seen: Proven) -> None:
         """Record evidence that a node runs nothing."""
         self.evidence.setdefault(seen.node, {})[seen.kind] = seen
 
-    def about(self, node: NodeId, boot: str, accepted: tuple[ProofKind, ...]) -> list[Proven]:
+    def evidence_about(self, node: NodeId, boot: str, accepted: tuple[ProofKind, ...]) -> list[Proven]:
         """Return the evidence that a node is off, limited to this boot id and to the accepted kinds of proof."""
         return [seen for seen in self.evidence.get(node, {}).values() if seen.boot == boot and seen.kind in accepted]
 
-    def request(self, node: NodeId) -> None:
+    def request_fence(self, node: NodeId) -> None:
         """Record an operator's request to fence this lost node."""
         self.requested.add(node)
         self.given_up.discard(node)
         if node in self.attempts:
             self.attempts[node].ordered = True
 
-    def withdraw(self, node: NodeId) -> None:
+    def withdraw_request(self, node: NodeId) -> None:
         """Drop the request to fence this node. An agent that runs is not stopped."""
         self.requested.discard(node)
         self.given_up.discard(node)
 
-    def spare(self, nodes: Iterable[NodeId], until: Instant) -> None:
+    def delay_fencing(self, nodes: Iterable[NodeId], until: Instant) -> None:
         """Delay the fencing of these nodes, in case they are lost before `until`."""
         self.spared_until.update(dict.fromkeys(sorted(nodes), until))
 
-    def stop_waiting(self) -> None:
+    def drop_pending_retries(self) -> None:
         """Drop the pending fencing retries, because this node is not master. Running fence agents are not stopped."""
         self.attempts = {node: each for node, each in self.attempts.items() if each.ticket is not None}
 
-    def reached(self, nodes: Iterable[NodeId]) -> None:
+    def record_linked_nodes(self, nodes: Iterable[NodeId]) -> None:
         """Record the nodes to which this node has a connected knet link."""
         self.linked = frozenset(nodes)
 
-    def returned(self, node: NodeId) -> None:
+    def forget_absence(self, node: NodeId) -> None:
         """Delete all records about a node's absence, because the node has returned."""
         self.gone.pop(node, None)
         self.holds.pop(node, None)
@@ -170,13 +170,13 @@ class Fencing:
         self.grace_until.pop(node, None)
         self.evidence.pop(node, None)
         self.tokens.pop(node, None)
-        self.withdraw(node)
+        self.withdraw_request(node)
         if node in self.futile:
             self.futile.remove(node)
             del self.spared_until[node]
         self.awaited.pop(node, None)
 
-    def blind(self) -> None:
+    def forget_all_absences(self) -> None:
         """Discard all deadlines and evidence about lost nodes, so that the timeouts start again. This node was outside the
         view, and lost nodes may have returned unnoticed in that time."""
         self.gone.clear()
@@ -208,35 +208,35 @@ class Loss:
     no_timeout_before: Instant = Instant(0)
 
 
-def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
+def proof_timeout_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
     """Return the timeout (ms) after which a lost node has suspended its VMs or was reset; None if `kind` has no timeout."""
-    return KINDS[kind].deadline_ms(known, timing)
+    return KINDS[kind].timeout_ms(known, timing)
 
 
-def believed_at(seen: Proven, loss: Loss) -> Instant:
+def becomes_proof_at(seen: Proven, loss: Loss) -> Instant:
     """Return the time from which the observation `seen` proves that the lost node runs nothing."""
-    return Instant(loss.since + KINDS[seen.kind].delay_ms(loss.known))
+    return Instant(loss.since + KINDS[seen.kind].evidence_delay_ms(loss.known))
 
 
-def _expected(loss: Loss, timing: Timing) -> Iterator[tuple[Instant, Proven]]:
+def _expected_proofs(loss: Loss, timing: Timing) -> Iterator[tuple[Instant, Proven]]:
     """Yield the accepted proofs for the node's latest known boot, each with the time at which the proof becomes valid."""
     known = loss.known
     for seen in loss.seen:
-        yield believed_at(seen, loss), seen
+        yield becomes_proof_at(seen, loss), seen
     if not loss.exclusive:
         return  # the lost node may have quorum too, so a timeout does not prove that it has stopped its VMs
     for kind, rules in KINDS.items():
-        waits = deadline_ms(kind, known, timing)
+        waits = proof_timeout_ms(kind, known, timing)
         if kind in loss.accepted and waits is not None and (loss.alive or not rules.needs_daemon):
             expires_at = Instant(loss.since + waits)
             yield max(expires_at, loss.no_timeout_before), Proven(known.node, known.boot, kind)
 
 
-def proof(loss: Loss, timing: Timing, now: Instant) -> Proven | None:
+def first_valid_proof(loss: Loss, timing: Timing, now: Instant) -> Proven | None:
     """Return the first currently valid proof that a lost node runs nothing, or None."""
-    return next((found for at, found in _expected(loss, timing) if now >= at), None)
+    return next((found for at, found in _expected_proofs(loss, timing) if now >= at), None)
 
 
-def proof_due(loss: Loss, timing: Timing) -> Instant | None:
+def earliest_proof_at(loss: Loss, timing: Timing) -> Instant | None:
     """Return the earliest time at which a lost node can be proven to run nothing; None if no proof is expected."""
-    return min((at for at, _ in _expected(loss, timing)), default=None)
+    return min((at for at, _ in _expected_proofs(loss, timing)), default=None)

@@ -9,7 +9,7 @@ from typing import assert_never
 
 from corolistener.core.fencing import holds, proofs, schedule, side
 from corolistener.core.fencing.evidence import ForeignHold
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
@@ -29,24 +29,24 @@ Objection = Callable[[NodeId, list[Placed]], str]
 """Returns why the loss of a node would leave one of these VMs down, or stop other VMs; '' if it would not."""
 
 
-def proceed(s: FencingScope, objection: Objection, now: Instant) -> None:
+def end_due_holds(s: FencingScope, objection: Objection, now: Instant) -> None:
     """End the holds that must end. Each report of the keeper causes a pass meanwhile."""
-    _remember_unmanaged(s)
+    _track_unmanaged_vms(s)
     if not s.role.acting or s.replica.ledger.panic is not None or s.lease.ends is None:
         return
-    for node in holds.held(s, now):
+    for node in holds.held_nodes(s, now):
         hold = s.fencing.holds.get(node)
         if hold is None:
             continue
         if node not in s.fencing.requested or node in s.fencing.given_up:
-            _judge(s, node, hold, objection, now)
+            _give_up_hold_if_useful(s, node, hold, objection, now)
         if may_evict(s, node) and now >= hold.evict_at:
             hold.evict_at = Instant(now + EVICT_AGAIN_MS)
             s.out.note(NoteCode.HOLD_EVICTED, node=node)
             s.out.do(KillNode(s.out.ticket(), node, Until(s.group.ring, s.lease.ends)))
 
 
-def _remember_unmanaged(s: FencingScope) -> None:
+def _track_unmanaged_vms(s: FencingScope) -> None:
     for node, peer in s.group.peers.items():
         if peer.inventory.unprotected:
             s.fencing.all_managed.discard(node)
@@ -54,13 +54,13 @@ def _remember_unmanaged(s: FencingScope) -> None:
             s.fencing.all_managed.add(node)
 
 
-def _judge(s: FencingScope, node: NodeId, hold: ForeignHold, objection: Objection, now: Instant) -> None:
+def _give_up_hold_if_useful(s: FencingScope, node: NodeId, hold: ForeignHold, objection: Objection, now: Instant) -> None:
     """Give a held node up if that lets a VM run, and leaves none down. The reason may end while an agent is retried."""
     rows = [row for row in s.replica.ledger.on(node) if row.on]
-    stalled = [row.vm.name for row in rows if _stands_still(s, row, node)]
+    stalled = [row.vm.name for row in rows if _is_stalled_by_hold(s, row, node)]
     if not stalled:
         hold.judge_at = None
-        s.fencing.withdraw(node)
+        s.fencing.withdraw_request(node)
         return
     if hold.judge_at is None:
         hold.judge_at = Instant(now + MOVE_MS)
@@ -68,29 +68,29 @@ def _judge(s: FencingScope, node: NodeId, hold: ForeignHold, objection: Objectio
         return
     hold.judge_at = Instant(now + JUDGE_AGAIN_MS)
     stopped = [row for row in rows if row.node == node or row.vm.name in stalled]
-    _decide(s, node, stalled, objection(node, stopped))
+    _request_fence_or_object(s, node, stalled, objection(node, stopped))
 
 
-def _decide(s: FencingScope, node: NodeId, stalled: list[VmName], objection: str) -> None:
+def _request_fence_or_object(s: FencingScope, node: NodeId, stalled: list[VmName], objection: str) -> None:
     if objection:
-        s.fencing.withdraw(node)
+        s.fencing.withdraw_request(node)
         why = f"it waits for the daemon of {presence.called(s, node)}; that host is not reset, because {objection}"
         for name in stalled:
             s.tell(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, why=why)
-    elif node not in s.fencing.requested and can_end(s, node):
+    elif node not in s.fencing.requested and would_yield_proof(s, node):
         s.out.note(NoteCode.HOLD_GIVEN_UP, node=node, vms=",".join(stalled))
-        s.fencing.request(node)
+        s.fencing.request_fence(node)
         s.fencing.given_up.add(node)
 
 
-def _stands_still(s: FencingScope, row: Placed, held: NodeId) -> bool:
+def _is_stalled_by_hold(s: FencingScope, row: Placed, held: NodeId) -> bool:
     """Return whether a moving VM needs the end of this hold to run, and needs nothing else."""
     if not row.to or row.frozen:
         return False
     leaves = row.node == held
-    match state := state_of(s, row.to if leaves else row.node):
+    match state := node_state_of(s, row.to if leaves else row.node):
         case NodeState.MEMBER:
-            return _waits_for_source(s, row) if leaves else _stops_on_source(s, row)
+            return _waits_for_source(s, row) if leaves else _has_stopped_on_source(s, row)
         case NodeState.OFF:
             return not leaves or _keeper_sees_it_stopped(s, row)
         case NodeState.RESTARTING | NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST:
@@ -108,11 +108,12 @@ def _waits_for_source(s: FencingScope, row: Placed) -> bool:
 
 
 def _keeper_sees_it_stopped(s: FencingScope, row: Placed) -> bool:
-    """The daemon of a held source may never have begun the move."""
+    """Return whether the keeper of the VM's node reports the VM as stopped. The daemon of a held source may never have begun
+    the move."""
     return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
 
 
-def _stops_on_source(s: FencingScope, row: Placed) -> bool:
+def _has_stopped_on_source(s: FencingScope, row: Placed) -> bool:
     """Return whether a moving VM no longer runs on its source, or that node shuts down. Its user's stop is no loss."""
     report = member_reports.instance_report(s, row.vm.name, row.node)
     ended = row.vm.name in s.group.peers[row.node].inventory.ended
@@ -126,16 +127,20 @@ def _stops_on_source(s: FencingScope, row: Placed) -> bool:
     return report is None or report.state is not VmState.RUNNING
 
 
-def can_end(s: FencingScope, node: NodeId) -> bool:
+def would_yield_proof(s: FencingScope, node: NodeId) -> bool:
     """Return whether the end of a node's hold would lead to a proof."""
-    return _has_agent(s, node) or schedule.due(s, node) is not None
+    return _has_working_agent(s, node) or schedule.proof_at_without_waits(s, node) is not None
 
 
 def may_evict(s: FencingScope, node: NodeId) -> bool:
     """Return whether a node's hold must end, and only its watchdog can give the proof."""
-    ordered = node in s.fencing.requested and holds.may_go_on(s, node)
-    return ordered and not _has_agent(s, node) and can_end(s, node)
+    ordered = node in s.fencing.requested and holds.may_still_renew(s, node)
+    return ordered and not _has_working_agent(s, node) and would_yield_proof(s, node)
 
 
-def _has_agent(s: FencingScope, node: NodeId) -> bool:
-    return node in s.config.vms.fences and ProofKind.AGENT in proofs.accepted(s, node) and node not in side.resisting(s)
+def _has_working_agent(s: FencingScope, node: NodeId) -> bool:
+    return (
+        node in s.config.vms.fences
+        and ProofKind.AGENT in proofs.accepted_kinds(s, node)
+        and node not in side.nodes_with_failed_fence(s)
+    )

@@ -19,7 +19,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 
-def follow(s: FencingScope, now: Instant) -> None:
+def update_foreign_holds(s: FencingScope, now: Instant) -> None:
     """Bring `Fencing.holds` up to date. Call this after every change of the ring."""
     holds = s.fencing.holds
     for node in s.fencing.gone:
@@ -30,19 +30,20 @@ def follow(s: FencingScope, now: Instant) -> None:
         if node not in holds or holds[node].lease_ms != lease_ms or not s.lease.valid(now):
             holds[node] = ForeignHold(lease_ms, now)
         if not holds[node].lapsed:
-            _follow(s, node, holds[node], now)
-    _log(s, now)
+            _update_foreign_hold(s, node, holds[node], now)
+    _log_newly_held_nodes(s, now)
 
 
 def _may_hold(s: FencingScope, node: NodeId) -> bool:
     known = s.replica.ledger.known.get(node)
-    if known is None or s.fencing.about(node, known.boot, (ProofKind.FAREWELL,)):
+    if known is None or s.fencing.evidence_about(node, known.boot, (ProofKind.FAREWELL,)):
         return False
     return may_hold(known) and s.quorum.exclusive
 
 
-def _follow(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
-    """A hold that was not renewed for a lease never resumes. So a node that boots without a daemon delays no proof."""
+def _update_foreign_hold(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
+    """Update when the node may last have renewed its hold, and whether the hold has lapsed. A hold that was not renewed for a
+    lease never resumes. So a node that boots without a daemon delays no proof."""
     report = s.hold.report
     in_ring = node in s.group.reached
     checked_upto = NEVER
@@ -60,20 +61,20 @@ def _follow(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> N
         hold.since = max(hold.since, s.group.ring_since)
 
 
-def may_go_on(s: FencingScope, node: NodeId) -> bool:
+def may_still_renew(s: FencingScope, node: NodeId) -> bool:
     """Return whether a lost node may still renew its hold. No timeout runs then, and only an operator has it fenced."""
     hold = s.fencing.holds.get(node)
     return hold is not None and hold.renewable
 
 
-def _sighting(s: FencingScope, node: NodeId) -> Sighting | None:
+def _sighting_in_this_ring(s: FencingScope, node: NodeId) -> Sighting | None:
     report = s.hold.report
     return report.sighting(node) if report.ring == s.group.ring.seq else None
 
 
-def seen_after(s: FencingScope, node: NodeId, at: int) -> bool:
+def has_asked_to_hold_after(s: FencingScope, node: NodeId, at: int) -> bool:
     """Return whether a node's keeper has certainly asked to hold after this time. Its service did not overrun then."""
-    sighting = _sighting(s, node)
+    sighting = _sighting_in_this_ring(s, node)
     return sighting is not None and sighting.after >= at
 
 
@@ -86,15 +87,15 @@ def is_held(s: FencingScope, node: NodeId, now: Instant) -> bool:
         return False
     if not _may_hold(s, node) or not (s.group.settled or node in s.fencing.gone):
         return False
-    if _is_unheard(s, node, now):
+    if _is_keeper_report_missing(s, node, now):
         return True
-    sighting = _sighting(s, node)
+    sighting = _sighting_in_this_ring(s, node)
     if sighting is None or sighting.after < s.fencing.gone.get(node, NEVER):
         return False
     return now < sighting.before + s.config.timing.lease_ms
 
 
-def _is_unheard(s: FencingScope, node: NodeId, now: Instant) -> bool:
+def _is_keeper_report_missing(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether this node's keeper reports nothing about a hold that may go on."""
     hold = s.fencing.holds.get(node)
     return hold is not None and hold.renewable and now > hold.since + 2 * (hold.lease_ms + s.config.timing.margin_ms)
@@ -108,13 +109,13 @@ def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
     drift = s.hold.report.drift(node)
     if not is_held(s, node, now):
         return drift
-    sighting = _sighting(s, node)
-    if sighting is None or not sighting.has_drift or _is_unheard(s, node, now):
+    sighting = _sighting_in_this_ring(s, node)
+    if sighting is None or not sighting.has_drift or _is_keeper_report_missing(s, node, now):
         return replace(drift, unknown=True)
     return drift
 
 
-def is_astray(s: FencingScope, row: Placed) -> bool:
+def has_undefined_disks(s: FencingScope, row: Placed) -> bool:
     """Return whether the keeper of the VM's node has seen its last instance with disks that no definition has."""
     known = s.replica.ledger.known.get(row.node)
     if known is None or not may_hold(known):
@@ -123,20 +124,20 @@ def is_astray(s: FencingScope, row: Placed) -> bool:
     return tag_of(row.vm.name) in astray and not origin.is_elsewhere(row.vm, row.node)
 
 
-def may_run_unprotected(s: FencingScope, node: NodeId) -> bool:
+def may_run_unprotected_vms(s: FencingScope, node: NodeId) -> bool:
     """Return whether a held node may run VMs that no other node would start: unmanaged ones, or those started since."""
     drift = drift_of(s, node, s.pace.last_step)
     protected = {tag_of(row.vm.name) for row in s.replica.ledger.on(node) if row.on}
     return node not in s.fencing.all_managed or drift.unknown or bool(drift.changed - drift.stopped - protected)
 
 
-def held(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:
+def held_nodes(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:
     """Return the nodes for which `is_held` is true."""
     return tuple(node for node in s.group.ring_nodes if is_held(s, node, now))
 
 
-def _log(s: FencingScope, now: Instant) -> None:
-    for node in held(s, now):
+def _log_newly_held_nodes(s: FencingScope, now: Instant) -> None:
+    for node in held_nodes(s, now):
         if node not in s.fencing.logged_held:
             s.fencing.logged_held.add(node)
             s.out.note(NoteCode.NODE_HELD, node=node)

@@ -1,7 +1,8 @@
 """The kinds of proof that a lost node runs nothing. Each kind is a class in KINDS. Rules: safety.md, "The argument", 5.
 
 A new kind needs a value in `ProofKind` and a class here. If the kind depends on an observation, the core must also pass the
-observation to `Fencing.observed`. A member with an older version stores and accepts proofs of unknown kinds (ledger.md#rows).
+observation to `Fencing.record_evidence`. A member with an older version stores and accepts proofs of unknown kinds
+(ledger.md#rows).
 """
 
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
@@ -22,20 +23,20 @@ class Proof:
     """True if the proof relies on the lost node's daemon to suspend the VMs. Such a proof requires that the daemon was running
     when the node was lost, and that no VM is moving to the node."""
 
-    def deadline_ms(self, known: Known, timing: Timing) -> int | None:
+    def timeout_ms(self, known: Known, timing: Timing) -> int | None:
         """Return how long (ms) after a node's loss this proof becomes valid by timeout alone; None if it has no timeout.
 
         The lost node uses the same timeout to decide when to destroy its suspended instances (heartbeat-disk.md#image-locks).
         """
         return None
 
-    def delay_ms(self, known: Known) -> int:
+    def evidence_delay_ms(self, known: Known) -> int:
         """Return the minimum time (ms) after the loss of a node before evidence of this kind counts as a proof."""
         return 0
 
 
 class ByFarewell(Proof):
-    """The node has left gracefully, with all its VMs suspended or gone (`proofs.farewell`)."""
+    """The node has left gracefully, with all its VMs suspended or gone (`proofs.on_farewell`)."""
 
     kind = ProofKind.FAREWELL
 
@@ -52,7 +53,7 @@ class ByWatchdog(Proof):
     kind = ProofKind.WATCHDOG
     needs_clock = needs_rows = True
 
-    def deadline_ms(self, known: Known, timing: Timing) -> int | None:
+    def timeout_ms(self, known: Known, timing: Timing) -> int | None:
         return known.lease_ms + known.grace_ms + known.watchdog_ms + timing.margin_ms if known.watchdog_ms else None
 
 
@@ -62,7 +63,7 @@ class BySuspension(Proof):
     kind = ProofKind.SUSPEND
     needs_clock = needs_rows = needs_daemon = True
 
-    def deadline_ms(self, known: Known, timing: Timing) -> int | None:
+    def timeout_ms(self, known: Known, timing: Timing) -> int | None:
         return known.lease_ms + known.grace_ms + timing.margin_ms
 
 
@@ -72,7 +73,7 @@ class ByOperator(Proof):
 
     kind = ProofKind.OPERATOR
 
-    def delay_ms(self, known: Known) -> int:
+    def evidence_delay_ms(self, known: Known) -> int:
         return known.lease_ms + known.grace_ms
 
 
@@ -87,7 +88,7 @@ KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), ByS
 """All kinds of proof. If the deadlines of several kinds have passed, the ledger records the kind that is listed first."""
 
 
-def accepted(vms: VmConfig, weak: str, incoming: bool = False, unstored: bool = False) -> tuple[ProofKind, ...]:
+def valid_proof_kinds(vms: VmConfig, weak: str, incoming: bool = False, unstored: bool = False) -> tuple[ProofKind, ...]:
     """Return the configured kinds of proof that are valid for a node.
 
     - `weak`: why the node's clock can stop, or ''.
@@ -99,14 +100,16 @@ def accepted(vms: VmConfig, weak: str, incoming: bool = False, unstored: bool = 
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))
 
 
-def for_disarmed(vms: VmConfig) -> tuple[ProofKind, ...]:
+def proof_kinds_if_disarmed(vms: VmConfig) -> tuple[ProofKind, ...]:
     """Return the valid kinds of proof for a node that may have stood down: those that do not rely on the node."""
     return tuple(kind for kind in vms.proofs if kind in (ProofKind.AGENT, ProofKind.OPERATOR))
 
 
-def for_xapi(vms: VmConfig, known: Known) -> tuple[ProofKind, ...]:
+def proof_kinds_for_xapi(vms: VmConfig, known: Known) -> tuple[ProofKind, ...]:
     """Return the valid kinds of proof for a host whose VMs only a reset ends. The disk's answer is that of a watchdog."""
     reset = bool(known.watchdog_ms) and (not known.weak or vms.weak_watchdogs)
     return tuple(
-        kind for kind in accepted(vms, known.weak) if kind is not ProofKind.SUSPEND and (reset or kind is not ProofKind.DISK)
+        kind
+        for kind in valid_proof_kinds(vms, known.weak)
+        if kind is not ProofKind.SUSPEND and (reset or kind is not ProofKind.DISK)
     )

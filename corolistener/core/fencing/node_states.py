@@ -28,7 +28,7 @@ class NodeState(Enum):
     """The ledger has a proof that it runs nothing."""
 
 
-def state_of(s: FencingScope, node: NodeId) -> NodeState:
+def node_state_of(s: FencingScope, node: NodeId) -> NodeState:
     """Return the state of a node as of the last step. The first match decides."""
     now = s.pace.last_step
     if node in s.group.present:
@@ -37,15 +37,16 @@ def state_of(s: FencingScope, node: NodeId) -> NodeState:
         return NodeState.RESTARTING
     if s.replica.ledger.proven(node) is not None:
         return NodeState.OFF  # a node that was fenced a moment ago has a recent beat too
-    if holds.is_held(s, node, now) or _heard_lately(s, node, now):
+    if holds.is_held(s, node, now) or _was_hold_heard_lately(s, node, now):
         return NodeState.HELD
-    if holds.may_go_on(s, node):
+    if holds.may_still_renew(s, node):
         return NodeState.PERHAPS_HELD
     return NodeState.LOST
 
 
-def _heard_lately(s: FencingScope, node: NodeId, now: Instant) -> bool:
-    """`holds.is_held` waits for a beat from after the daemon's loss. The VMs must not look lost in that second."""
+def _was_hold_heard_lately(s: FencingScope, node: NodeId, now: Instant) -> bool:
+    """Return whether the keeper of a lost node in the ring has asked to hold within the last lease. `holds.is_held` waits for a
+    beat from after the daemon's loss. The VMs must not look lost in that second."""
     sighting = s.hold.report.sighting(node)
     if sighting is None or now >= sighting.before + s.config.timing.lease_ms:
         return False

@@ -12,7 +12,7 @@ ADDRESSES = "nfs_addresses"
 UNWATCHED = "nfs_unwatched"
 
 
-def offer(
+def build_offer_fields(
     isolating: bool, clients: Iterable[tuple[str, str]], addresses: tuple[str, ...] = (), unwatched: tuple[str, ...] = ()
 ) -> Later:
     """Return the fields for `Known.later`. The last three arguments are as in `IsolationConfig`."""
@@ -28,24 +28,24 @@ def offer(
     return tuple(fields)
 
 
-def isolates(known: Known) -> bool:
+def isolates_its_vms(known: Known) -> bool:
     """Return whether the node isolates its VMs instead of being reset."""
     return (ISOLATES, "true") in known.later
 
 
-def clients_of(known: Known) -> dict[str, str]:
+def nfs_client_names(known: Known) -> dict[str, str]:
     """Return the node's name on the NFS server of each storage."""
     found: dict[str, str] = json.loads(dict(known.later).get(CLIENTS, "{}"))
     return found
 
 
-def listed(known: Known, field: str) -> list[str]:
+def list_field(known: Known, field: str) -> list[str]:
     """Return ADDRESSES or UNWATCHED. Release 0.4.0 announces neither."""
     found: list[str] = json.loads(dict(known.later).get(field, "[]"))
     return found
 
 
-def unique_clients(known: Known, everyone: Iterable[Known]) -> dict[str, str]:
-    """Like `clients_of`, without the names that another node has too. That node would lose its locks."""
-    others = {name for each in everyone if each.node != known.node for name in clients_of(each).values()}
-    return {storage: name for storage, name in clients_of(known).items() if name not in others}
+def unique_nfs_client_names(known: Known, everyone: Iterable[Known]) -> dict[str, str]:
+    """Like `nfs_client_names`, without the names that another node has too. That node would lose its locks."""
+    others = {name for each in everyone if each.node != known.node for name in nfs_client_names(each).values()}
+    return {storage: name for storage, name in nfs_client_names(known).items() if name not in others}

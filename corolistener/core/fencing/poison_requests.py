@@ -16,16 +16,16 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 
-def proceed(s: FencingScope, now: Instant) -> None:
+def send_and_check_requests(s: FencingScope, now: Instant) -> None:
     """On the master: ask the lost nodes, and record their answers as evidence."""
     if not s.has_disk:
         return
-    decides = (s.role.acting and s.replica.open) or alone.leads(s, now)  # otherwise the answer would be of no use
+    decides = (s.role.acting and s.replica.open) or alone.is_leading_half(s, now)  # otherwise the answer would be of no use
     if not (decides and s.quorate and s.group.settled):
         s.disk.set_poison_requests(None)
         return
     fencing, at = s.fencing, s.replica.version
-    for node in _to_ask(s, now):
+    for node in _nodes_to_ask(s, now):
         fencing.tokens[node] = new_token(s)
         s.out.note(NoteCode.POISON_SENT, node=node)
         beats.speed_up_beats(s, now)
@@ -33,25 +33,27 @@ def proceed(s: FencingScope, now: Instant) -> None:
     requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.here(s, node)}
     s.disk.set_poison_requests(requests)
     for node, mail in requests.items():
-        if answered(s, mail) and (s.config.xapi is None or was_reset(s, mail, now)):
-            fencing.observed(Proven(node, proofs.announced(s, node).boot, ProofKind.DISK, f"node {node}"))
+        if is_answered(s, mail) and (s.config.xapi is None or check_watchdog_expired(s, mail, now)):
+            fencing.record_evidence(Proven(node, proofs.announcement_of(s, node).boot, ProofKind.DISK, f"node {node}"))
 
 
-def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
+def _nodes_to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
     """Return the lost nodes that need a new request. A node that may only be restarting corosync gets the time for that."""
     fencing = s.fencing
-    if s.replica.ledger.panic is not None or _unconfirmed(s):
+    if s.replica.ledger.panic is not None or _is_commit_unconfirmed(s):
         return []
-    lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
+    lost = {*proofs.nodes_needing_proof(s), *fencing.requested} & fencing.gone.keys()
     new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
-    able = [node for node in new if ProofKind.DISK in proofs.accepted(s, node)]
+    able = [node for node in new if ProofKind.DISK in proofs.accepted_kinds(s, node)]
     for node in able:
         if now >= schedule.spared_until(s, node):
             start_grace.log_wait(s, node, now)
-    return [node for node in able if now >= schedule.poison_at(s, node, now) and not schedule.needless(s, node)]
+    return [
+        node for node in able if now >= schedule.poison_allowed_at(s, node, now) and not schedule.is_fencing_needless(s, node)
+    ]
 
 
-def _unconfirmed(s: FencingScope) -> bool:
+def _is_commit_unconfirmed(s: FencingScope) -> bool:
     """Return whether the members have yet to show that they can commit. One may hang, and a request cannot be taken back."""
     return replication.committed_index(s) < 0 and not replication.is_quorate_but_cannot_commit(s) and s.config.xapi is None
 
@@ -61,7 +63,7 @@ def new_token(s: FencingScope) -> str:
     return f"{s.config.incarnation}/{s.group.epoch}"
 
 
-def answered(s: FencingScope, mail: Mail) -> bool:
+def is_answered(s: FencingScope, mail: Mail) -> bool:
     """Return True if one process of the node has answered this request in the last two readings."""
     first, second = s.disk.before.get(mail.node), s.disk.cells.get(mail.node)
     if first is None or second is None:
@@ -69,7 +71,7 @@ def answered(s: FencingScope, mail: Mail) -> bool:
     return first.incarnation == second.incarnation and first.answered == second.answered == mail.token
 
 
-def was_reset(s: FencingScope, mail: Mail, now: Instant) -> bool:
+def check_watchdog_expired(s: FencingScope, mail: Mail, now: Instant) -> bool:
     """Return True if the watchdog of a host has expired. In xapi mode, its answer says only that it feeds no more."""
     if s.fencing.resets.get(mail.node, ("", now))[0] != mail.token:
         at = Instant(now + s.disk.cells[mail.node].watchdog_ms + s.config.timing.margin_ms)

@@ -21,44 +21,44 @@ REPORTS_MS = 1000
 """A broken ring holds the members' reports up. If this node's storage has failed, theirs may show that a fence is futile."""
 
 
-def out_of_sight(s: FencingScope) -> tuple[NodeId, ...]:
+def absent_nodes_with_vms(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that have VMs in the ledger. VMs that are shut down count too, because an operator may want to
     start them on another node."""
     return tuple(sorted(node for node, names in s.replica.ledger.at.items() if names and not presence.here(s, node)))
 
 
-def awaiting_recovery(s: FencingScope) -> tuple[NodeId, ...]:
+def nodes_awaiting_recovery(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that may have VMs that should run. The cluster must still start these VMs elsewhere."""
     ledger = s.replica.ledger
     gone = [node for node in ledger.at if not presence.here(s, node)]
     return tuple(sorted(node for node in gone if any(ledger.placements[name].on for name in ledger.at[node])))
 
 
-def count_absence(s: FencingScope, now: Instant) -> None:
+def record_absences(s: FencingScope, now: Instant) -> None:
     """Record when each absent node became unreachable. Only a member of the primary view can know that time."""
-    if s.fencing.missed or s.fencing.requested:
+    if s.fencing.has_absence_records or s.fencing.requested:
         for node in s.group.peers:
-            s.fencing.returned(node)
+            s.fencing.forget_absence(node)
         for node in old_daemons.ignored_nodes(s):
             if old_daemons.may_have_lease(s, node):
-                s.fencing.returned(node)
+                s.fencing.forget_absence(node)
     if s.quorate and s.group.settled and s.me in s.group.peers and not s.standing.lease_expired:
-        absent = (*out_of_sight(s), *s.fencing.requested, *_outside(s), *waited_for(s))
+        absent = (*absent_nodes_with_vms(s), *s.fencing.requested, *_nodes_outside_view(s), *nodes_needing_proof(s))
         for node in absent:
             s.fencing.gone.setdefault(node, now)
         if s.lease.valid(now):
-            start_grace.wait(s, sorted(set(absent)), now)
+            start_grace.start_or_extend_grace(s, sorted(set(absent)), now)
 
 
-def waited_for(s: FencingScope) -> set[NodeId]:
+def nodes_needing_proof(s: FencingScope) -> set[NodeId]:
     """Return the absent nodes about which a VM, the service, a drill or a half of the cluster needs a proof."""
     half = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
     hosts = s.guard.fenceable & s.guard.live.union(half) if s.config.xapi is not None else half
     nodes = (*s.holders.unattended, *hosts, *s.drill.struck)
-    return {*awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
+    return {*nodes_awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
 
 
-def _outside(s: FencingScope) -> list[NodeId]:
+def _nodes_outside_view(s: FencingScope) -> list[NodeId]:
     """Return the nodes outside the view that are listed or may run the service, unless they may have a lease."""
     nodes = (*(entry.id for entry in s.in_force.nodes), *s.holders.possible)
     return [node for node in nodes if not s.group.includes(node) and not old_daemons.may_have_lease(s, node)]
@@ -69,55 +69,57 @@ def _outside(s: FencingScope) -> list[NodeId]:
 
 def has_evidence(s: FencingScope, node: NodeId) -> bool:
     """Return whether this node has accepted evidence that `node` runs nothing."""
-    return bool(s.fencing.about(node, announced(s, node).boot, accepted(s, node)))
+    return bool(s.fencing.evidence_about(node, announcement_of(s, node).boot, accepted_kinds(s, node)))
 
 
-def log(s: FencingScope, proof: Proven) -> None:
+def log_proof(s: FencingScope, proof: Proven) -> None:
     """Log a proof that this node is about to record."""
     s.out.note(NoteCode.PROVEN, node=proof.node, proof=proof.kind.value, by=proof.by or s.me)
     s.out.told.pop(f"owed-{proof.node}", None)
 
 
-def announced(s: FencingScope, node: NodeId) -> Known:
+def announcement_of(s: FencingScope, node: NodeId) -> Known:
     """Return the boot id and timeouts that `node` announced in the ledger. The default is '' and this node's timeouts."""
     return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
 
 
-def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
+def accepted_kinds(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     """Return the valid kinds of proof for this lost node. If the node has announced nothing, only an operator's confirmation is
     valid."""
-    return drill_results.trusted(s.replica.ledger, node, _suitable(s, node))
+    return drill_results.trusted_proof_kinds(s.replica.ledger, node, _suitable_kinds(s, node))
 
 
-def _suitable(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
+def _suitable_kinds(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
     disarmed = arming.notice_of(s.replica.ledger.known[node]) is not None
     if settings_row.are_settings_outdated(s):
-        usable = kinds.for_disarmed(s.config.vms) if disarmed else s.config.vms.proofs
+        usable = kinds.proof_kinds_if_disarmed(s.config.vms) if disarmed else s.config.vms.proofs
         return tuple(kind for kind in usable if kind in (ProofKind.FAREWELL, ProofKind.OPERATOR))
     if disarmed:
-        return kinds.for_disarmed(s.config.vms)
+        return kinds.proof_kinds_if_disarmed(s.config.vms)
     weak = s.replica.ledger.known[node].weak
     if s.config.xapi is not None:
-        return kinds.for_xapi(s.config.vms, s.replica.ledger.known[node])
-    return kinds.accepted(s.config.vms, weak, member_reports.has_incoming_vm(s, node), bool(adopted.unstored_rows(s, node)))
+        return kinds.proof_kinds_for_xapi(s.config.vms, s.replica.ledger.known[node])
+    return kinds.valid_proof_kinds(
+        s.config.vms, weak, member_reports.has_incoming_vm(s, node), bool(adopted.unstored_rows(s, node))
+    )
 
 
-def remind(s: FencingScope, node: NodeId, now: Instant) -> None:
+def log_missing_proof(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once a minute that a lost node's VMs cannot be restarted until there is a proof that the node runs nothing."""
-    if holds.may_go_on(s, node):
+    if holds.may_still_renew(s, node):
         return
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
     s.tell(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
 
 
-def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
+def on_nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
     """Start the timeouts of the lost nodes. When its timeout expires, a node is assumed to run nothing.
 
     If a node's daemon left before the node was lost, the node may only be restarting corosync, so fencing is delayed.
-    Without a lease here, the lost nodes may still have the quorum. Then `count_absence` starts the timeouts later.
+    Without a lease here, the lost nodes may still have the quorum. Then `record_absences` starts the timeouts later.
     """
     for node in fact.nodes:
         s.fencing.holds.pop(node, None)
@@ -133,19 +135,19 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
             s.fencing.grace_until[node] = Instant(now + REPORTS_MS)
 
 
-def restart_announced(s: FencingScope, fact: RestartAnnounced, now: Instant) -> None:
+def on_restart_announced(s: FencingScope, fact: RestartAnnounced, now: Instant) -> None:
     s.fencing.restarts_until[fact.node] = Instant(now + RESTART_MS)
 
 
-def lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:
+def on_lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:
     """Reset the timeouts of all lost nodes: without a lease, this node might not notice that a lost node returns."""
-    s.fencing.blind()
+    s.fencing.forget_all_absences()
 
 
-def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     """Reset the timeouts of all lost nodes if this node missed the previous view. They may have been members of that view."""
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
-        s.fencing.blind()
+        s.fencing.forget_all_absences()
     s.fencing.met = fact.formed.met
     for node in s.group.peers:
         s.fencing.restarts_until.pop(node, None)
@@ -153,17 +155,17 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
             s.fencing.watches_since[node] = now
 
 
-def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
+def on_farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     """Record a graceful leave as evidence that the node runs nothing. The evidence is valid only if the node has reported all
     of its instances, all of them are suspended, and no VM may be on its way to the node."""
     sender, peer = fact.node, s.group.peers.get(fact.node)
     if peer is None or not sync.does_farewell_count(s, sender):
         return
-    if not member_reports.has_incoming_vm(s, sender) and _at_rest(s, sender, peer.inventory):
-        s.fencing.observed(Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}"))
+    if not member_reports.has_incoming_vm(s, sender) and _are_all_vms_suspended(s, sender, peer.inventory):
+        s.fencing.record_evidence(Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}"))
 
 
-def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
+def _are_all_vms_suspended(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
     """Return whether the ledger has no VMs on the node, or the node's complete inventory shows its managed VMs as suspended.
 
     A daemon that does not know of an adoption may omit the VM from its inventory, although the VM runs.
@@ -178,14 +180,14 @@ def _at_rest(s: FencingScope, node: NodeId, inventory: Inventory) -> bool:
     return inventory.complete and all(each.state is VmState.SUSPENDED for each in mine)
 
 
-def confirmed(s: FencingScope, message: Confirm, now: Instant) -> None:
+def on_operator_confirmation(s: FencingScope, message: Confirm, now: Instant) -> None:
     """Record an operator's confirmation that a node is off. Ignore the confirmation if the node is present."""
     if not presence.here(s, message.node) and message.node not in s.group.ring_nodes:
-        s.fencing.observed(Proven(message.node, message.boot, ProofKind.OPERATOR, message.by))
+        s.fencing.record_evidence(Proven(message.node, message.boot, ProofKind.OPERATOR, message.by))
         s.fencing.gone.setdefault(message.node, now)
 
 
-def deadline(s: FencingScope, now: Instant) -> list[Instant | None]:
+def reminder_deadlines(s: FencingScope, now: Instant) -> list[Instant | None]:
     """Return when the next reminders about missing proofs are due."""
     at: list[Instant | None] = []
     for node, since in s.fencing.gone.items():

@@ -8,26 +8,26 @@ from corolistener.core.membership.verdict import Acts, Need, NeedsOperator, Verd
 from corolistener.ids import Instant
 
 
-def obstacle(s: FencingScope, now: Instant) -> str:
+def why_cannot_go_on_alone(s: FencingScope, now: Instant) -> str:
     """Return what keeps a half, or the nodes that are left in sync, from going on alone; '' for any other side."""
-    found = side.verdict_of(s, now)
+    found = side.current_verdict(s, now)
     if isinstance(found, Acts) or not found.nodes or found.why is Need.TOO_FEW:
         return ""
-    return sentence(s, found) if not s.quorate or replication.is_quorate_but_cannot_commit(s) else ""
+    return describe_verdict(s, found) if not s.quorate or replication.is_quorate_but_cannot_commit(s) else ""
 
 
-def sentence(s: FencingScope, found: Verdict) -> str:
+def describe_verdict(s: FencingScope, found: Verdict) -> str:
     """Return the reason of a verdict; '' if the side acts."""
     match found:
         case Waits():
-            return _wait(s, found)
+            return _describe_wait(s, found)
         case NeedsOperator():
-            return _need(s, found)
+            return _describe_operator_need(s, found)
         case _:
             return ""
 
 
-def _wait(s: FencingScope, found: Waits) -> str:
+def _describe_wait(s: FencingScope, found: Waits) -> str:
     names = presence.listed(s, found.nodes)
     match found.why:
         case Wait.RING:
@@ -40,7 +40,7 @@ def _wait(s: FencingScope, found: Waits) -> str:
             return f"no proof yet that {names} runs nothing"
 
 
-def _need(s: FencingScope, found: NeedsOperator) -> str:
+def _describe_operator_need(s: FencingScope, found: NeedsOperator) -> str:
     if not found.nodes and found.why not in (Need.COROSYNC, Need.REMOVED, Need.STATE_DISK):
         return "no node is missing, but too few votes count; if that lasts, run `corolistener check`"
     names = presence.listed(s, found.nodes)
@@ -51,7 +51,7 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
         f"{names} may have gone on alone; bring the network back, or start {names}; "
         f"only if it is off and stays off, run {overrule}"
     )
-    if held := [node for node in absent if holds.may_go_on(s, node) or holds.is_held(s, node, s.pace.last_step)]:
+    if held := [node for node in absent if holds.may_still_renew(s, node) or holds.is_held(s, node, s.pace.last_step)]:
         unknown = f"the VMs of {presence.listed(s, held)} may run without a daemon; repair the daemon, do not reboot"
     unvoted = s.quorum.exclusive and not s.quorum.device
     voter = "the heartbeat disk" if s.local_file.cluster.arbiter else "the quorum device"

@@ -28,7 +28,7 @@ RELOCATION_MS = 20_000
 """How long after the grace period the start order still waits for a node's VMs: the time for a proof and a new placement."""
 
 
-def watch(s: FencingScope, now: Instant) -> Instant | None:
+def track_quorum_outage(s: FencingScope, now: Instant) -> Instant | None:
     """Keep `Fencing.outage`. Return when the absence of the quorum becomes an outage.
 
     A half may wait as long as a lease for the vote of the quorum device or of the disk.
@@ -49,7 +49,7 @@ def watch(s: FencingScope, now: Instant) -> Instant | None:
     return outage_at
 
 
-def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
+def start_or_extend_grace(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
     """Start or extend the startup grace period of each node in `owed` that no member has seen. Call only with a lease."""
     fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
     for node in owed:
@@ -61,11 +61,11 @@ def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
             awaited = fencing.awaited[node] = Awaited(now, Instant(now + grace_ms))
         alive = node in s.group.ring_nodes or node in fencing.linked
         if alive or awaited.alive:
-            awaited.until = max(awaited.until, min(longest(s, awaited), Instant(now + grace_ms)))
+            awaited.until = max(awaited.until, min(latest_grace_end(s, awaited), Instant(now + grace_ms)))
         awaited.alive = alive
 
 
-def longest(s: FencingScope, awaited: Awaited) -> Instant:
+def latest_grace_end(s: FencingScope, awaited: Awaited) -> Instant:
     """Return when the wait for a node ends in spite of its signs of life."""
     return Instant(awaited.since + LIVES_MOST * s.config.timing.start_grace_ms)
 
@@ -80,56 +80,56 @@ def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:
         if all(storage.lost(s, vm, member) for vm in vms for member in members):
             futile.add(node)
     if was or node in futile:
-        s.fencing.spare((node,), Instant(now + s.config.timing.start_grace_ms))
+        s.fencing.delay_fencing((node,), Instant(now + s.config.timing.start_grace_ms))
 
 
-def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
+def check_grace_over(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether the cluster may act on the absence of `node`. Otherwise log the wait."""
     log_wait(s, node, now)
-    return left_ms(s, node, now) == 0
+    return remaining_ms(s, node, now) == 0
 
 
 def log_wait(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once in each grace period that the cluster waits for `node`."""
-    if left_ms(s, node, now):
+    if remaining_ms(s, node, now):
         s.tell(f"awaited-{node}", NoteCode.AWAITED, node=node, wait_ms=s.config.timing.start_grace_ms)
     else:
         s.out.told.pop(f"awaited-{node}", None)
 
 
-def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
+def remaining_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     """Return the remaining grace period (ms) of an absent node; 0 if nothing is delayed."""
     if node in s.fencing.requested or s.replica.ledger.proven(node) is not None:
         return 0
-    doubted_ms = uplink.doubted_ms(s, now) if _doubts(s, node) else 0
+    doubted_ms = uplink.doubted_ms(s, now) if _may_doubt_own_network(s, node) else 0
     if node in s.fencing.met:
         return doubted_ms
     awaited = s.fencing.awaited.get(node)
     return max(doubted_ms, s.config.timing.start_grace_ms if awaited is None else awaited.until - now)
 
 
-def is_half(s: FencingScope) -> bool:
+def are_members_a_half(s: FencingScope) -> bool:
     """Return whether the members may be quorate without being able to commit."""
     return sync.can_half_be_quorate(s) and not replication.can_commit(s, s.group.present)
 
 
-def _doubts(s: FencingScope, node: NodeId) -> bool:
+def _may_doubt_own_network(s: FencingScope, node: NodeId) -> bool:
     decided = s.uplink.dead and node in s.arbiter.won  # the other half cannot go on, and the link may never return
-    return is_half(s) and not decided
+    return are_members_a_half(s) and not decided
 
 
-def spares(s: FencingScope, node: NodeId) -> bool:
+def is_spared_while_link_dead(s: FencingScope, node: NodeId) -> bool:
     """Return whether the wait for a node lasts as long as this node's public link is dead."""
-    return s.uplink.dead and node not in s.fencing.requested and _doubts(s, node)
+    return s.uplink.dead and node not in s.fencing.requested and _may_doubt_own_network(s, node)
 
 
-def expected(s: FencingScope, now: Instant) -> frozenset[NodeId]:
+def expected_nodes(s: FencingScope, now: Instant) -> frozenset[NodeId]:
     """Return the awaited nodes whose VMs keep their place in the start order."""
     waits = s.fencing.awaited.items() if s.config.timing.start_grace_ms else ()
     return frozenset(node for node, awaited in waits if node not in s.fencing.met and now < awaited.until + RELOCATION_MS)
 
 
-def deadline(s: FencingScope) -> list[Instant]:
+def next_deadlines(s: FencingScope) -> list[Instant]:
     """Return when the startup grace periods expire. A period is extended while its node shows signs of life."""
     ends = [awaited.until for node, awaited in s.fencing.awaited.items() if node not in s.fencing.met]
     return [*ends, *(Instant(each + RELOCATION_MS) for each in ends)]

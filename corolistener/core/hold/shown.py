@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import assert_never
 
 from corolistener.answers.status import Status
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.hold.drift import tag_of
 from corolistener.core.model.hold.records import Voters
@@ -17,7 +17,7 @@ UNCONFIRMED_MS = 60_000
 
 def held_nodes(s: MastershipScope) -> frozenset[NodeId]:
     """Return the nodes that views show as held."""
-    return frozenset(node for node in s.group.ring_nodes if _is_shown_held(state_of(s, node)))
+    return frozenset(node for node in s.group.ring_nodes if _is_shown_held(node_state_of(s, node)))
 
 
 def _is_shown_held(state: NodeState) -> bool:
@@ -53,7 +53,7 @@ def has_stopped(s: MastershipScope, row: Placed) -> bool:
 
 def may_be_on(s: MastershipScope, row: Placed) -> bool:
     """Return whether the VM should run, or a user has started it while its node had no daemon."""
-    if row.on or state_of(s, row.node) in (NodeState.MEMBER, NodeState.OFF):
+    if row.on or node_state_of(s, row.node) in (NodeState.MEMBER, NodeState.OFF):
         return row.on
     return tag_of(row.vm.name) in s.hold.report.drift(row.node).changed and not has_stopped(s, row)
 

@@ -158,7 +158,7 @@ def say(s: MastershipScope) -> None:
     report = health(s)
     if peer.capacity != s.config.vms.capacity:  # the result of the examination is in a Hello that the members still await
         report = replace(report, examined=peer.health.examined, tried=peer.health.tried)
-    able = Able(ability.unable, agents.unfenced(s), report)
+    able = Able(ability.unable, agents.fence_failures(s), report)
     if Able(peer.unable, peer.unfenced, peer.health) != able and ability.told != (s.group.epoch, able):
         ability.told = s.group.epoch, able
         s.out.do(Multicast(able))

@@ -50,7 +50,7 @@ def _awaits_proofs(s: MastershipScope, now: Instant) -> bool:
     hook refuses a start without a proof.
     """
     committed = replication.committed_index(s) >= s.replica.version.index
-    nodes = [node for node in proofs.awaiting_recovery(s) if not committed or s.replica.ledger.proven(node) is None]
+    nodes = [node for node in proofs.nodes_awaiting_recovery(s) if not committed or s.replica.ledger.proven(node) is None]
     if nodes and s.delegation.held_until is None:
         s.delegation.held_until = Instant(now + s.config.serving.stop_ms)
         s.out.note(NoteCode.MANAGER_WAITS, nodes=",".join(map(str, nodes)), ms=s.config.serving.stop_ms)

@@ -166,7 +166,7 @@ def may_act(s: MastershipScope, now: Instant) -> bool:
         and s.quorum.quorate
         and s.lease.valid(now)
         and keeper.allows(s)
-        and (s.holders.sole or not alone.stale(s))
+        and (s.holders.sole or not alone.is_half_possibly_stale(s))
         and (s.role.acting or (s.matched and s.group.settled and s.quorum.holds(s.group.present) and not here(s)))
     )
 
@@ -379,13 +379,13 @@ def _reconciled(s: MastershipScope, node: NodeId) -> bool:
 
     A node that a recovery has named must also have stored the ledger, because its own may say that it can go on alone.
     """
-    if agents.in_flight(s, node) or (
+    if agents.is_agent_running(s, node) or (
         node in sync.nodes_named_in_recovery(s.replica.ledger) and not adopted.has_stored_term(s, node)
     ):
         return False
     if not s.group.peers[node].inventory.instances:
         return True
-    return not eviction.outdated(s, node) and replication.committed_index(s) >= 0
+    return not eviction.outdated_instances(s, node) and replication.committed_index(s) >= 0
 
 
 def _leave(s: MastershipScope, now: Instant) -> None:

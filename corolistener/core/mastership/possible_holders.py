@@ -36,7 +36,7 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     """Return the time from which a node certainly does not run the service; None if that needs a report or a proof."""
     if s.group.includes(node):
         return None
-    known, proof, since = proofs.announced(s, node), _proof(s, node), s.fencing.gone.get(node)
+    known, proof, since = proofs.announcement_of(s, node), _proof(s, node), s.fencing.gone.get(node)
     if proof is not None and (proof in FINAL or not known.stop_ms):
         return Instant(0)
     needs_proof = node in s.holders.unattended or (node in s.holders.possible and may_be_quorate(s, node))
@@ -54,7 +54,7 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
 def _vouched_at(s: MastershipScope, node: NodeId, since: Instant) -> Instant | None:
     """Return since when a held node runs no service. Its keeper asks to hold only if the kill has succeeded by then."""
     ended_at = Instant(since + wait_ms(s, node) + s.config.timing.margin_ms)
-    return ended_at if holds.may_go_on(s, node) and holds.seen_after(s, node, ended_at) else None
+    return ended_at if holds.may_still_renew(s, node) and holds.has_asked_to_hold_after(s, node, ended_at) else None
 
 
 def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
@@ -69,7 +69,7 @@ def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
 
 def wait_ms(s: MastershipScope, node: NodeId) -> int:
     """Return how long the service may run on a lost node: by this node's settings or that node's, whichever is longer."""
-    known = proofs.announced(s, node)
+    known = proofs.announcement_of(s, node)
     return max(s.config.timing.holder_deadline_ms, known.lease_ms + service_limits.may_last_ms(known))
 
 

@@ -3,7 +3,7 @@
 from typing import assert_never
 
 from corolistener.core.fencing import drill_results, hold_ending, holds
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.core.operators.pending import Refusal
@@ -15,8 +15,8 @@ from corolistener.ids import Instant, NodeId
 def decided(s: OperatorsScope, node: NodeId) -> Rows:
     """Begin to fence a node that is not a member. Raises Refusal."""
     held = _may_hold(s, node)
-    if held and hold_ending.can_end(s, node):
-        s.fencing.request(node)
+    if held and hold_ending.would_yield_proof(s, node):
+        s.fencing.request_fence(node)
         return EMPTY
     if not held and (node in s.group.peers or node in s.group.ring_nodes):
         hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
@@ -29,16 +29,16 @@ def decided(s: OperatorsScope, node: NodeId) -> Rows:
     if drill_results.has_failed(s.replica.ledger, node, drill_results.AGENT):
         mend = f"`corolistener drill {presence.argument(s, node)} --clear` trusts it again"
         raise Refusal("no-agent", f"the fence agent of {presence.called(s, node)} has failed its drill: {mend}")
-    s.fencing.request(node)
+    s.fencing.request_fence(node)
     if (attempt := s.fencing.attempts.get(node)) is not None:
         attempt.retry_at = Instant(0)
     return EMPTY
 
 
 def _may_hold(s: OperatorsScope, node: NodeId) -> bool:
-    match state := state_of(s, node):
+    match state := node_state_of(s, node):
         case NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.OFF:
-            return holds.may_go_on(s, node)
+            return holds.may_still_renew(s, node)
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.LOST:
             return False
         case _:

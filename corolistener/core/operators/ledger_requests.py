@@ -33,10 +33,10 @@ def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
     delay_ms = 0
     match event:
         case ConfirmAsked(_, node, by):
-            known = proofs.announced(s, node)
+            known = proofs.announcement_of(s, node)
             why, message = _against_confirming(s, node), Confirm(node, known.boot, by)
-            since = schedule.counted_from(s, node) if node in s.fencing.gone else now
-            delay_ms = max(0, since + ByOperator().delay_ms(known) - now)
+            since = schedule.timeouts_start_at(s, node) if node in s.fencing.gone else now
+            delay_ms = max(0, since + ByOperator().evidence_delay_ms(known) - now)
         case AlarmAsked():
             message = _alarm(event)
             why = _against_arming(s, message, now) if event.by else _against_panic(s, message)
@@ -69,7 +69,7 @@ def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
     """Return why `disarm` or `arm` is refused. Both may be repeated, to wait for the members again."""
     if s.config.xapi is not None and not alarm.calm:
         return "in xapi mode, xapi restarts the VMs and decides on fencing: use `xe pool-ha-disable`"
-    if why := side_text.obstacle(s, now):
+    if why := side_text.why_cannot_go_on_alone(s, now):
         return why
     if not s.quorate or s.me not in s.group.peers:
         return "this node has no quorum: ask on another node, or see `corolistener status`"
@@ -88,13 +88,13 @@ def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
         return f"{presence.called(s, node)} is here: only a node that is gone can be confirmed"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
         return f"{presence.called(s, node)} never was part of this cluster's quorum"
-    return alone.barred(s)
+    return alone.why_half_is_barred(s)
 
 
 def _against_opening(s: OperatorsScope, now: Instant) -> str:
     if not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return "this node is not part of a quorum"
-    if why := side_text.obstacle(s, now):
+    if why := side_text.why_cannot_go_on_alone(s, now):
         return why
     if s.replica.open:
         return "the ledger is open"
@@ -131,7 +131,7 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
     """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
-            needed = {*proofs.awaiting_recovery(s), *side.resisting(s), *s.guard.live}
+            needed = {*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s), *s.guard.live}
             return node not in needed or s.replica.ledger.proven(node) is not None
         case AlarmAsked():
             return not relocation.would_change_panic(_alarm(event), s.replica.ledger.panic)

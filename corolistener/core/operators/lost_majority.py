@@ -45,7 +45,7 @@ def prospect(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[Nod
     """Return what a recovery without these nodes would do. `alive`: the nodes that answer on a link."""
     found, ledger = witnesses.member_versions(s, trusted=True), s.replica.ledger
     version = max(found.values(), default=Version())
-    delay_ms = max((ByOperator().delay_ms(proofs.announced(s, node)) for node in nodes), default=0)
+    delay_ms = max((ByOperator().evidence_delay_ms(proofs.announcement_of(s, node)) for node in nodes), default=0)
     refusal = _unready(s) or _misnamed(s, nodes, alive, now) or _needless(s, nodes)
     return Prospect(
         refusal=refusal or _unnamed(s, nodes) or _unable(s, version),

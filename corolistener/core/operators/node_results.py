@@ -2,7 +2,7 @@
 
 from typing import assert_never
 
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
@@ -54,7 +54,7 @@ def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) 
     if not request.drain:
         return Done(node)
     cancel = f"`corolistener maintenance {presence.argument(s, node)} off`"
-    match state := state_of(s, node):
+    match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
             return _drained(s, each, node)
         case NodeState.HELD | NodeState.PERHAPS_HELD:

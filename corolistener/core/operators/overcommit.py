@@ -72,7 +72,7 @@ class Admission:
 
 def _against_crowding(s: OperatorsScope, change: Rows) -> Objection | None:
     """Return an objection if the change takes the only room of a VM whose node is lost."""
-    if not proofs.awaiting_recovery(s):
+    if not proofs.nodes_awaiting_recovery(s):
         return None
     crowded = sorted(_without_room(layout_of(s, change)) - _without_room(layout_of(s)))
     if not crowded:

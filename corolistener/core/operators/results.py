@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import assert_never
 
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import copies, member_reports, replication, wishes
 from corolistener.core.membership import presence
@@ -184,7 +184,7 @@ def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
 
 def _is_known_off(s: OperatorsScope, row: Placed) -> bool:
     """Return whether a row that says "off" can be trusted."""
-    state = state_of(s, row.node)
+    state = node_state_of(s, row.node)
     match state:
         case NodeState.MEMBER:
             return member_reports.is_inventory_complete(s, row.node)

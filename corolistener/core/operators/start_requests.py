@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from corolistener.core.fencing.holds import is_astray
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.holds import has_undefined_disks
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
@@ -51,7 +51,7 @@ def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admissio
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM's node may have to undo something: a stop, a pause, a sleep, or an unrecorded shutdown."""
-    if state_of(s, row.node) is NodeState.OFF:
+    if node_state_of(s, row.node) is NodeState.OFF:
         return False
     report = member_reports.instance_report(s, row.vm.name, row.node)
     if report is None:
@@ -62,7 +62,7 @@ def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
 
 def _stays_tied(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM has changed during a hold, and may change again. `--force` cannot accept that in advance."""
-    return needs.has_drifted(row.vm) and not presence.here(s, row.node) and state_of(s, row.node) is not NodeState.OFF
+    return needs.has_drifted(row.vm) and not presence.here(s, row.node) and node_state_of(s, row.node) is not NodeState.OFF
 
 
 def _unforced(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
@@ -103,7 +103,7 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
 def _forced(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if _stays_tied(s, row):
         return row
-    if row.node in s.group.present and is_astray(s, row):
+    if row.node in s.group.present and has_undefined_disks(s, row):
         raise Refusal("busy", f"{presence.called(s, row.node)} is still recording its hold; ask again in a moment")
     return replace(row, vm=holds.overruled(row.vm, request.blank_state))
 
@@ -143,7 +143,7 @@ def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
         return False
     if row.node in s.group.present:
         return not member_reports.is_inventory_complete(s, row.node)
-    return state_of(s, row.node) is not NodeState.OFF
+    return node_state_of(s, row.node) is not NodeState.OFF
 
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:

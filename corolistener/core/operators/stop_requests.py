@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
@@ -47,7 +47,7 @@ def _is_gone(s: OperatorsScope, row: Placed) -> bool:
 
 
 def _may_run(s: OperatorsScope, row: Placed) -> bool:
-    if state_of(s, row.node) is NodeState.OFF:
+    if node_state_of(s, row.node) is NodeState.OFF:
         return False
     report = member_reports.instance_report(s, row.vm.name, row.node)
     return may_be_on(s, row) or (report is not None and report.state is not None)

@@ -6,7 +6,7 @@ where the request is carried out.
 
 from typing import assert_never
 
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
@@ -80,7 +80,7 @@ def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
 
 def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
     where = f"{row.vm.name} is on {presence.called(s, row.node)}"
-    state = state_of(s, row.node)
+    state = node_state_of(s, row.node)
     match state:
         case NodeState.MEMBER:
             return _on_member(s, request, row, where)

@@ -213,7 +213,7 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
     if isinstance(request, DrillRequest):
         if s.entry(request.node) is None:
             raise Refusal("unknown-node", f"no node of the nodelist has the id {request.node}")
-        return Rows(extras=drill_results.changed(s.replica.ledger, request)), request.node
+        return Rows(extras=drill_results.rows_for_request(s.replica.ledger, request)), request.node
     if isinstance(request, ServiceRequest):
         changes = request.paused not in (None, bool(health.paused_by(s)))
         return Rows(extras=(health.pause_row(bool(request.paused), message.by),)) if changes else EMPTY, s.me

@@ -208,7 +208,7 @@ def _apply_edited_definition(draft: Draft, node: NodeId, report: Report) -> None
         return
     if report.let_go:
         draft.forget_row(row, report.unmanaged)
-    elif holds.is_astray(draft.s, row):
+    elif holds.has_undefined_disks(draft.s, row):
         draft.again.add(node)  # the edit would end a tie that the node's keeper has not seen, and would cause again
     elif vm.name != row.vm.name:
         if draft.row_by_name(vm.name) is None and not row.on:

@@ -6,7 +6,7 @@ announces them.
 
 from typing import assert_never
 
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import adopted, replication
 from corolistener.core.membership import admission
 from corolistener.core.model import arming
@@ -81,7 +81,7 @@ def rows_for_missing_nodes(s: RecoveryScope) -> tuple[Known, ...]:
 def _counts_as_missing(s: RecoveryScope, node: NodeId) -> bool:
     """Return whether `arm` must rule out a timeout about this node. A held node without a notice has never stood down, and its
     timeouts have not begun. `fence` needs its watchdog."""
-    match state := state_of(s, node):
+    match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.HELD | NodeState.OFF:
             return False
         case NodeState.RESTARTING | NodeState.PERHAPS_HELD | NodeState.LOST:
@@ -102,7 +102,7 @@ def _are_vms_at_risk(s: RecoveryScope, node: NodeId) -> bool:
     """Return whether work on the network could still stop VMs that run on a node, now or under its next daemon."""
     row = s.replica.ledger.known.get(node)
     down = arming.stood_down(row, s.replica.ledger.panic)
-    match state := state_of(s, node):
+    match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
             return not (down and adopted.has_stored_term(s, node))
         case NodeState.HELD | NodeState.PERHAPS_HELD:

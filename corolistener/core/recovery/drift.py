@@ -68,7 +68,7 @@ def _row_after_node_returned(s: RecoveryScope, row: Placed) -> Placed | None:
     ties = needs.of_holds(row.vm)
     if needs.ENDED_ASTRAY in ties:
         return None
-    if needs.ASTRAY in ties or holds.is_astray(s, row):
+    if needs.ASTRAY in ties or holds.has_undefined_disks(s, row):
         return _with_ties(row, {needs.ENDED_ASTRAY})
     if ties and _has_nothing_newer(s, row):
         return _with_ties(row, ())

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.fencing import proofs, schedule
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
@@ -300,18 +300,18 @@ def _pending_failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
     """Return the lost nodes whose VMs await a proof, each with the time until which drains wait."""
     if not s.replica.ledger.maintenance:
         return {}
-    unproven = (node for node in proofs.awaiting_recovery(s) if s.replica.ledger.proven(node) is None)
+    unproven = (node for node in proofs.nodes_awaiting_recovery(s) if s.replica.ledger.proven(node) is None)
     return {node: _drain_waits_until(s, node) for node in unproven if node in s.fencing.gone}
 
 
 def _drain_waits_until(s: RecoveryScope, lost: NodeId) -> Instant:
     """Return until when a drain waits for the proof about a lost node. No proof comes about a held node. Its time is in the
     past, so that `recheck_times` wakes a drain that has begun to wait."""
-    match state := state_of(s, lost):
+    match state := node_state_of(s, lost):
         case NodeState.HELD if lost not in s.fencing.requested:
             return s.fencing.gone[lost]
         case NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST:
-            return Instant((schedule.due(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
+            return Instant((schedule.proof_at_without_waits(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
             return s.fencing.gone[lost]
         case _:

@@ -99,7 +99,7 @@ def _retired_node_cleanup(s: RecoveryScope, listed: set[NodeId]) -> Rows:
         if presence.here(s, node) or (node in ledger.known and ledger.proven(node) is None):
             continue
         recalled = (node,) if node in ledger.maintenance else ()
-        if rows := Rows(recalled=recalled, extras=drill_results.removed(ledger, node)):
+        if rows := Rows(recalled=recalled, extras=drill_results.rows_to_remove_node(ledger, node)):
             return rows
     return EMPTY
 
@@ -118,7 +118,7 @@ class PlanningInputs(NamedTuple):
 
 def _plan_vm_changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
-    proven = schedule.new_proofs(s, now)
+    proven = schedule.collect_new_proofs(s, now)
     placed, forgotten = adoption.reconcile_reports(s)
     key = PlanningInputs(
         ledger_version=s.replica.version,

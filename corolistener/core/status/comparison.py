@@ -85,5 +85,5 @@ def _proof(s: StatusScope, node: NodeId) -> str:
     if s.replica.ledger.proven(node) is not None:
         return "proven"
     master = s.elected.master
-    fences = master is not None and master in s.group.peers and node in side.fences(s, master)
-    return "agent" if fences and ProofKind.AGENT in proofs.accepted(s, node) else "operator"
+    fences = master is not None and master in s.group.peers and node in side.nodes_fenceable_by(s, master)
+    return "agent" if fences and ProofKind.AGENT in proofs.accepted_kinds(s, node) else "operator"

@@ -96,9 +96,9 @@ def bearable(s: StatusScope, most: int, judge: Judge) -> Bearable:
 def _provable_by_all(s: StatusScope) -> dict[NodeId, bool] | None:
     """Return for each node whether a proof about it would come; None if that depends on which member is master."""
     sure = {node: _provable(s, node) for node in (*s.group.present, *sync.absent_in_sync_nodes(s))}
-    by_agent = [node for node in sure if not sure[node] and ProofKind.AGENT in proofs.accepted(s, node)]
+    by_agent = [node for node in sure if not sure[node] and ProofKind.AGENT in proofs.accepted_kinds(s, node)]
     for node in by_agent:
-        able = {node in side.fences(s, heir) for heir in s.group.present if heir != node}
+        able = {node in side.nodes_fenceable_by(s, heir) for heir in s.group.present if heir != node}
         if len(able) > 1:
             return None
         sure[node] = True in able
@@ -247,7 +247,7 @@ def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half
     peer = s.group.peers[heir] if heir is not None else None
     spared = half and not s.arbitrated and peer is not None and uplink.is_dead(s, peer.health.uplinks, peer.networks)
     unproven = (node for node in nodes if s.replica.ledger.proven(node) is None)
-    return [replace(side.absence(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
+    return [replace(side.absence_facts(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
 
 
 def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Gap:

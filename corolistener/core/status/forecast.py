@@ -4,7 +4,7 @@ from typing import assert_never
 
 from corolistener.answers.vms import Forecast, Placement, Stall
 from corolistener.core.fencing import holds, proofs
-from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.hold.shown import endangered, held_nodes
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
@@ -75,7 +75,7 @@ def _stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
 
 def _undrainable(s: StatusScope, node: NodeId) -> str:
     """Return why no VM can leave a node now, or ''."""
-    match state := state_of(s, node):
+    match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
             return ""
         case NodeState.HELD | NodeState.PERHAPS_HELD:
@@ -95,7 +95,7 @@ def _all_stay(plan: planner.Plan, why: str) -> planner.Plan:
 def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     """Return why the reset of a held node would leave one of these VMs down, or stop other VMs; '' if it would not."""
     lost = frozenset({node})
-    if holds.may_run_unprotected(s, node):
+    if holds.may_run_unprotected_vms(s, node):
         return "it may have unmanaged VMs"
     if held := endangered(s, lost):
         return f"the hold of {presence.listed(s, held)} would end too"
@@ -117,7 +117,7 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
 
 def _rivals(s: StatusScope) -> list[Placed]:
     """Return the VMs of lost nodes. They need room too."""
-    lost = set(proofs.awaiting_recovery(s)) - held_nodes(s)
+    lost = set(proofs.nodes_awaiting_recovery(s)) - held_nodes(s)
     return [row for node in sorted(lost) for row in s.replica.ledger.on(node) if row.relocatable]
 
 

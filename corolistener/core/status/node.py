@@ -70,9 +70,11 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "locks": {"service": had["service-lock"] is True, "relocated": had["relocated-lock"] is True},
         "bad_messages": sum(s.bad.values()),
         "ledger": _ledger(s),
-        "owed": [_debt(s, node, now) for node in sorted({*proofs.awaiting_recovery(s), *side.resisting(s)})],
+        "owed": [
+            _debt(s, node, now) for node in sorted({*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s)})
+        ],
         "proven": [{"node": node, "proof": proof.kind.value} for node, proof in sorted(s.replica.ledger.proofs.items())],
-        "alone": side_text.obstacle(s, now) or None,
+        "alone": side_text.why_cannot_go_on_alone(s, now) or None,
         "verdict": _verdict(s, now),
         "watchdog": watchdog_status(s, now),
         "foreign": cluster_identity.foreign(s) or None,
@@ -173,7 +175,7 @@ def _describe_farewell(s: StatusScope, node: Node) -> None:
     """The ledger has that proof only if a decision has needed it."""
     node_id = NodeId(node["id"])
     known = s.replica.ledger.known.get(node_id)
-    if not node["member"] and known is not None and s.fencing.about(node_id, known.boot, (ProofKind.FAREWELL,)):
+    if not node["member"] and known is not None and s.fencing.evidence_about(node_id, known.boot, (ProofKind.FAREWELL,)):
         node["farewell"] = True
 
 
@@ -188,7 +190,7 @@ def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
 def _drills(s: StatusScope) -> list[DrillResult]:
     """Return the results of drills, without those that are only kept for the return of an unlisted node."""
     nodes = {*s.replica.ledger.known, *(entry.id for entry in s.in_force.nodes)}
-    return [each for each in drill_results.listed(s.replica.ledger) if each["node"] in nodes]
+    return [each for each in drill_results.last_results(s.replica.ledger) if each["node"] in nodes]
 
 
 def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:
@@ -214,13 +216,13 @@ def _panic(s: StatusScope) -> Panic | None:
 
 
 def _verdict(s: StatusScope, now: Instant) -> Verdict:
-    found = side.verdict_of(s, now)
+    found = side.current_verdict(s, now)
     if isinstance(found, Acts):
         return {"state": "acts", "why": None, "text": "", "nodes": []}
     told: Verdict = {
         "state": "needs-operator",
         "why": found.why.value,
-        "text": side_text.sentence(s, found),
+        "text": side_text.describe_verdict(s, found),
         "nodes": list(found.nodes),
     }
     if isinstance(found, Waits):
@@ -262,14 +264,14 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
         "node": node,
         "vms": sum(row.on for row in s.replica.ledger.on(node)),
         "proof": proof.kind.value if proof is not None else None,
-        "agent_waits_ms": start_grace.left_ms(s, node, now) if proof is None else 0,
+        "agent_waits_ms": start_grace.remaining_ms(s, node, now) if proof is None else 0,
     }
-    if said := agents.last_words(s, node):
+    if said := agents.last_fence_error(s, node):
         debt["agent_said"] = said
-    if finding := vm_witness.finding(s, node):
+    if finding := vm_witness.why_agents_wait(s, node):
         debt["witness"] = finding
-        debt["witness_ms"] = vm_witness.left_ms(s, node, now)
-    if (awaited_until := countdown.awaited_until(s, node, now)) is not None:
+        debt["witness_ms"] = vm_witness.remaining_delay_ms(s, node, now)
+    if (awaited_until := countdown.grace_ends_by(s, node, now)) is not None:
         debt["grace_ms"] = awaited_until - now
     if proof is None and s.quorate and node in s.fencing.gone:
         _describe_timeout(s, debt, now)
@@ -278,7 +280,7 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
 
 def _describe_timeout(s: StatusScope, debt: Debt, now: Instant) -> None:
     node = NodeId(debt["node"])
-    if (proof_at := schedule.proof_at(s, node, now, half=start_grace.is_half(s))) is not None:
+    if (proof_at := schedule.proof_at(s, node, now, half=start_grace.are_members_a_half(s))) is not None:
         debt["proof_ms"] = max(0, proof_at - now)
-    if (proven_by := countdown.proven_by(s, node, now)) is not None:
+    if (proven_by := countdown.proof_expected_by(s, node, now)) is not None:
         debt["limit_ms"] = proven_by - now

@@ -34,13 +34,17 @@ def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endur
         return None
     lasting = {each for each in storages if vms.locked_ms([each])}
     reports = bool(lasting) and all(nfs_locks.would_members_end_locks(s, node, lasting) for node in hosts)
-    return endurance.of([_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases, reports)
+    return endurance.cluster_endurance(
+        [_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases, reports
+    )
 
 
 def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
     vms, known = s.config.vms, s.replica.ledger.known[node]
-    accepted = drill_results.trusted(s.replica.ledger, node, kinds.accepted(vms, known.weak))
-    agent = ProofKind.AGENT in accepted and all(node in side.fences(s, other) for other in s.group.present if other != node)
+    accepted = drill_results.trusted_proof_kinds(s.replica.ledger, node, kinds.valid_proof_kinds(vms, known.weak))
+    agent = ProofKind.AGENT in accepted and all(
+        node in side.nodes_fenceable_by(s, other) for other in s.group.present if other != node
+    )
     return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, locks, s.has_disk)
 
 

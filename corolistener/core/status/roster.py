@@ -136,11 +136,11 @@ def _awaits(s: StatusScope, node: NodeId) -> str:
         return "quorum"
     if arming.is_panic(s.replica.ledger.panic):
         return "recover"
-    if not eviction.outdated(s, node):
+    if not eviction.outdated_instances(s, node):
         return "verdict"
     if s.replica.ledger.panic is not None:
         return "arm"
-    evicted = s.config.vms.disallowed is EvictionPolicy.KILL and eviction.may_be_ended(s, node)
+    evicted = s.config.vms.disallowed is EvictionPolicy.KILL and eviction.may_be_evicted(s, node)
     return "eviction" if evicted else "operator"
 
 

@@ -56,7 +56,7 @@ def _lock_patience_ms(s: VmsScope) -> int | None:
     means = _means_of_proof(s)
     if (isolation := s.config.vms.isolation) is not None and means.known.watchdog_ms:
         means = replace(means, known=replace(means.known, watchdog_ms=isolation.usual_ms))
-    return endurance.patience_ms(means)
+    return endurance.lock_retention_ms(means)
 
 
 def _can_all_others_fence_me(s: VmsScope) -> bool:
@@ -79,13 +79,17 @@ def shortest_proof_timeout_ms(s: VmsScope) -> int | None:
 
     Return None if other nodes may never assume that from a timeout alone.
     """
-    return endurance.least_ms(_means_of_proof(s))
+    return endurance.proof_timeout_after_lease_ms(_means_of_proof(s))
 
 
 def _means_of_proof(s: VmsScope) -> endurance.Means:
     """Return what the other nodes have against this node. A new process may not have heard about two_node yet."""
     vms, exclusive = s.config.vms, s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
-    accepted = () if s.arming.unwatched else drill_results.trusted(s.replica.ledger, s.me, kinds.accepted(vms, vms.weak))
+    accepted = (
+        ()
+        if s.arming.unwatched
+        else drill_results.trusted_proof_kinds(s.replica.ledger, s.me, kinds.valid_proof_kinds(vms, vms.weak))
+    )
     return endurance.Means(s.config.timing, admission.limits(s), accepted, exclusive, _can_all_others_fence_me(s))
 
 

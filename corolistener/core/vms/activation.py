@@ -255,10 +255,10 @@ def _demand_proofs(s: VmsScope) -> None:
     ledger = s.replica.ledger
     for member in s.volumes.current.intersection(s.group.present):
         for node in s.volumes.reports[member].awaits:
-            if holds.may_go_on(s, node) and holds.may_run_unprotected(s, node):
+            if holds.may_still_renew(s, node) and holds.may_run_unprotected_vms(s, node):
                 continue  # no other node would start those VMs
             if not presence.here(s, node) and ledger.proven(node) is None and not any(row.on for row in ledger.on(node)):
-                s.fencing.request(node)
+                s.fencing.request_fence(node)
 
 
 def on_report_delivered(s: VmsScope, sender: NodeId, report: VolumeReport) -> None:

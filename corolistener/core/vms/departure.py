@@ -98,7 +98,7 @@ def _awaits_resync(s: VmsScope, now: Instant) -> bool:
 def _drains_at_once(s: VmsScope, maintenance: Maintenance) -> bool:
     """Return whether the maintenance moves this node's VMs without a delay. An operator's drain waits for the VMs of lost
     nodes, unless the current master knows that this node leaves."""
-    return maintenance.drained and (bool(maintenance.incarnation) or not proofs.awaiting_recovery(s))
+    return maintenance.drained and (bool(maintenance.incarnation) or not proofs.nodes_awaiting_recovery(s))
 
 
 def must_empty_node(s: VmsScope, now: Instant) -> bool:

@@ -71,7 +71,7 @@ def lost_lock_holder(s: VmsScope, row: Placed) -> NodeId | None:
 def remaining_lock_ms(s: VmsScope, row: Placed, node: NodeId, now: Instant) -> int | None:
     """Return about how long the storage still keeps the lock of that node; None if it keeps it until the node boots."""
     lock_ms = s.config.vms.locked_ms(row.vm.storages)
-    since = schedule.counted_from(s, node) if node in s.fencing.gone else now
+    since = schedule.timeouts_start_at(s, node) if node in s.fencing.gone else now
     return None if lock_ms == UNTIL_BOOT else max(0, since + lock_ms - now)
 
 

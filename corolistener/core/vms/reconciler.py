@@ -277,7 +277,7 @@ def _waiting_inputs(s: VmsScope, upto: int, now: Instant) -> WaitingInputs:
         news=s.group.news - s.instances.unconcerned,
         committed=upto,
         ledger_version=s.replica.version,
-        expected_nodes=start_grace.expected(s, now),
+        expected_nodes=start_grace.expected_nodes(s, now),
     )
 
 

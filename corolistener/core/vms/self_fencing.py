@@ -65,7 +65,7 @@ def _fence_times_of_stuck_vms(s: VmsScope) -> dict[VmName, Instant]:
 
 def why_cannot_self_fence(s: VmsScope, node: NodeId) -> str:
     """Return why a member cannot have itself fenced; '' if it can."""
-    others, accepted = [each for each in s.group.present if each != node], proofs.accepted(s, node)
+    others, accepted = [each for each in s.group.present if each != node], proofs.accepted_kinds(s, node)
     if s.replica.ledger.panic is not None:
         return arming.halted(s.replica.ledger.panic)[0]
     if not _would_have_quorum(s, others):
@@ -73,7 +73,7 @@ def why_cannot_self_fence(s: VmsScope, node: NodeId) -> str:
     if ProofKind.SUSPEND in accepted:
         return "the proof `suspend` would restart the VM while the node still runs"
     by_agent = ProofKind.AGENT in accepted and all(node in (s.group.peers[each].fences or ()) for each in others)
-    by_watchdog = ProofKind.WATCHDOG in accepted and s.quorum.exclusive and proofs.announced(s, node).watchdog_ms
+    by_watchdog = ProofKind.WATCHDOG in accepted and s.quorum.exclusive and proofs.announcement_of(s, node).watchdog_ms
     return "" if by_agent or by_watchdog else "the node has neither a fence agent nor a reliable watchdog"
 
 

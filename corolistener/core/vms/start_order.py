@@ -35,7 +35,7 @@ def _vms_whose_turn_has_come(s: VmsScope, now: Instant) -> set[VmName]:
     idle, busy = _waiting_and_starting_vms(
         s, {name: s.replica.ledger.placements[name] for name in _without_stalled_vms(s, down)}
     )
-    for node in start_grace.expected(s, now):
+    for node in start_grace.expected_nodes(s, now):
         idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _should_be_started(s, row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return {each.vm.name for each in chosen if each.node == s.me}
@@ -61,7 +61,7 @@ def _without_stalled_vms(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmNam
 def _is_ready_to_start(s: VmsScope, row: Placed, upto: int) -> bool:
     """Return whether this VM meets all conditions for a start, apart from waiting for its turn among other VMs."""
     name = row.vm.name
-    if outages.has_failed_storage(s, row.vm) or holds.is_astray(s, row):
+    if outages.has_failed_storage(s, row.vm) or holds.has_undefined_disks(s, row):
         return False
     return (
         _should_be_started(s, row)

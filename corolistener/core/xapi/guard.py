@@ -108,7 +108,7 @@ def _others(s: XapiScope) -> None:
     s.guard.fenceable = frozenset(node for node, row in hosts.items() if row.armed or row.proof)
     for node in sync.absent_in_sync_nodes(s) if s.arbiter.won and replication.is_quorate_but_cannot_commit(s) else ():
         if node in s.arbiter.won and node in hosts and hosts[node].proof and node in s.replica.ledger.known:
-            s.fencing.observed(Proven(node, s.replica.ledger.known[node].boot, ProofKind.FAREWELL, "xapi"))
+            s.fencing.record_evidence(Proven(node, s.replica.ledger.known[node].boot, ProofKind.FAREWELL, "xapi"))
 
 
 def fence(s: XapiScope, why: str, now: Instant) -> None:

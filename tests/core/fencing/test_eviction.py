@@ -41,7 +41,7 @@ def master(*instances: Report) -> State:
 
 
 def ended(s: State, now: Instant) -> list[NodeId]:
-    eviction.end(s, now)
+    eviction.evict_overdue_member(s, now)
     return [action.node for action in s.out.take() if isinstance(action, KillNode)]
 
 
@@ -52,18 +52,18 @@ def late(s: State) -> Instant:
 def test_it_has_its_time_and_then_the_same_time_again() -> None:
     s = master()
     assert ended(s, BEGIN) == []
-    assert eviction.deadline(s) == [late(s)]
+    assert eviction.cleanup_deadlines(s) == [late(s)]
     assert ended(s, Instant(late(s) - 1)) == []
     assert ended(s, late(s)) == [BACK]
     assert ended(s, Instant(late(s) + 1)) == []
-    assert eviction.deadline(s) == [late(s) + s.config.timing.reconcile_ms]
+    assert eviction.cleanup_deadlines(s) == [late(s) + s.config.timing.reconcile_ms]
 
 
 @pytest.mark.parametrize(("other", "may"), [(BACK - 1, True), (BACK + 1, False)])
 def test_of_two_nodes_only_the_higher_id_is_removed(other: NodeId, may: bool) -> None:
     s = master()
     s.in_force.nodes = tuple(NodeEntry(node, "", "", 0, None) for node in (other, BACK))
-    assert eviction.may_be_ended(s, BACK) is may
+    assert eviction.may_be_evicted(s, BACK) is may
 
 
 def test_a_line_that_is_formed_anew_gives_it_no_more_time_and_another_master_does() -> None:

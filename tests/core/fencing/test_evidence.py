@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.fencing import kinds
-from corolistener.core.fencing.evidence import Fencing, Loss, deadline_ms, proof, proof_due
+from corolistener.core.fencing.evidence import Fencing, Loss, earliest_proof_at, first_valid_proof, proof_timeout_ms
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known, Proven
 from corolistener.ids import Instant, NodeId
@@ -27,15 +27,15 @@ def seen(kind: ProofKind | None = None, boot: str = "boot", alive: bool = True) 
 
 
 def loss(known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool) -> Loss:
-    about = fencing.about(N1, known.boot, accepted)
+    about = fencing.evidence_about(N1, known.boot, accepted)
     return Loss(known=known, since=LOST, alive=N1 in fencing.alive, seen=about, accepted=accepted, exclusive=exclusive)
 
 
 def test_nothing_is_subtracted_from_the_deadline() -> None:
-    assert deadline_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130
-    assert deadline_ms(ProofKind.WATCHDOG, UNARMED, TIMING) is None
-    assert deadline_ms(ProofKind.SUSPEND, UNARMED, TIMING) == 8_130
-    assert deadline_ms(ProofKind.AGENT, ARMED, TIMING) is None
+    assert proof_timeout_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130
+    assert proof_timeout_ms(ProofKind.WATCHDOG, UNARMED, TIMING) is None
+    assert proof_timeout_ms(ProofKind.SUSPEND, UNARMED, TIMING) == 8_130
+    assert proof_timeout_ms(ProofKind.AGENT, ARMED, TIMING) is None
 
 
 @pytest.mark.parametrize(
@@ -61,48 +61,48 @@ def test_nothing_is_subtracted_from_the_deadline() -> None:
 def test_proof(
     known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, after_ms: int, kind: ProofKind | None
 ) -> None:
-    found = proof(loss(known, fencing, accepted, exclusive), TIMING, Instant(LOST + after_ms))
+    found = first_valid_proof(loss(known, fencing, accepted, exclusive), TIMING, Instant(LOST + after_ms))
     assert (found.kind if found is not None else None) is kind
     assert found is None or found.boot == known.boot
 
 
 def test_when_a_proof_is_coming() -> None:
-    assert proof_due(loss(ARMED, seen(), (ProofKind.WATCHDOG,), True), TIMING) == LOST + RESET_MS
-    assert proof_due(loss(ARMED, seen(), ALL, True), TIMING) == LOST + SUSPENDED_MS
-    assert proof_due(loss(ARMED, seen(), (ProofKind.AGENT,), True), TIMING) is None
-    assert proof_due(loss(ARMED, seen(), ALL, False), TIMING) is None
+    assert earliest_proof_at(loss(ARMED, seen(), (ProofKind.WATCHDOG,), True), TIMING) == LOST + RESET_MS
+    assert earliest_proof_at(loss(ARMED, seen(), ALL, True), TIMING) == LOST + SUSPENDED_MS
+    assert earliest_proof_at(loss(ARMED, seen(), (ProofKind.AGENT,), True), TIMING) is None
+    assert earliest_proof_at(loss(ARMED, seen(), ALL, False), TIMING) is None
 
 
 def test_a_wait_delays_timeouts_but_not_evidence() -> None:
     later = Instant(LOST + 2 * RESET_MS)
     silent = replace(loss(ARMED, seen(), ALL, True), no_timeout_before=later)
     fenced = replace(loss(ARMED, seen(ProofKind.AGENT), ALL, True), no_timeout_before=later)
-    assert proof_due(silent, TIMING) == later
-    assert proof_due(fenced, TIMING) == LOST
+    assert earliest_proof_at(silent, TIMING) == later
+    assert earliest_proof_at(fenced, TIMING) == LOST
 
 
 def test_what_was_seen_of_an_absence_is_void_when_it_ends() -> None:
     fencing = seen(ProofKind.AGENT)
-    fencing.returned(N1)
+    fencing.forget_absence(N1)
     assert fencing == Fencing()
     fencing = seen(ProofKind.AGENT)
-    fencing.blind()
+    fencing.forget_all_absences()
     assert fencing == Fencing()
 
 
 def test_when_an_operators_word_counts() -> None:
-    assert proof_due(loss(UNARMED, seen(ProofKind.OPERATOR), (ProofKind.OPERATOR,), True), TIMING) == LOST + LET_GO_MS
-    assert proof_due(loss(UNARMED, seen(ProofKind.AGENT), (ProofKind.AGENT,), True), TIMING) == LOST, (
+    assert earliest_proof_at(loss(UNARMED, seen(ProofKind.OPERATOR), (ProofKind.OPERATOR,), True), TIMING) == LOST + LET_GO_MS
+    assert earliest_proof_at(loss(UNARMED, seen(ProofKind.AGENT), (ProofKind.AGENT,), True), TIMING) == LOST, (
         "an agent looks from outside"
     )
 
 
 @pytest.mark.parametrize(("weak", "known", "counts"), [("", False, True), ("virtual", False, False), ("virtual", True, True)])
 def test_a_watchdog_that_stands_still_with_its_node_is_no_proof(weak: str, known: bool, counts: bool) -> None:
-    accepted = kinds.accepted(VmConfig(weak_watchdogs=known), weak)
+    accepted = kinds.valid_proof_kinds(VmConfig(weak_watchdogs=known), weak)
     assert (ProofKind.WATCHDOG in accepted) == counts
     assert {*accepted, ProofKind.WATCHDOG} == set(VmConfig().proofs), "the other kinds of proof stay valid"
-    assert (ProofKind.SUSPEND in kinds.accepted(VmConfig(proofs=ALL, weak_watchdogs=known), weak)) == counts, (
+    assert (ProofKind.SUSPEND in kinds.valid_proof_kinds(VmConfig(proofs=ALL, weak_watchdogs=known), weak)) == counts, (
         "a node counts its lease itself"
     )
 
@@ -113,4 +113,4 @@ def test_every_kind_of_proof_is_registered() -> None:
 
 def test_evidence_about_an_older_boot_does_not_hide_the_next_deadline() -> None:
     accepted = (ProofKind.AGENT, ProofKind.WATCHDOG)
-    assert proof_due(loss(ARMED, seen(ProofKind.AGENT, boot="older"), accepted, True), TIMING) == LOST + RESET_MS
+    assert earliest_proof_at(loss(ARMED, seen(ProofKind.AGENT, boot="older"), accepted, True), TIMING) == LOST + RESET_MS

@@ -6,6 +6,6 @@ from corolistener.core.model.rows import Known
 
 def test_cloned_hosts_keep_their_locks():
     names = {1: "debian", 2: "debian", 3: "n3"}
-    rows = [Known(node, "", 1, 1, later=offers.offer(True, [("/srv", name)])) for node, name in names.items()]
+    rows = [Known(node, "", 1, 1, later=offers.build_offer_fields(True, [("/srv", name)])) for node, name in names.items()]
     rows.append(Known(4, "", 1, 1))
-    assert [offers.unique_clients(each, rows) for each in rows] == [{}, {}, {"/srv": "n3"}, {}]
+    assert [offers.unique_nfs_client_names(each, rows) for each in rows] == [{}, {}, {"/srv": "n3"}, {}]

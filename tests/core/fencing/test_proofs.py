@@ -29,12 +29,12 @@ def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
     s = acting().state
     attempt = s.fencing.attempts[GONE] = Attempt("boot-3", done_at=NOW)
     s.group.ring_nodes = (ME, OTHER, GONE)
-    agents._judge(s, GONE, attempt, Instant(NOW + AGENT_MS - 1))
+    agents._accept_success_or_retry(s, GONE, attempt, Instant(NOW + AGENT_MS - 1))
     assert attempt.done_at == NOW
-    agents._judge(s, GONE, attempt, Instant(NOW + AGENT_MS))
+    agents._accept_success_or_retry(s, GONE, attempt, Instant(NOW + AGENT_MS))
     assert (attempt.done_at, attempt.failures, s.fencing.evidence) == (None, 1, {})
     attempt.done_at, s.group.ring_nodes = NOW, (ME, OTHER)
-    agents._judge(s, GONE, attempt, Instant(NOW + 1))
+    agents._accept_success_or_retry(s, GONE, attempt, Instant(NOW + 1))
     assert list(s.fencing.evidence[GONE]) == [ProofKind.AGENT]
     assert s.fencing.attempts == {}
 
@@ -44,19 +44,19 @@ def test_an_agents_success_ends_when_the_node_returns_during_a_panic() -> None:
     s.replica.ledger.take(Rows(panic=Panic("smoke")))
     s.fencing.attempts[OTHER] = Attempt("boot-2", done_at=NOW)
     s.fencing.attempts[GONE] = Attempt("boot-3", done_at=NOW)
-    agents.proceed(s, NOW)
+    agents.reconcile_fence_agents(s, NOW)
     assert [node for node, each in s.fencing.attempts.items() if each.done_at is not None] == [GONE]
 
 
 def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> None:
     s = acting().state
     s.replica.ledger.take(Rows(known=(Known(GONE, "boot-3", 5000, 2000),)))
-    s.fencing.request(GONE)
+    s.fencing.request_fence(GONE)
     s.fencing.gone[GONE] = NOW
-    s.fencing.observed(Proven(GONE, "boot-3", ProofKind.AGENT))
-    assert [each.node for each in schedule.new_proofs(s, NOW)] == [GONE]
+    s.fencing.record_evidence(Proven(GONE, "boot-3", ProofKind.AGENT))
+    assert [each.node for each in schedule.collect_new_proofs(s, NOW)] == [GONE]
     s.group.ring_nodes = s.group.members = (ME, OTHER, GONE)
-    assert schedule.new_proofs(s, NOW) == ()
+    assert schedule.collect_new_proofs(s, NOW) == ()
 
 
 @pytest.mark.parametrize(
@@ -65,15 +65,15 @@ def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> Non
 def test_an_agent_ends(result: Result, done: bool, failures: int) -> None:
     s = acting().state
     attempt = s.fencing.attempts[GONE] = Attempt("boot-3", Ticket(7))
-    assert agents.fenced(s, Ticket(7), Outcome(result), NOW)
+    assert agents.on_fence_finished(s, Ticket(7), Outcome(result), NOW)
     assert (attempt.ticket, attempt.done_at is not None, attempt.failures) == (None, done, failures)
-    assert not agents.fenced(s, Ticket(7), Outcome(result), NOW)
+    assert not agents.on_fence_finished(s, Ticket(7), Outcome(result), NOW)
 
 
 def test_success_about_a_node_that_is_back_proves_nothing() -> None:
     s = acting().state
     attempt = s.fencing.attempts[OTHER] = Attempt("boot-2", Ticket(7))
-    agents.fenced(s, Ticket(7), Outcome(Result.DONE), NOW)
+    agents.on_fence_finished(s, Ticket(7), Outcome(Result.DONE), NOW)
     assert (attempt.done_at, attempt.failures) == (None, 1)
 
 
@@ -82,7 +82,7 @@ def test_where_no_agent_is_accepted_none_is_tried() -> None:
     s = core.state
     s.replica.ledger.take(Rows(known=(Known(GONE, "boot-3", 5130, 2000),)))
     s.config = replace(s.config, vms=replace(s.config.vms, proofs=()))
-    agents.fence_lost(s, NOW)
+    agents.fence_lost_nodes(s, NOW)
     assert s.fencing.attempts == {}
 
 
@@ -159,9 +159,9 @@ def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     s.quorum.expected = 3
     s.quorum.votes = dict.fromkeys((ME, OTHER, GONE), 1)
     s.fencing.attempts = {OTHER: Attempt("boot-2", Ticket(7)), GONE: Attempt("boot-3", Ticket(8))}
-    agents.cancel_needless(s, NOW)
+    agents.cancel_needless_agents(s, NOW)
     assert [each for each in s.out.take() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
-    agents.cancel_needless(s, NOW)
+    agents.cancel_needless_agents(s, NOW)
     assert s.out.take() == []
 
 

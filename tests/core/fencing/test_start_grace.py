@@ -85,8 +85,8 @@ def test_no_wait_where_none_is_wanted(grace_ms: int) -> None:
     s = state(teller)
     s.config = replace(s.config, timing=replace(s.config.timing, start_grace_ms=grace_ms))
     s.fencing.awaited.clear()
-    start_grace.wait(s, (N3,), Instant(1000))
-    assert start_grace.left_ms(s, N3, Instant(1000)) == grace_ms
+    start_grace.start_or_extend_grace(s, (N3,), Instant(1000))
+    assert start_grace.remaining_ms(s, N3, Instant(1000)) == grace_ms
 
 
 def test_every_member_learns_the_same_of_who_was_met() -> None:

@@ -78,7 +78,7 @@ def test_the_plan_knows_which_loss_ends_a_hold(nodes, ends):
 def test_a_verdict_about_no_node_has_no_gap_for_a_name():
     state = cluster(PAIR).w.daemons[1].pump.core.state
     for need in Need:
-        assert not re.search("^ | $| [ ;,]", side_text.sentence(state, NeedsOperator(need)))
+        assert not re.search("^ | $| [ ;,]", side_text.describe_verdict(state, NeedsOperator(need)))
 
 
 def test_the_mail_of_the_last_daemon_does_not_call_the_vms_stopped(monkeypatch):

@@ -47,7 +47,7 @@ def report_dead_nodes(s: VmsScope, now: Instant) -> None:
 def _ping_lost_node(s: VmsScope, node: NodeId) -> None:
     """Ping all addresses of a lost node. A node that has booted without corosync has no heartbeat, but may hold new locks under
     its old name."""
-    addresses = offers.listed(s.replica.ledger.known[node], offers.ADDRESSES)
+    addresses = offers.list_field(s.replica.ledger.known[node], offers.ADDRESSES)
     if (entry := s.entry(node)) is not None:
         addresses.append(entry.address)
     ticket = s.out.ticket(Owner.NFS_LOCKS)
@@ -85,13 +85,15 @@ def _clients_with_awaited_locks(s: VmsScope, node: NodeId, now: Instant) -> set[
 
 def _client_names_by_storage(s: VmsScope, node: NodeId) -> dict[str, str]:
     known = s.replica.ledger.known
-    return offers.unique_clients(known[node], known.values()) if node in known else {}
+    return offers.unique_nfs_client_names(known[node], known.values()) if node in known else {}
 
 
 def _clients_on_heartbeat_server(s: VmsScope, node: NodeId) -> dict[str, str]:
     """Return the node's names on the server of the heartbeat disk. A heartbeat that stands says nothing about other servers."""
     known = s.replica.ledger.known
-    unwatched = {storage for each in (node, s.me) if each in known for storage in offers.listed(known[each], offers.UNWATCHED)}
+    unwatched = {
+        storage for each in (node, s.me) if each in known for storage in offers.list_field(known[each], offers.UNWATCHED)
+    }
     return {storage: name for storage, name in _client_names_by_storage(s, node).items() if storage not in unwatched}
 
 

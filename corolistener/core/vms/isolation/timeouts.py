@@ -17,7 +17,7 @@ def choose_timeout_and_announce(s: VmsScope) -> None:
     if config is None:
         return
     s.watchdog.wanted_ms = _wanted_timeout_ms(s, config)
-    offer = offers.offer(not why_cannot_isolate(s, config), config.shares, config.addresses, config.unwatched)
+    offer = offers.build_offer_fields(not why_cannot_isolate(s, config), config.shares, config.addresses, config.unwatched)
     if offer != s.watchdog.offer:
         s.watchdog.offer = offer
         s.out.hello = True

@@ -14,7 +14,7 @@ def disarm_before_farewell(s: VmsScope) -> bool:
     Normally the node first announces that it has no watchdog, and waits until the ledger has committed that announcement.
 
     The watchdog stays armed if a VM may be migrating to this node. No daemon would control that VM, so in this case `Farewell`
-    does not prove that the node runs nothing (proofs.farewell).
+    does not prove that the node runs nothing (proofs.on_farewell).
 
     A quarantined (`disallowed`) node does not wait for readmission. Readmission requires the node to destroy its outdated
     instances, and a leaving node skips that cleanup.

@@ -109,5 +109,5 @@ def silent_starving_ms(s: VmsScope) -> int:
 
 def _expects_isolation(s: VmsScope) -> bool:
     """Return True if an isolation will probably end the starving."""
-    awaited = s.isolation.needed_since is not None and offers.isolates(admission.limits(s))
+    awaited = s.isolation.needed_since is not None and offers.isolates_its_vms(admission.limits(s))
     return (awaited or s.isolation.active) and not s.isolation.resets

@@ -16,8 +16,8 @@ def advance_waiver(s: VmsScope) -> None:
     """
     dog = s.watchdog
     vms = s.config.vms
-    accepted = drill_results.trusted(s.replica.ledger, s.me, kinds.accepted(vms, vms.weak))
-    timeout = endurance.deadline_ms(endurance.Means(s.config.timing, admission.limits(s), accepted))
+    accepted = drill_results.trusted_proof_kinds(s.replica.ledger, s.me, kinds.valid_proof_kinds(vms, vms.weak))
+    timeout = endurance.proof_timeout_ms(endurance.Means(s.config.timing, admission.limits(s), accepted))
     goal = Waiver.GRANTED if timeout is None and dog.timeout_ms and s.config.xapi is None else Waiver.NONE
     if dog.waiver is goal or s.mode is not Mode.RUNNING or dog.declared_off:
         return

@@ -142,7 +142,7 @@ class HarmChecker(VmRule):
             self.failed[node] = now
         if machine.powered and (self._stalls(machine) or self._made_to_leave(node)):
             self.stalled[node] = now
-        if self._writes(node) and self._outlasts(node, endurance.with_storage_ms(self._means(node))):
+        if self._writes(node) and self._outlasts(node, endurance.survivable_full_outage_ms(self._means(node))):
             self.unflushed[node] = now
 
     def _writes(self, node: NodeId) -> bool:
@@ -321,7 +321,7 @@ class HarmChecker(VmRule):
         """Return whether the node frees an image lock for which other nodes may be waiting, and cannot tell it so."""
         if self.vm_world.nodes[node].hypervisor.cut(instance.vm) and self.vm_world.nodes[node].path.noticed:
             return False
-        return self._outlasts(node, endurance.network_ms(self._means(node)))
+        return self._outlasts(node, endurance.survivable_ring_outage_ms(self._means(node)))
 
     def _outlasts(self, node: NodeId, survived_ms: int | None) -> bool:
         return survived_ms is not None and self.sides.outage_ms(node) > survived_ms
@@ -338,9 +338,9 @@ class HarmChecker(VmRule):
                 timing.lease_ms,
                 timing.grace_ms,
                 options.watchdog_ms,
-                later=offers.offer(bool(options.isolation_ms), ()),
+                later=offers.build_offer_fields(bool(options.isolation_ms), ()),
             ),
-            kinds.accepted(vms, vms.weak),
+            kinds.valid_proof_kinds(vms, vms.weak),
             exclusive=not world.options.two_node,
             agent=bool(vms.fences),
             locks=options.locks,
