@@ -155,7 +155,7 @@ class Core(Questions):
         if self.state.keeper.deadline:
             keeper.renew(self.state, now)
         feeding.feed_or_starve(self.state, now)
-        permit.follow_lease(self.state, now)
+        permit.pass_lease_to_keeper(self.state, now)
         beats.start_beat_if_due(self.state, now)
 
     def _restart_timeouts_after_stall(self, now: Instant) -> None:
@@ -246,7 +246,7 @@ class Core(Questions):
         """Handle what the daemon has found in its files."""
         s = self.state
         if isinstance(event, HoldSeen):
-            permit.seen(s, event)
+            permit.on_keeper_report(s, event)
             return
         if isinstance(event, DefinitionsListed):
             s.definitions.on_definitions_listed(event)
@@ -256,7 +256,7 @@ class Core(Questions):
         service_limits.recalled(s)
         disarming.restore_stage_from_ledger(s)
         waiving.restore_waiver_step(s)
-        permit.recalled(s)
+        permit.on_ledger_recalled(s)
 
     def _on_corosync_event(
         self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant
@@ -377,7 +377,7 @@ class Core(Questions):
         s.role.surrender()
         s.lease.surrender()
         s.out.take()
-        permit.surrender(s)
+        permit.revoke_permit(s)
         drop = DropAddress(s.out.ticket(), s.config.cloud, Reason.BROKEN) if s.config.cloud is not None else None
         releases: list[Release] = [drop] if drop is not None else []
         releases += [ReleaseLock(s.out.ticket(), lock, Reason.BROKEN) for lock in Lock]

@@ -104,7 +104,7 @@ def _update_arming(s: State, now: Instant) -> Deadlines:
     disarming.follow_arming_order(s, now)
     waiving.advance_waiver(s)
     timeouts.choose_timeout_and_announce(s)
-    permit.announce(s)
+    permit.announce_ability_to_hold(s)
     return ()
 
 
@@ -207,8 +207,8 @@ def _advance_drill(s: State, now: Instant) -> Deadlines:
 
 def _update_hold(s: State, now: Instant) -> Deadlines:
     """Grant or end this node's hold. This step runs before the VM step, which suspends the VMs that nothing covers."""
-    permit.proceed(s, now)
-    return permit.deadline(s, now)
+    permit.update_permit(s, now)
+    return permit.next_deadlines(s, now)
 
 
 def _tend_mirrors(s: State, now: Instant) -> Deadlines:

@@ -111,7 +111,7 @@ def test_a_core_that_breaks_on_its_stored_ledger_suspends_nothing(monkeypatch):
         site.world.daemons[s.me].poisoned = True
         raise InvariantViolation("poison", "a bad update")
 
-    monkeypatch.setattr(permit, "recalled", fail)
+    monkeypatch.setattr(permit, "on_ledger_recalled", fail)
     site.play("daemon-kill n2", "daemon-start n2", "advance 30s")
     site.assert_unharmed()
 

@@ -135,7 +135,7 @@ def test_an_isolation_covers_only_its_own_vms_and_ends_the_hold():
     s = daemon.pump.core.state
     assert s.hold.permit.granted
     stages.continue_isolation(s, stages._vms_to_isolate(s))
-    permit.proceed(s, daemon.now())
+    permit.update_permit(s, daemon.now())
     assert not s.hold.permit.granted
     s.isolation.stage = stages.IsolationStage.CONFIRMED
     assert dangers.are_vms_harmless(s, daemon.now())

@@ -13,15 +13,15 @@ from corolistener.core.protocol.events import HoldSeen
 from corolistener.ids import Instant
 
 
-def recalled(s: MastershipScope) -> None:
+def on_ledger_recalled(s: MastershipScope) -> None:
     s.hold.recalled = True
 
 
-def seen(s: MastershipScope, event: HoldSeen) -> None:
+def on_keeper_report(s: MastershipScope, event: HoldSeen) -> None:
     s.hold.report = event.report
 
 
-def announce(s: MastershipScope) -> None:
+def announce_ability_to_hold(s: MastershipScope) -> None:
     """Announce whether this node may hold. The hold begins only when the ledger has committed that."""
     wanted = s.config.vms.hold_ms != 0 and s.config.vms.hypervisor and s.config.xapi is None
     fences_itself = s.storages.fencing_since is not None  # the other nodes need not wait for the end of a hold then
@@ -31,32 +31,32 @@ def announce(s: MastershipScope) -> None:
         s.out.hello = True
 
 
-def follow_lease(s: MastershipScope, now: Instant) -> None:
+def pass_lease_to_keeper(s: MastershipScope, now: Instant) -> None:
     """Pass a renewed lease on to the keeper. That needs no pass."""
     if s.hold.announced and s.lease.ends != s.hold.lease_ends:
-        proceed(s, now)
+        update_permit(s, now)
 
 
-def proceed(s: MastershipScope, now: Instant) -> None:
+def update_permit(s: MastershipScope, now: Instant) -> None:
     """Bring `OwnHold.until` and the permit up to date."""
     hold = s.hold
     if not hold.recalled:
         return
-    voters = _voters(s)
+    voters = _confirming_voters(s)
     until = shortened(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
-    allowed = _allowed(s, voters)
+    allowed = _is_hold_allowed(s, voters)
     admitted = allowed and s.lease.valid(now) and admission.admitted(s, replication.committed_index(s))
-    granted = admitted or (allowed and _goes_on(s, until, now))
+    granted = admitted or (allowed and _does_hold_continue(s, until, now))
     hold.until = until if granted else NEVER
     hold.lease_ends = s.lease.ends
     permit = Permit(
         voters=voters,
         lease_ms=s.lease.duration_ms,
-        beat_ms=_beat_ms(s),
+        beat_ms=_keeper_beat_ms(s),
         granted=granted,
-        leased_until=_leased_until(s, admitted) if granted else NEVER,
+        leased_until=_permit_lease_end(s, admitted) if granted else NEVER,
         most_ms=s.config.vms.hold_ms,
-        serves_until=_serves_until(s),
+        serves_until=_service_deadline(s),
         watchdog_ms=0 if s.watchdog.stopped else s.watchdog.timeout_ms,
     )
     if granted and (hold.permit is None or not hold.permit.granted):
@@ -66,14 +66,14 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         s.out.do_first(SetPermit(permit))
 
 
-def surrender(s: MastershipScope) -> None:
+def revoke_permit(s: MastershipScope) -> None:
     """Let no hold begin, because the core is broken and suspends the VMs."""
     s.hold.until = NEVER
     if s.hold.permit is not None and s.hold.permit.granted:
         s.out.do(SetPermit(replace(s.hold.permit, granted=False)))
 
 
-def _voters(s: MastershipScope) -> Voters:
+def _confirming_voters(s: MastershipScope) -> Voters:
     """Return which keepers confirm a hold. With bare two_node, another node may act without this one."""
     outside = votes.removed(s) or votes.missed_recovery(s) or cluster_identity.foreign(s)
     if outside or not (s.quorum.exclusive or _has_no_rival(s)):
@@ -82,12 +82,13 @@ def _voters(s: MastershipScope) -> Voters:
 
 
 def _has_no_rival(s: MastershipScope) -> bool:
-    """Nodes that were removed after a recovery may still be a quorum. Only a daemon could tell them of their removal."""
+    """Return whether this is the only node, and no other can act. Nodes that were removed after a recovery may still be a
+    quorum. Only a daemon could tell them of their removal."""
     only_node = all(whole.nodes == {s.me} for whole in s.quorum.wholes)
     return only_node and not s.replica.version.recovery
 
 
-def _allowed(s: MastershipScope, voters: Voters) -> bool:
+def _is_hold_allowed(s: MastershipScope, voters: Voters) -> bool:
     """Return whether this node may hold. The first match decides."""
     leaves = s.mode not in (Mode.ADOPTING, Mode.RUNNING) and not s.departure.keeps_hold
     if not s.hold.announced or leaves:
@@ -105,7 +106,7 @@ def _allowed(s: MastershipScope, voters: Voters) -> bool:
     return voters.satisfied_by(s.group.reached)
 
 
-def _goes_on(s: MastershipScope, until: Instant, now: Instant) -> bool:
+def _does_hold_continue(s: MastershipScope, until: Instant, now: Instant) -> bool:
     """Return whether the hold goes on while this node is not admitted.
 
     It must end when the VMs are suspended, because the other nodes would wait for VMs that do not run.
@@ -115,7 +116,7 @@ def _goes_on(s: MastershipScope, until: Instant, now: Instant) -> bool:
     return now < until or (s.lease.valid(now) and not s.instances.unadmitted)
 
 
-def _leased_until(s: MastershipScope, admitted: bool) -> Instant:
+def _permit_lease_end(s: MastershipScope, admitted: bool) -> Instant:
     former = s.hold.permit
     if admitted:
         return s.lease.ends or NEVER
@@ -124,7 +125,7 @@ def _leased_until(s: MastershipScope, admitted: bool) -> Instant:
     return shortened(former.leased_until, former.lease_ms, s.lease.duration_ms)
 
 
-def _serves_until(s: MastershipScope) -> Instant | None:
+def _service_deadline(s: MastershipScope) -> Instant | None:
     """Return the time after which the other nodes rely on the service's end (safety rule 4)."""
     if s.config.serving.absent or not s.hold.announced:
         return None
@@ -134,14 +135,14 @@ def _serves_until(s: MastershipScope) -> Instant | None:
     return Instant(lease_ends + s.role.serves_ms)
 
 
-def _beat_ms(s: MastershipScope) -> int:
-    """A node that never holds must still confirm the others."""
+def _keeper_beat_ms(s: MastershipScope) -> int:
+    """Return the keeper's beat interval, or 0 if no node may hold. A node that never holds must still confirm the others."""
     if s.hold.announced or any(map(may_hold, s.replica.ledger.known.values())):
         return s.config.timing.send_ms
     return 0
 
 
-def deadline(s: MastershipScope, now: Instant) -> list[Instant]:
+def next_deadlines(s: MastershipScope, now: Instant) -> list[Instant]:
     """Return when to read the report again, if the VMs depend on it. The keeper may end the hold early."""
     if not s.hold.covers(now) or (s.lease.valid(now) and not s.instances.unadmitted):
         return []

@@ -30,7 +30,7 @@ def _is_shown_held(state: NodeState) -> bool:
             assert_never(state)
 
 
-def endangered(s: MastershipScope, lost: Collection[NodeId]) -> frozenset[NodeId]:
+def holds_endangered_by_loss(s: MastershipScope, lost: Collection[NodeId]) -> frozenset[NodeId]:
     """Return the other held nodes, if too few keepers would confirm their holds without the nodes `lost`.
 
     A held node's permit knows of no vote that was handed back since its daemon ended.
@@ -46,22 +46,22 @@ def endangered(s: MastershipScope, lost: Collection[NodeId]) -> frozenset[NodeId
     return held_nodes(s).difference(lost)
 
 
-def has_stopped(s: MastershipScope, row: Placed) -> bool:
+def has_keeper_seen_vm_stop(s: MastershipScope, row: Placed) -> bool:
     """Return whether the keeper of the VM's node reports that the VM does not run."""
     return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
 
 
-def may_be_on(s: MastershipScope, row: Placed) -> bool:
+def may_vm_be_on(s: MastershipScope, row: Placed) -> bool:
     """Return whether the VM should run, or a user has started it while its node had no daemon."""
     if row.on or node_state_of(s, row.node) in (NodeState.MEMBER, NodeState.OFF):
         return row.on
-    return tag_of(row.vm.name) in s.hold.report.drift(row.node).changed and not has_stopped(s, row)
+    return tag_of(row.vm.name) in s.hold.report.drift(row.node).changed and not has_keeper_seen_vm_stop(s, row)
 
 
-def describe(s: MastershipScope, status: Status, now: Instant) -> None:
+def add_holds_to_status(s: MastershipScope, status: Status, now: Instant) -> None:
     """Add this node's hold, and mark the held nodes. No timeout runs for them."""
     if s.hold.announced:
-        status["hold"] = _own(s, now)
+        status["hold"] = _own_hold_state(s, now)
     held = held_nodes(s)
     for node in status["nodes"]:
         if node["id"] in held:
@@ -72,7 +72,7 @@ def describe(s: MastershipScope, status: Status, now: Instant) -> None:
             debt.pop("limit_ms", None)
 
 
-def _own(s: MastershipScope, now: Instant) -> str:
+def _own_hold_state(s: MastershipScope, now: Instant) -> str:
     """Return a key of `text.hold_text.OWN`."""
     hold = s.hold
     if hold.covers(now):

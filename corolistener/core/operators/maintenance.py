@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from corolistener.core.hold.shown import endangered
+from corolistener.core.hold.shown import holds_endangered_by_loss
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
 from corolistener.core.model.later import Later
@@ -35,7 +35,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
             return Rows(maintenance=(replace(found, drained=True),))
         return EMPTY
     admission.maintenance(request)
-    if held := endangered(s, {node}):
+    if held := holds_endangered_by_loss(s, {node}):
         danger = f"a shutdown of {presence.called(s, node)} would reset the held {presence.listed(s, held)}"
         admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
     admission.warn(dependence.danger(s, node))

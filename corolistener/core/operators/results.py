@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import may_be_on
+from corolistener.core.hold.shown import may_vm_be_on
 from corolistener.core.ledger import copies, member_reports, replication, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
@@ -52,7 +52,7 @@ def granted(s: OperatorsScope, grant: Granted) -> None:
     each.granted_at = s.replica.version
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
-        each.was_on = each.before is not None and may_be_on(s, each.before)
+        each.was_on = each.before is not None and may_vm_be_on(s, each.before)
         each.ran = each.before is not None and _lives(s, each.before)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
 

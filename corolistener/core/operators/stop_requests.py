@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import may_be_on
+from corolistener.core.hold.shown import may_vm_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import need_texts, needs
@@ -50,7 +50,7 @@ def _may_run(s: OperatorsScope, row: Placed) -> bool:
     if node_state_of(s, row.node) is NodeState.OFF:
         return False
     report = member_reports.instance_report(s, row.vm.name, row.node)
-    return may_be_on(s, row) or (report is not None and report.state is not None)
+    return may_vm_be_on(s, row) or (report is not None and report.state is not None)
 
 
 def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission: Admission) -> Placed:

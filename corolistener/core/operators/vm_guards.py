@@ -7,7 +7,7 @@ where the request is carried out.
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import may_be_on
+from corolistener.core.hold.shown import may_vm_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves, outside
@@ -88,7 +88,7 @@ def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | No
             return Refusal("busy", f"{where}, whose daemon is restarting; ask again in a moment")
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             return _on_held(s, request, row, where)
-        case NodeState.LOST if isinstance(request, ForgetRequest) and may_be_on(s, row):
+        case NodeState.LOST if isinstance(request, ForgetRequest) and may_vm_be_on(s, row):
             confirm = f"corolistener fence --confirm {presence.argument(s, row.node)}"
             return Refusal("no-proof", f"{where}, which is lost, and may still run it: if that node is off, run `{confirm}`")
         case NodeState.LOST | NodeState.OFF:
@@ -107,7 +107,7 @@ def _on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -
 def _on_held(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
     fence = f"corolistener fence {presence.argument(s, row.node)}"
     why = f"{where}, whose VMs may run on without a daemon: repair that daemon, or give the node up with `{fence}`"
-    if may_be_on(s, row) and isinstance(request, ForgetRequest):
+    if may_vm_be_on(s, row) and isinstance(request, ForgetRequest):
         return Refusal("no-proof", why)
     return _on_absent(s, request, row, why)
 
@@ -118,7 +118,7 @@ def _on_absent(s: OperatorsScope, request: VmRequest, row: Placed, why: str) -> 
         case StartRequest() | StopRequest() | ForgetRequest() | CancelRequest():
             return None
         case MoveRequest() | RestartRequest():
-            return Refusal("node-lost", why) if may_be_on(s, row) else None
+            return Refusal("node-lost", why) if may_vm_be_on(s, row) else None
         case PolicyRequest():
             return Refusal("node-lost", why)
         case _:

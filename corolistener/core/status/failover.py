@@ -12,7 +12,7 @@ from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import proofs, side
-from corolistener.core.hold.shown import endangered
+from corolistener.core.hold.shown import holds_endangered_by_loss
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
@@ -309,7 +309,7 @@ def finding_gaps(s: StatusScope, lost: Collection[NodeId], vms: Collection[Vm]) 
 
 def hold_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return the gap of the held nodes, if too few keepers would be left to confirm their holds."""
-    held = endangered(s, lost)
+    held = holds_endangered_by_loss(s, lost)
     return [_gap(Lack.HOLD, held)] if held else []
 
 

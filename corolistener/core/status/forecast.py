@@ -5,7 +5,7 @@ from typing import assert_never
 from corolistener.answers.vms import Forecast, Placement, Stall
 from corolistener.core.fencing import holds, proofs
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import endangered, held_nodes
+from corolistener.core.hold.shown import held_nodes, holds_endangered_by_loss
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
@@ -97,7 +97,7 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     lost = frozenset({node})
     if holds.may_run_unprotected_vms(s, node):
         return "it may have unmanaged VMs"
-    if held := endangered(s, lost):
+    if held := holds_endangered_by_loss(s, lost):
         return f"the hold of {presence.listed(s, held)} would end too"
     if frozen := [row.vm.name for row in rows if row.frozen]:
         return f"{frozen[0]} is frozen"

@@ -91,7 +91,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         status["arbiter"] = arbiter
     if s.mirrors.rows:
         status["mirrors"] = mirrors_of(s)
-    shown.describe(s, status, now)
+    shown.add_holds_to_status(s, status, now)
     describe_isolation(s, status, now)
     return status
 

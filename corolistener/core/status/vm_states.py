@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from corolistener.answers.vms import Lack
-from corolistener.core.hold.shown import has_stopped, held_nodes
+from corolistener.core.hold.shown import has_keeper_seen_vm_stop, held_nodes
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
@@ -206,7 +206,7 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if VmState.RUNNING in states:
         return VmState.RUNNING.value
     if row.on and row.node in members.held:
-        return IN_DOUBT if row.to or has_stopped(s, row) else "held"
+        return IN_DOUBT if row.to or has_keeper_seen_vm_stop(s, row) else "held"
     if not present:
         return _state_without_node(s, row)
     if VmState.SUSPENDED in states:

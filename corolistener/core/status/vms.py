@@ -9,7 +9,7 @@ from itertools import starmap
 from corolistener.answers import vms as answers
 from corolistener.answers.vms import Instance, Notable, Unmanaged, Vm, Vms
 from corolistener.core.fencing import agents, vm_witness
-from corolistener.core.hold.shown import has_stopped
+from corolistener.core.hold.shown import has_keeper_seen_vm_stop
 from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
@@ -199,7 +199,7 @@ def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
 def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
     if (mark := outside.mark_of(row.vm)) is not None:
         return _outside(row, mark, state)
-    if state == IN_DOUBT and not row.to and not presence.here(s, row.node) and has_stopped(s, row):
+    if state == IN_DOUBT and not row.to and not presence.here(s, row.node) and has_keeper_seen_vm_stop(s, row):
         stopped = f"it has stopped or paused on {presence.called(s, row.node)}, which has no working daemon"
         return "; ".join(filter(None, (stopped, _advice(s, row, why))))
     return _advice(s, row, why) or _blocked(s, row, state) or _disks(s, why, state)
