@@ -108,7 +108,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
         ):
             _on_vm_message(s, sender, message, now)
         case DatabaseReport():
-            database.delivered(s, sender, message, now)
+            database.on_member_report(s, sender, message, now)
         case HostReport() | PoolInvalid():
             xapi.delivered(s, sender, message, now)
         case Hello():
@@ -146,7 +146,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
 
 def _on_heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> None:
     replication.on_heartbeat_delivered(s, sender, message.stored)
-    health.heard(s, sender, message.duties)
+    health.on_master_report(s, sender, message.duties)
     if s.config.xapi is not None:
         liveset.heard(s, sender, now)
     if sender == s.me:
@@ -199,7 +199,7 @@ def _on_presence_message(
                 s.group.reboots(sender, now)
             reactions.dispatch_facts(s, view_changes.farewell_delivered(s, sender), now)
             if sender == s.me and s.mode is Mode.LEAVING:
-                s.role.said_farewell(now)
+                s.role.on_farewell_delivered(now)
         case Released():
             reactions.dispatch_facts(s, view_changes.released_delivered(s, sender, message), now)
         case DutiesReleased():
@@ -207,7 +207,7 @@ def _on_presence_message(
         case DiskReport():
             paths.on_disk_report(s, sender, message)
         case Able():
-            ability.delivered(s, sender, message)
+            ability.on_able_message(s, sender, message)
         case _:
             assert_never(message)
 

@@ -57,7 +57,7 @@ def _build_hello(s: State, told: Inventory) -> Hello:
         first=s.elected.first,
         starting=s.elected.starting,
         unable=s.ability.unable,
-        health=ability.health(s),
+        health=ability.health_report(s),
         pending=tuple(sorted({*s.group.pending, *s.processes.newcomers})),
         running=s.local_file.running,
         ledger=s.replica.version,

@@ -68,7 +68,7 @@ def _check_only_master_takes_duties(s: State, actions: list[Action], now: Instan
 def _check_no_other_service_holder(s: State, actions: list[Action], now: Instant) -> str | None:
     if not any(isinstance(action, StartService) for action in actions) or s.duties.service.failures:
         return None
-    holders = possible_holders.awaited(s, now)
+    holders = possible_holders.nodes_that_may_serve(s, now)
     return f"service started while {holders} may serve" if holders else None
 
 

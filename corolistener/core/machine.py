@@ -138,7 +138,7 @@ class Core(Questions):
             self.turns += 1
             reactions.dispatch_facts(s, view_changes.weigh(s), now)
             if pass_gate.may_affect_election(event):
-                reactions.dispatch_facts(s, mastership.choose(s), now)
+                reactions.dispatch_facts(s, mastership.run_election(s), now)
             steps.run_pass(s, now)
         actions = s.out.take()
         s.pace.deadline = steps.next_deadline(s)
@@ -153,7 +153,7 @@ class Core(Questions):
         """Do the work that needs no full pass: heartbeat, keeper's deadline and permit, watchdog, and heartbeat disk."""
         view_changes.beat(self.state, now)
         if self.state.keeper.deadline:
-            keeper.renew(self.state, now)
+            keeper.renew_deadline(self.state, now)
         feeding.feed_or_starve(self.state, now)
         permit.pass_lease_to_keeper(self.state, now)
         beats.start_beat_if_due(self.state, now)
@@ -204,7 +204,7 @@ class Core(Questions):
             ):
                 self._on_local_change(event, now)
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
-                address.heard(s, event, now)
+                address.on_address_event(s, event, now)
             case Configured(config, reloaded):
                 self._on_config_changed(config, reloaded, now)
             case (
@@ -253,7 +253,7 @@ class Core(Questions):
             return
         replication.on_ledger_recalled(s, event)
         view_changes.recalled(s)
-        service_limits.recalled(s)
+        service_limits.on_ledger_recalled(s)
         disarming.restore_stage_from_ledger(s)
         waiving.restore_waiver_step(s)
         permit.on_ledger_recalled(s)
@@ -313,13 +313,13 @@ class Core(Questions):
         s = self.state
         match event:
             case HoldingsFound():
-                s.duties.adopt(event, s.out)
-                keeper.found(s, event)
+                s.duties.adopt_holdings(event, s.out)
+                keeper.on_holdings_found(s, event)
             case Probed():
-                ability.probed(s, event, now)
+                ability.on_machine_probed(s, event, now)
                 state_disk.on_probed(s, event)
             case SelfChecked():
-                ability.self_checked(s, event)
+                ability.on_self_checked(s, event)
             case CorosyncConfigVersion():
                 s.recount.started(event)
                 s.local_file.record_running_version(
@@ -333,15 +333,15 @@ class Core(Questions):
             case LinksSurveyed():
                 connectivity.surveyed(s, event, now)
             case KeeperSeen() | KeeperActed():
-                keeper.heard(s, event, now)
+                keeper.on_keeper_event(s, event, now)
             case DatabaseSeen() | DataReplaced():
-                database.heard(s, event, now)
+                database.on_database_event(s, event, now)
             case DutyChecked():
-                health.checked(s, event, now)
+                health.on_duty_checked(s, event, now)
             case StoragesChanged():
                 outages.on_storages_changed(s, event)
             case UplinksChanged():
-                ability.uplinks_changed(s, event, now)
+                ability.on_uplinks_changed(s, event, now)
                 uplink.changed(s, event, now)
             case RingLinksChanged():
                 connectivity.ring_links_changed(s, event)
@@ -352,12 +352,12 @@ class Core(Questions):
         s, announced = self.state, admission.announced(self.state)
         old, s.config = s.config, config
         view_changes.shorten(s, config.timing.lease_ms)
-        service_limits.shorten(s)
-        address.configured(s, old.cloud)
-        health.configured(s, old.serving)
+        service_limits.lower_limit(s)
+        address.on_config_changed(s, old.cloud)
+        health.on_config_changed(s, old.serving)
         uplink.measured(s, now)
         if reloaded:
-            ability.clear(s)
+            ability.clear_duty_failures(s)
         s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity
         s.out.hello = s.out.hello or announced != admission.announced(s) or old.relied_on != config.relied_on
         s.out.hello = s.out.hello or (old.vms.fences, old.vms.agents_by_name) != (config.vms.fences, config.vms.agents_by_name)
@@ -372,9 +372,9 @@ class Core(Questions):
         s = self.state
         least = abandonment.shortest_proof_timeout_ms(s)
         closed = s.mode is Mode.LEFT or s.watchdog.closed
-        stopping_until = service_limits.stopping_until(s)
+        stopping_until = service_limits.may_be_stopping_until(s)
         s.mode = Mode.BROKEN
-        s.role.surrender()
+        s.role.stop_acting()
         s.lease.surrender()
         s.out.take()
         permit.revoke_permit(s)

@@ -147,7 +147,7 @@ class Questions:
 
     def duties_to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""
-        return health.to_check(self.state)
+        return health.duties_to_check(self.state)
 
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""
@@ -164,7 +164,7 @@ class Questions:
 
     def is_start_a_placement_request(self, name: VmName, uuid: str) -> bool:
         """Return whether a start of this VM with libvirt asks the master to place the VM on this node."""
-        return delegation.claimed(self.state, name, uuid)
+        return delegation.is_managers_relocation(self.state, name, uuid)
 
     def reason_not_to_start(
         self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = (), followed: bool = False

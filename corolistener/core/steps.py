@@ -128,30 +128,30 @@ def _maintain_view_and_lease(s: State, now: Instant) -> Deadlines:
 def _reconcile_mastership(s: State, now: Instant) -> Deadlines:
     """Decide whether this node acts as master, and take or release duties. This step runs early, because all other work of the
     master depends on that decision. As a result, the cloud IP also moves before slower work begins."""
-    service_limits.believed(s)
-    ability.proceed(s, now)
-    mastership.act(s, now)
+    service_limits.raise_limit_if_committed(s)
+    ability.update_ability(s, now)
+    mastership.update_acting(s, now)
     device.stop_or_arm_as_needed(s)  # before any duty or VM is started, because both wait for the watchdog
-    possible_holders.track(s, now)
+    possible_holders.track_unattended(s, now)
     proofs.record_absences(s, now)
     holds.update_foreign_holds(s, now)
-    keeper.renew(s, now)  # before any duty is taken
-    possible_holders.forget(s, now)
-    delegation.proceed(s, now)
-    health.proceed(s, now)  # before the duties are taken, so that a repair begins in this pass
-    database.proceed(s, now)
-    mastership.fulfil(s, now)
-    health.report(s, now)
-    ability.say(s)
-    keeper.renew(s, now)  # the service may have begun to stop
-    standby.proceed(s, now)
+    keeper.renew_deadline(s, now)  # before any duty is taken
+    possible_holders.drop_stopped_holders(s, now)
+    delegation.call_due_hooks(s, now)
+    health.supervise_duties(s, now)  # before the duties are taken, so that a repair begins in this pass
+    database.report_and_retry_promotion(s, now)
+    mastership.reconcile_duties(s, now)
+    health.update_duty_report(s, now)
+    ability.send_able_if_changed(s)
+    keeper.renew_deadline(s, now)  # the service may have begun to stop
+    standby.follow_primary_if_due(s, now)
     return (
-        *mastership.deadline(s),
-        service_limits.deadline(s),
-        *ability.deadline(s, now),
-        *health.deadline(s),
-        s.standby.deadline(),
-        *delegation.deadline(s),
+        *mastership.next_deadlines(s),
+        service_limits.kill_deadline(s),
+        *ability.next_deadlines(s, now),
+        *health.next_deadlines(s),
+        s.standby.next_deadline(),
+        *delegation.next_deadlines(s),
     )
 
 
@@ -172,7 +172,7 @@ def _answer_requests(s: State, now: Instant) -> Deadlines:
 def _send_announcements(s: State, now: Instant) -> Deadlines:
     """Send `Released`, `Verdict` and `Farewell`. This step follows configuration, because the master must not readmit a
     quarantined node while corosync.conf is being changed."""
-    mastership.say(s, now)
+    mastership.send_announcements(s, now)
     return s.role.farewell_at, s.departure.adoption_until
 
 
@@ -268,7 +268,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
         judge = partial(tolerance.objection, s)
         rows = resignation.next_sync_change(s) or deciding.next_rows(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
-        rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
+        rows = rows or database.next_lineage_rows(s) or database_hosts.next_host_list_rows(s)
         rows = (
             rows
             or xapi_rows.next_rows(s)

@@ -58,11 +58,11 @@ def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:
 def test_kills_that_fail_are_repeated_ever_more_seldom() -> None:
     duty, timing = Duty(DutyName.SERVICE, had=True), Timing()
     for number in (1, 2, 3):
-        duty.begin(Ticket(number), wanted=False, hard=True)
-        duty.end(Ticket(number), Outcome(Result.FAILED, "it hangs"), NOW, timing)
+        duty.begin_action(Ticket(number), wanted=False, hard=True)
+        duty.record_outcome(Ticket(number), Outcome(Result.FAILED, "it hangs"), NOW, timing)
         assert duty.failures == number
-    duty.begin(Ticket(4), wanted=True)
-    duty.begin(Ticket(5), wanted=False, hard=True)
+    duty.begin_action(Ticket(4), wanted=True)
+    duty.begin_action(Ticket(5), wanted=False, hard=True)
     assert duty.failures == 0
 
 
@@ -96,7 +96,7 @@ def test_only_an_acting_master_announces_its_cloud_ip_in_a_new_view(master: bool
     s = acting().state
     s.config = replace(s.config, cloud=CLOUD)
     s.role.acting, s.duties.address.had = master, True
-    mastership.view_formed(s, ViewFormed(form({ME: hello()}, s.group.ring)), NOW)
+    mastership.on_view_formed(s, ViewFormed(form({ME: hello()}, s.group.ring)), NOW)
     assert does(s, AnnounceAddress) is master
 
 
@@ -104,7 +104,7 @@ def test_only_an_acting_master_announces_its_cloud_ip_in_a_new_view(master: bool
 def test_a_conflict_is_answered_only_while_a_cloud_ip_is_configured(cloud: CloudAddress | None) -> None:
     s = acting().state
     s.config = replace(s.config, cloud=cloud)
-    address.heard(s, AddressConflict("52:54:00:00:00:01"), NOW)
+    address.on_address_event(s, AddressConflict("52:54:00:00:00:01"), NOW)
     assert does(s, AnnounceAddress) is (cloud is not None)
 
 
@@ -131,7 +131,7 @@ def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(
     s = acting().state
     s.config = replace(s.config, serving=Serving(promotes=promotes))
     s.role.acting, s.duties.database.had, s.duties.service.had = False, True, False
-    mastership.fulfil(s, NOW)
+    mastership.reconcile_duties(s, NOW)
     assert does(s, StopService) is promotes
 
 
@@ -148,6 +148,6 @@ def test_a_replica_is_a_listed_member_whose_replication_is_not_off(replication: 
     s = acting().state
     s.config = replace(s.config, serving=Serving(promotes=True))
     s.in_force.nodes = (NodeEntry(ME), NodeEntry(OTHER, address="192.0.2.2", replication=replication))
-    assert standby.replicas(s) == replicas
+    assert standby.other_replica_addresses(s) == replicas
     s.in_force.nodes = (NodeEntry(ME),)
-    assert standby.replicas(s) == ()
+    assert standby.other_replica_addresses(s) == ()

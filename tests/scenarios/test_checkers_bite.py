@@ -29,8 +29,8 @@ FIRST_TRIED = {
 """A seed that detects the sabotage, if the search takes long. Search again whenever the faults change."""
 
 SABOTAGES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
-    "service does not wait for the former master's lease": (mastership, "no_other_holder", lambda s, now: True),
-    "nobody waits for a former master that is alive": (mastership, "here", lambda s: False),
+    "service does not wait for the former master's lease": (mastership, "is_service_stopped_elsewhere", lambda s, now: True),
+    "nobody waits for a former master that is alive": (mastership, "may_reachable_node_serve", lambda s: False),
     "a lease never ends": (view_changes, "end_lease", lambda s, reason: iter(())),
     "a lease needs no quorum": (Quorum, "holds", lambda self, nodes: True),
     "a lease needs no heartbeats of others": (
@@ -38,11 +38,11 @@ SABOTAGES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
         "confirm",
         lambda self, now, me, quorum, lease_ms: setattr(self, "ends", now + lease_ms),
     ),
-    "the highest priority, whoever has what file": (election, "obstacles", lambda candidate, agreed, replicated: ()),
+    "the highest priority, whoever has what file": (election, "reasons_against", lambda candidate, agreed, replicated: ()),
     "a member's text is not asked for": (LocalFile, "request_target_file", lambda self, holders, now, out: None),
     "no rewrite but an operator's": (coordinator, "_start_masters_own_change", lambda s, files, now: None),
-    "nobody is admitted again": (mastership, "_admit", lambda s: None),
-    "nobody says that it has let go": (mastership, "_believed_to_hold", lambda s: False),
+    "nobody is admitted again": (mastership, "_readmit_clean_nodes", lambda s: None),
+    "nobody says that it has let go": (mastership, "_must_send_released", lambda s: False),
 }
 
 

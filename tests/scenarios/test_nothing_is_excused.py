@@ -42,15 +42,15 @@ def test_an_exception_of_a_broken_core_ends_the_run(tell: Tell, monkeypatch: pyt
 
 
 def test_an_action_that_never_ends_does_not_excuse_a_wrong_record(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Duty, "end", lambda *_: True)
+    monkeypatch.setattr(Duty, "record_outcome", lambda *_: True)
     with pytest.raises(Violated, match="node 1 still does not know the state of its address"):
         tell("address-gone n1; advance 110s")
 
 
 def test_a_node_without_quorum_may_not_try_forever_to_remove_the_cloud_ip(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
-    due = Duty.due
+    due = Duty.is_action_due
     monkeypatch.setattr(
-        Duty, "due", lambda self, wanted, now: (wanted or self.name.value != "address") and due(self, wanted, now)
+        Duty, "is_action_due", lambda self, wanted, now: (wanted or self.name.value != "address") and due(self, wanted, now)
     )
     with pytest.raises(Violated, match="node 1 keeps the cloud IP"):
         tell("fault keeper-missing n1; cut n1; advance 25s")
@@ -82,7 +82,7 @@ def test_a_kill_that_keeps_failing_is_reported(tell: Tell) -> None:
 @pytest.mark.parametrize(
     ("where", "name", "instead", "finding"),
     [
-        (possible_holders, "stopped_at", lambda *_: None, "the service is not started"),
+        (possible_holders, "service_stopped_at", lambda *_: None, "the service is not started"),
         (relocation, "_relocate_lost_vms", lambda *_: {}, r"v\d is not started"),
     ],
     ids=["service", "vm"],

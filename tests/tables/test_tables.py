@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.core.mastership.duties import Duties, Duty, DutyName, wanted
-from corolistener.core.mastership.election import Candidate, elect, has_replica, obstacles
-from corolistener.core.mastership.mastership import may_act
+from corolistener.core.mastership.duties import Duties, Duty, DutyName, wanted_duties
+from corolistener.core.mastership.election import Candidate, elect_master, has_eligible_replica, reasons_against
+from corolistener.core.mastership.mastership import may_act_as_master
 from corolistener.core.membership.formation import Peer
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
@@ -52,9 +52,9 @@ def test_election(row: Row) -> None:
     returning = [_candidate(text.removesuffix("/ret")).entry for text in words if text.endswith("/ret")]
     database = row["database"] == "yes"
     for order in (members, members[::-1]):
-        assert str(elect(order, AGREED, database, returning) or "-") == row["master"]
-    replicated = has_replica(members, AGREED, database, returning)
-    against = [f"{each.id}:{why.value}" for each in members for why in obstacles(each, AGREED, replicated)]
+        assert str(elect_master(order, AGREED, database, returning) or "-") == row["master"]
+    replicated = has_eligible_replica(members, AGREED, database, returning)
+    against = [f"{each.id}:{why.value}" for each in members for why in reasons_against(each, AGREED, replicated)]
     assert " ".join(against) == row["against"]
 
 
@@ -79,7 +79,7 @@ def _state(row: Row) -> State:
 
 @pytest.mark.parametrize("row", rows("roles.txt"))
 def test_roles(row: Row) -> None:
-    assert may_act(_state(row), NOW) is (row["acting"] == "yes")
+    assert may_act_as_master(_state(row), NOW) is (row["acting"] == "yes")
 
 
 def _duty(name: DutyName, sign: str) -> Duty:
@@ -95,5 +95,5 @@ def test_duties(row: Row) -> None:
     signs = row["A D L S R"].split()
     duties = Duties(*(_duty(name, sign) for name, sign in zip(DutyName, signs, strict=True)))
     acting, planned = row["acting"] == "yes", row["acting"] == "planned"
-    policy = wanted(duties, acting, row["former"] == "-", planned, row["cloud"] == "yes")
+    policy = wanted_duties(duties, acting, row["former"] == "-", planned, row["cloud"] == "yes")
     assert " ".join(letter for letter, name in letters.items() if policy[name]) == row["wanted"]

@@ -27,7 +27,7 @@ def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
         return f"the VMs of {name} are unknown, because its hypervisor does not answer"
     if peer.inventory.unprotected:
         return f"unmanaged VMs would be left on {name}: shut them down; `corolistener vm list` there names them"
-    if s.elected.master == node and (not s.config.serving.absent or database_hosts.known(s)):
+    if s.elected.master == node and (not s.config.serving.absent or database_hosts.has_cluster_a_database(s)):
         return f"{name} is master, and would take the service with it: `corolistener why master` shows how to move that"
     return ""
 

@@ -33,16 +33,16 @@ BARRED = Backoff(600_000, 24 * 3_600_000)
 for the longest time. The bar must end, because only a new attempt can show that the cause is fixed."""
 
 
-def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
+def on_machine_probed(s: MastershipScope, event: Probed, now: Instant) -> None:
     """Record the result of a check (probe) of this node's machine."""
-    s.ability.machine.observed("; ".join(event.problems)[:WHY_MOST], now)
+    s.ability.machine.record_observation("; ".join(event.problems)[:WHY_MOST], now)
 
 
-def self_checked(s: MastershipScope, event: SelfChecked) -> None:
+def on_self_checked(s: MastershipScope, event: SelfChecked) -> None:
     s.ability.findings = event.findings
 
 
-def uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) -> None:
+def on_uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) -> None:
     """Record and log which network devices do not reach the network."""
     old, new = dict(s.ability.uplinks), dict(event.lost)
     for device in sorted(new.keys() - old.keys()):
@@ -51,10 +51,10 @@ def uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) -> 
         s.out.note(NoteCode.UPLINK_BACK, device=device)
     s.ability.uplinks = event.lost
     device = s.config.cloud.device if s.config.cloud is not None else ""
-    s.ability.uplink.observed(f"device {device}: {new[device]}"[:WHY_MOST] if device in new else "", now)
+    s.ability.uplink.record_observation(f"device {device}: {new[device]}"[:WHY_MOST] if device in new else "", now)
 
 
-def give_up(s: MastershipScope, duty: str, why: str, now: Instant) -> None:
+def give_up_duty(s: MastershipScope, duty: str, why: str, now: Instant) -> None:
     """Make this node unable, because one of its duties keeps failing."""
     ability = s.ability
     if now >= ability.barred_until + BARRED.most_ms:
@@ -63,38 +63,38 @@ def give_up(s: MastershipScope, duty: str, why: str, now: Instant) -> None:
     ability.barred_until = Instant(now + BARRED.pause_ms(ability.handovers + 1))
 
 
-def forgive(s: MastershipScope) -> None:
+def lift_duty_bar(s: MastershipScope) -> None:
     """Make this node able again after it gave up a duty."""
     s.ability.gave_up = ""
 
 
-def clear(s: MastershipScope) -> None:
+def clear_duty_failures(s: MastershipScope) -> None:
     """Forget all failures of duties and retry at once, because an operator reports that their cause is fixed."""
-    forgive(s)
+    lift_duty_bar(s)
     s.ability.handovers = 0
-    for duty in s.duties.all():
+    for duty in s.duties.all_duties():
         duty.watch.failures = 0
         duty.retry_at = Instant(0) if duty.watch.failure else duty.retry_at
-        duty.watch.check_anew()
+        duty.watch.discard_checks()
 
 
-def proceed(s: MastershipScope, now: Instant) -> None:
+def update_ability(s: MastershipScope, now: Instant) -> None:
     """Update whether this node can be master, once a problem or its absence is stable. Log a handover."""
     ability = s.ability
-    for problem, due in ((ability.machine, _machine_due(s)), (ability.uplink, _uplink_due(s, now))):
+    for problem, due in ((ability.machine, _machine_change_at(s)), (ability.uplink, _uplink_change_at(s, now))):
         if due is not None and now >= due:
             problem.why = problem.found
     ability.fencing = FENCING if s.storages.fencing_since is not None else ""
     ability.settings = shared_settings.why_unfit_for_master(s)
     if now >= ability.barred_until:
-        forgive(s)
+        lift_duty_bar(s)
     if s.role.acting and ability.unable and s.elected.master not in (None, s.me):
         duty = "address" if ability.uplink.why else ability.duty if ability.gave_up else ""
         s.out.note(NoteCode.HANDED_OVER, duty=duty, to=s.elected.master, why=ability.unable)
         ability.handovers += bool(ability.gave_up)
 
 
-def _machine_due(s: MastershipScope) -> Instant | None:
+def _machine_change_at(s: MastershipScope) -> Instant | None:
     """Return when the latest probe changes this node's eligibility as master, unless a later probe has another result.
 
     If the state disks of all members fail, the master stays. It would otherwise hand over to the member that reports last.
@@ -102,10 +102,10 @@ def _machine_due(s: MastershipScope) -> Instant | None:
     everywhere = len(state_disk.unwritable_members(s)) == len(s.group.present) > 1
     if everywhere and s.elected.master == s.me and s.ability.machine.found:
         return None
-    return _due(s.ability.machine, UNABLE_MS, ABLE_AGAIN_MS)
+    return _problem_change_at(s.ability.machine, UNABLE_MS, ABLE_AGAIN_MS)
 
 
-def _uplink_due(s: MastershipScope, now: Instant) -> Instant | None:
+def _uplink_change_at(s: MastershipScope, now: Instant) -> Instant | None:
     """Return when the state of the uplink changes this node's eligibility as master.
 
     The master gives way only if it still hears another member. Otherwise the ring uses the same cable, and the lease decides:
@@ -115,22 +115,22 @@ def _uplink_due(s: MastershipScope, now: Instant) -> Instant | None:
     if master == s.me:
         heard = [at for node, at in s.group.seen.items() if node != s.me]
         alone = bool(heard) and max(heard) < uplink.since + MASTER_MS // 2
-        return _due(uplink, max(MASTER_MS, now - uplink.since + SLAVE_MS) if alone else MASTER_MS, 0)
+        return _problem_change_at(uplink, max(MASTER_MS, now - uplink.since + SLAVE_MS) if alone else MASTER_MS, 0)
     peer = s.group.peers.get(master) if master is not None and s.quorate else None
-    return _due(uplink, SLAVE_MS, 0 if peer is None else NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
+    return _problem_change_at(uplink, SLAVE_MS, 0 if peer is None else NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
 
 
-def _due(problem: Problem, begins_ms: int, ends_ms: int) -> Instant | None:
+def _problem_change_at(problem: Problem, begins_ms: int, ends_ms: int) -> Instant | None:
     if bool(problem.found) is bool(problem.why):
         return None
     return Instant(problem.since + (begins_ms if problem.found else ends_ms))
 
 
-def health(s: MastershipScope) -> Health:
+def health_report(s: MastershipScope) -> Health:
     """Return this node's health report."""
     ability = s.ability
     gave_up = bool(ability.gave_up) and not ability.machine.why and not ability.uplink.why and not ability.fencing
-    repairing = {duty.name.value for duty in s.duties.all() if duty.watch.failure}
+    repairing = {duty.name.value for duty in s.duties.all_duties() if duty.watch.failure}
     failed = [(it.duty, it.why) for it in s.duties.report if it.condition is Condition.FAILED and it.duty in repairing]
     return Health(
         gave_up=gave_up,
@@ -140,7 +140,7 @@ def health(s: MastershipScope) -> Health:
         storages=s.storages.failed,
         fencing=bool(ability.fencing),
         state_disk=state_disk.local_problem(s),
-        database=bool(database_hosts.recorded(s)),
+        database=bool(database_hosts.recorded_hosts(s)),
         server=s.config.serving.promotes,
         full=s.storages.full,
         findings=ability.findings,
@@ -150,12 +150,12 @@ def health(s: MastershipScope) -> Health:
     )
 
 
-def say(s: MastershipScope) -> None:
+def send_able_if_changed(s: MastershipScope) -> None:
     """Send `Able` if the members' record of this node is outdated."""
     ability, peer = s.ability, s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
-    report = health(s)
+    report = health_report(s)
     if peer.capacity != s.config.vms.capacity:  # the result of the examination is in a Hello that the members still await
         report = replace(report, examined=peer.health.examined, tried=peer.health.tried)
     able = Able(ability.unable, agents.fence_failures(s), report)
@@ -164,7 +164,7 @@ def say(s: MastershipScope) -> None:
         s.out.do(Multicast(able))
 
 
-def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
+def on_able_message(s: MastershipScope, sender: NodeId, message: Able) -> None:
     """Record whether a member can take the duties of a master, its health, and the errors of its fence agents."""
     peer, why = s.group.peers.get(sender), message.health.state_disk
     if peer is not None and why and not peer.health.state_disk:
@@ -173,6 +173,6 @@ def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
         s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
 
 
-def deadline(s: MastershipScope, now: Instant) -> list[Instant | None]:
-    """Return when `proceed` must run again."""
-    return [_machine_due(s), _uplink_due(s, now), s.ability.barred_until if s.ability.gave_up else None]
+def next_deadlines(s: MastershipScope, now: Instant) -> list[Instant | None]:
+    """Return when `update_ability` must run again."""
+    return [_machine_change_at(s), _uplink_change_at(s, now), s.ability.barred_until if s.ability.gave_up else None]

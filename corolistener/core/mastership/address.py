@@ -14,47 +14,49 @@ REMEMBERED_MS = 24 * 3_600_000
 """How long the status shows that another program added the cloud IP (ms). The notice must still be visible the next day."""
 
 
-def heard(s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame | AddressConflict, now: Instant) -> None:
+def on_address_event(
+    s: MastershipScope, event: AddressGone | AddressAppeared | DeviceCame | AddressConflict, now: Instant
+) -> None:
     duty = s.duties.address
     match event:
         case AddressGone():
             if duty.had is not False:
                 s.out.note(NoteCode.ADDRESS_LOST)
-                duty.disturbed(False, now, s.config.timing)
+                duty.on_external_change(False, now, s.config.timing)
         case AddressAppeared(device, prefix):
             s.out.note(NoteCode.ADDRESS_APPEARED, device=device, prefix=prefix)
-            recent = {name: (times, Instant(now - ago)) for name, times, ago in appeared(s, now)}
+            recent = {name: (times, Instant(now - ago)) for name, times, ago in recent_appearances(s, now)}
             s.duties.appeared = {**recent, device: (recent.get(device, (0, now))[0] + 1, now)}
-            duty.disturbed(True, now, s.config.timing)
+            duty.on_external_change(True, now, s.config.timing)
         case DeviceCame():
             duty.retry_at = now
         case AddressConflict(mac):
             s.out.note(NoteCode.ADDRESS_CONFLICT, mac=mac)
             if s.role.acting:
-                announce(s)
+                announce_cloud_ip(s)
 
 
-def appeared(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]:
+def recent_appearances(s: MastershipScope, now: Instant) -> Iterator[tuple[str, int, int]]:
     """Yield (device, count, ms since the last time) for each device on which another program recently added the cloud IP."""
     for device, (times, last) in sorted(s.duties.appeared.items()):
         if now < last + REMEMBERED_MS:
             yield device, times, now - last
 
 
-def cut_off(s: MastershipScope, node: NodeId) -> bool:
+def is_cloud_ip_cut_off(s: MastershipScope, node: NodeId) -> bool:
     """Return whether a member has reported that its cloud IP reaches no client. The address then moves before the service."""
     peer, cloud = s.group.peers.get(node), s.config.cloud
     return peer is not None and cloud is not None and bool(peer.unable) and cloud.device in dict(peer.health.uplinks)
 
 
-def configured(s: MastershipScope, old: CloudAddress | None) -> None:
+def on_config_changed(s: MastershipScope, old: CloudAddress | None) -> None:
     """Drop the old cloud IP if the configured cloud IP has changed."""
     if old is not None and old != s.config.cloud and s.duties.address.had is not False:
         s.out.do(DropAddress(s.out.ticket(), old, Reason.CONFIGURED))
         s.duties.address.ticket, s.duties.address.had = None, False
 
 
-def announce(s: MastershipScope) -> None:
+def announce_cloud_ip(s: MastershipScope) -> None:
     """Announce the cloud IP to the neighbours in the network. The action may start only before the lease ends."""
     if s.config.cloud is not None and s.lease.ends is not None:
         until = Until(s.group.ring, s.lease.ends)

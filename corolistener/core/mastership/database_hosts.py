@@ -19,24 +19,24 @@ ROW = ("database", "hosts")
 """The kind and the key of the ledger's row."""
 
 
-def recorded(s: MastershipScope) -> list[NodeId]:
+def recorded_hosts(s: MastershipScope) -> list[NodeId]:
     """Return the nodes with a server, according to this node's ledger."""
     row = s.replica.ledger.extras.get(ROW)
     return json.loads(row.text) if row is not None else []
 
 
-def known(s: MastershipScope) -> bool:
+def has_cluster_a_database(s: MastershipScope) -> bool:
     """Return whether this node or another member knows that the cluster has a database."""
-    return bool(recorded(s)) or _reported(s)
+    return bool(recorded_hosts(s)) or _is_database_reported(s)
 
 
-def _reported(s: MastershipScope) -> bool:
+def _is_database_reported(s: MastershipScope) -> bool:
     return any(peer.health.database for peer in s.group.peers.values())
 
 
-def decide_election(s: MastershipScope) -> bool:
+def must_master_have_server(s: MastershipScope) -> bool:
     """Return whether only members with a server can be master, while there is one. All members give the same answer."""
-    return _reported(s)
+    return _is_database_reported(s)
 
 
 def has_server(s: MastershipScope, member: NodeId) -> bool:
@@ -44,11 +44,11 @@ def has_server(s: MastershipScope, member: NodeId) -> bool:
     return s.group.peers[member].health.server
 
 
-def next_rows(s: MastershipScope) -> Rows:
+def next_host_list_rows(s: MastershipScope) -> Rows:
     """Return the master's change of the list. An earlier release has only recorded the last primary."""
-    before = recorded(s)
-    last = [] if ROW in s.replica.ledger.extras else [replicas.lineage(s).node]
-    if not (before or any(last) or replicas.primary(s) is not None):
+    before = recorded_hosts(s)
+    last = [] if ROW in s.replica.ledger.extras else [replicas.recorded_lineage(s).node]
+    if not (before or any(last) or replicas.primary_server(s) is not None):
         return EMPTY
     hosts = [
         node

@@ -24,7 +24,7 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
-def order_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: Instant) -> None:
+def adjust_wanted_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: Instant) -> None:
     """Adjust the wanted lock files. The manager may start once the service lock exists, and relocates if the other is missing.
 
     If the planner relocates and the manager is told, the relocated lock comes first. If the manager relocates, the service lock
@@ -35,7 +35,7 @@ def order_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: Instant) 
     if not (begins and serving.relocates):
         s.delegation.held_until = None
     if serving.relocates:
-        if begins and not relocated.keeps and _awaits_proofs(s, now):
+        if begins and not relocated.keeps and _check_wait_for_proofs(s, now):
             wanted[DutyName.SERVICE_LOCK] = False
         if s.delegation.ticket is not None and relocated.had is False:
             wanted[DutyName.RELOCATED_LOCK] = False
@@ -43,7 +43,7 @@ def order_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: Instant) 
         wanted[DutyName.RELOCATED_LOCK], wanted[DutyName.SERVICE_LOCK] = True, relocated.had is True
 
 
-def _awaits_proofs(s: MastershipScope, now: Instant) -> bool:
+def _check_wait_for_proofs(s: MastershipScope, now: Instant) -> bool:
     """Return whether the manager's start waits for a proof about a lost node with VMs.
 
     The wait is limited, because an operator needs the manager most when fencing fails. It is not needed for safety: libvirt's
@@ -57,26 +57,26 @@ def _awaits_proofs(s: MastershipScope, now: Instant) -> bool:
     return bool(nodes) and s.delegation.held_until is not None and now < s.delegation.held_until
 
 
-def claimed(s: MastershipScope, name: VmName, uuid: str) -> bool:
+def is_managers_relocation(s: MastershipScope, name: VmName, uuid: str) -> bool:
     """Return whether a start of this VM with libvirt on this node is the manager's choice of a new node for the VM."""
     row = s.replica.ledger.placements.get(name)
     if not s.config.serving.relocates or s.replica.ledger.panic is not None or row is None:
         return False
-    return row.vm.is_same(uuid) and row.relocatable and _lost(s, row.node)
+    return row.vm.is_same(uuid) and row.relocatable and _is_proven_off(s, row.node)
 
 
-def proceed(s: MastershipScope, now: Instant) -> None:
+def call_due_hooks(s: MastershipScope, now: Instant) -> None:
     """Call the hooks `relocate` and `placed`, as far as they are due."""
-    _relocate(s, now)
-    locations.proceed(s, now)
+    _call_relocate_hook_if_due(s, now)
+    locations.call_placed_hook_if_due(s, now)
 
 
-def deadline(s: MastershipScope) -> tuple[Instant | None, ...]:
+def next_deadlines(s: MastershipScope) -> tuple[Instant | None, ...]:
     """Return the times at which a hook or the relocated lock is retried, and at which the wait for proofs ends."""
-    return s.delegation.again_at, s.delegation.held_until, s.duties.relocated_lock.retry_at, *locations.deadline(s)
+    return s.delegation.again_at, s.delegation.held_until, s.duties.relocated_lock.retry_at, *locations.next_deadlines(s)
 
 
-def _relocate(s: MastershipScope, now: Instant) -> None:
+def _call_relocate_hook_if_due(s: MastershipScope, now: Instant) -> None:
     """Call the hook `relocate` if the VM manager runs on this node and VMs need relocation.
 
     New VMs are reported at once. Repeated calls for the same VMs have a back-off.
@@ -89,15 +89,15 @@ def _relocate(s: MastershipScope, now: Instant) -> None:
         return
     if not s.replica.open or replication.committed_index(s) < s.replica.version.index:
         return  # a proof is valid only when it is committed
-    owed = _owed(s)
+    owed = _vms_to_relocate(s)
     before, delegation.reported = delegation.reported, frozenset((row.vm.name, row.generation) for row in owed)
     if not delegation.reported <= before:
         delegation.calls, delegation.again_at = 0, now
     if owed and now >= delegation.again_at:
-        _call_hook(s, owed)
+        _call_relocate_hook(s, owed)
 
 
-def _call_hook(s: MastershipScope, owed: list[Placed]) -> None:
+def _call_relocate_hook(s: MastershipScope, owed: list[Placed]) -> None:
     """Call the hook with the VMs, sorted by priority, and with the nodes that can take them."""
     delegation = s.delegation
     delegation.ticket = s.out.ticket(Owner.DELEGATION)
@@ -106,17 +106,17 @@ def _call_hook(s: MastershipScope, owed: list[Placed]) -> None:
     s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
 
 
-def _owed(s: MastershipScope) -> list[Placed]:
+def _vms_to_relocate(s: MastershipScope) -> list[Placed]:
     ledger = s.replica.ledger
-    lost = [node for node in ledger.proofs if _lost(s, node)]
+    lost = [node for node in ledger.proofs if _is_proven_off(s, node)]
     return [row for node in lost for name in ledger.at.get(node, ()) if (row := ledger.placements[name]).relocatable]
 
 
-def _lost(s: MastershipScope, node: NodeId) -> bool:
+def _is_proven_off(s: MastershipScope, node: NodeId) -> bool:
     return s.replica.ledger.proven(node) is not None and not presence.here(s, node)
 
 
-def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the hook's outcome. Always return True: only one call is in flight at a time, so the ticket cannot be stale."""
     s.delegation.ticket = None
     s.delegation.calls += 1

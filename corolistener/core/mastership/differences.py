@@ -16,7 +16,7 @@ NO_VMS = "vms.enabled"
 """Only a member that ignores the table [vms] on purpose reports this setting."""
 
 
-def differences(s: MastershipScope) -> list[Difference]:
+def find_setting_differences(s: MastershipScope) -> list[Difference]:
     """Return the settings in which other members differ from this node, ordered by node and setting.
 
     A member that reports no settings runs an older version of the program, and is skipped.
@@ -34,10 +34,10 @@ def differences(s: MastershipScope) -> list[Difference]:
     return found
 
 
-def say(s: MastershipScope) -> None:
+def log_differences(s: MastershipScope) -> None:
     """Log the differences of each member once, and again when they change."""
     by_node: dict[int, list[str]] = {}
-    for each in differences(s):
+    for each in find_setting_differences(s):
         by_node.setdefault(each["node"], []).append(f"{each['setting']} is {each['there']} there and {each['here']} here")
     for node in s.group.present:
         if node in by_node:

@@ -56,7 +56,7 @@ class Watch:
     failures: int = 0
     counted_at: Instant = Instant(0)
 
-    def check_anew(self) -> None:
+    def discard_checks(self) -> None:
         """Discard the last check, and any check in flight."""
         self.run, self.works, self.why = self.run + 1, None, ""
 
@@ -87,7 +87,7 @@ class Duty:
     established: bool = False
     watch: Watch = field(default_factory=Watch)
 
-    def due(self, wanted: bool, now: Instant) -> bool:
+    def is_action_due(self, wanted: bool, now: Instant) -> bool:
         """Return whether an action must start now to take the duty (if `wanted`) or to release it."""
         if self.ticket is not None:
             return self.toward != wanted
@@ -95,14 +95,14 @@ class Duty:
             return False
         return now >= self.retry_at or self.toward != wanted
 
-    def begin(self, ticket: Ticket, wanted: bool, hard: bool = False) -> None:
+    def begin_action(self, ticket: Ticket, wanted: bool, hard: bool = False) -> None:
         if self.toward != wanted:
             self.failures, self.tried = 0, False
         if hard and not self.hard:
             self.failures = 0
         self.ticket, self.toward, self.had, self.hard, self.undone = ticket, wanted, None, hard, False
 
-    def end(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing) -> bool:
+    def record_outcome(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing) -> bool:
         """Record the outcome of an action. Return False if it is not the newest action of this duty."""
         if ticket != self.ticket:
             return False
@@ -129,11 +129,11 @@ class Duty:
         return self.had is True or self.established or (self.tried and self.toward)
 
     @property
-    def maybe(self) -> bool:
+    def may_be_held(self) -> bool:
         """True if this node possibly holds the duty and has not begun to release it."""
         return self.had is not False and (self.ticket is None or self.toward)
 
-    def disturbed(self, given: bool, now: Instant, timing: Timing) -> None:
+    def on_external_change(self, given: bool, now: Instant, timing: Timing) -> None:
         """Record that another program removed the duty's resource from this node, or added it (if `given`).
 
         The change is reverted immediately, or after the action in flight. Repeated changes cause a back-off (see AT_ONCE).
@@ -148,12 +148,12 @@ class Duty:
         else:
             self.undone = self.undone or given or self.toward
 
-    def doubt(self) -> None:
+    def force_release_again(self) -> None:
         """Mark the state of a released duty as unknown, so that the release action runs again."""
         if self.ticket is None and self.had is False:
             self.had = None
 
-    def deadline(self, wanted: bool) -> Instant | None:
+    def retry_deadline(self, wanted: bool) -> Instant | None:
         return self.retry_at if self.ticket is None and self.had is not wanted else None
 
 
@@ -176,7 +176,7 @@ class Duties:
     report: tuple[DutyHealth, ...] = ()
     heard: tuple[NodeId | None, tuple[DutyHealth, ...]] = (None, ())
 
-    def adopt(self, found: HoldingsFound, out: Out) -> None:
+    def adopt_holdings(self, found: HoldingsFound, out: Out) -> None:
         """Adopt the master duties that the previous daemon process left behind. Keep them until the election ends.
 
         The service lock is taken after the database and before the service. So a held lock implies that the database was taken.
@@ -195,20 +195,20 @@ class Duties:
             locks = ",".join(lock.value for lock in found.locks)
             out.note(NoteCode.ADOPTED, address=found.address, locks=locks, service=self.service.found)
 
-    def all(self) -> tuple[Duty, ...]:
+    def all_duties(self) -> tuple[Duty, ...]:
         return (self.address, self.database, self.service_lock, self.service, self.relocated_lock)
 
-    def controlled(self) -> tuple[Duty, ...]:
+    def controlled_duties(self) -> tuple[Duty, ...]:
         """Return the duties for which actions may start. During a pause, the operator controls the service and the database."""
-        return tuple(duty for duty in self.all() if not (self.paused and duty.established and duty is not self.address))
+        return tuple(duty for duty in self.all_duties() if not (self.paused and duty.established and duty is not self.address))
 
-    def visible(self) -> tuple[Duty, ...]:
+    def visible_duties(self) -> tuple[Duty, ...]:
         """Return the duties that are visible to users. The database is omitted, because it stops with the service."""
         return (self.address, self.service_lock, self.service, self.relocated_lock)
 
     @property
     def nothing_held(self) -> bool:
-        return all(duty.had is False and duty.ticket is None for duty in self.visible())
+        return all(duty.had is False and duty.ticket is None for duty in self.visible_duties())
 
     @property
     def service_stopped(self) -> bool:
@@ -228,7 +228,7 @@ class Duties:
         """
         locks = (self.service_lock, self.relocated_lock)
         stuck = [lock for lock in locks if not lock.toward and lock.failures]
-        return all((duty.had is False and duty.ticket is None) or duty in stuck for duty in self.visible())
+        return all((duty.had is False and duty.ticket is None) or duty in stuck for duty in self.visible_duties())
 
     def taken(self, addressed: bool) -> bool:
         """Return whether the master has finished its first attempt to acquire its duties, so that its other work may start.
@@ -245,7 +245,7 @@ class Duties:
         return first is None or first.attempted
 
 
-def wanted(duties: Duties, acting: bool, no_other_holder: bool, planned: bool, addressed: bool) -> dict[DutyName, bool]:
+def wanted_duties(duties: Duties, acting: bool, no_other_holder: bool, planned: bool, addressed: bool) -> dict[DutyName, bool]:
     """Return which duties are wanted now.
 
     - `acting`: True if this node is master and may act.
@@ -275,5 +275,5 @@ def _wanted_while_releasing(duties: Duties, planned: bool) -> dict[DutyName, boo
     In a planned handover, the node keeps the cloud IP and the locks until the service has stopped."""
     serving = duties.service.had is not False or duties.service.ticket is not None
     late = planned and serving and not (duties.service.tried and not duties.service.toward)
-    kept = {duty.name: late and duty.had is True for duty in duties.all()}
+    kept = {duty.name: late and duty.had is True for duty in duties.all_duties()}
     return {**kept, DutyName.DATABASE: False, DutyName.SERVICE: False}

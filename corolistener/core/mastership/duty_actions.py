@@ -39,7 +39,7 @@ _LET_GO = {
 }
 
 
-def taking(
+def acquire_action(
     duty: Duty,
     ticket: Ticket,
     until: Until,
@@ -65,7 +65,7 @@ def taking(
             assert_never(name)
 
 
-def letting_go(name: DutyName, ticket: Ticket, reason: Reason, address: CloudAddress) -> TicketedAction:
+def release_action(name: DutyName, ticket: Ticket, reason: Reason, address: CloudAddress) -> TicketedAction:
     """Return the action that releases one duty. The database is released with the service."""
     match name:
         case DutyName.ADDRESS:
@@ -78,7 +78,7 @@ def letting_go(name: DutyName, ticket: Ticket, reason: Reason, address: CloudAdd
             assert_never(name)
 
 
-def tell(duty: Duty, outcome: Outcome, now: Instant, out: Out) -> None:
+def log_outcome(duty: Duty, outcome: Outcome, now: Instant, out: Out) -> None:
     """Log the outcome of an action that takes or releases this duty."""
     if outcome.result is Result.SUPERSEDED:
         return

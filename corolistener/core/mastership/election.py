@@ -49,8 +49,8 @@ class Candidate:
         return self.entry is not None and self.entry.replicated and not self.serverless
 
 
-def obstacles(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple[Ineligible, ...]:
-    """Return all reasons why this member cannot be master. `replicated`: the result of `has_replica`."""
+def reasons_against(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple[Ineligible, ...]:
+    """Return all reasons why this member cannot be master. `replicated`: the result of `has_eligible_replica`."""
     found = []
     if candidate.entry is None:
         found.append(Ineligible.UNLISTED)
@@ -67,7 +67,7 @@ def obstacles(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple
     return tuple(found)
 
 
-def has_replica(
+def has_eligible_replica(
     candidates: Iterable[Candidate], agreed: ConfigId, database: bool, returning: Iterable[NodeEntry | None] = ()
 ) -> bool:
     """Return whether a node with a database replica could be master. If so, nodes without a replica are not eligible.
@@ -77,30 +77,30 @@ def has_replica(
     """
     replicas = [each for each in candidates if database and each.replica]
     awaited = database and any(entry is not None and entry.replicated for entry in returning)
-    return awaited or any(set(obstacles(each, agreed, False)) <= {Ineligible.UNABLE} for each in replicas)
+    return awaited or any(set(reasons_against(each, agreed, False)) <= {Ineligible.UNABLE} for each in replicas)
 
 
-def elect(
+def elect_master(
     candidates: Iterable[Candidate], agreed: ConfigId, database: bool = False, returning: Iterable[NodeEntry | None] = ()
 ) -> NodeId | None:
     """Return the master among `candidates`, or None if no candidate is eligible.
 
     `returning` lists the nodes whose daemons are restarting. There are two fallbacks:
-    - If no member is able to take the master's duties, an unable member becomes master anyway (`_least_unable`).
+    - If no member is able to take the master's duties, an unable member becomes master anyway (`_least_unable_candidates`).
     - If no otherwise eligible member has the agreed corosync.conf, the members with the newest file are eligible. Without this
       rule, a manual edit could leave the cluster with no master to repair the file.
     """
     candidates = tuple(candidates)
-    replicated = has_replica(candidates, agreed, database, returning)
-    against = {each: obstacles(each, agreed, replicated) for each in candidates}
+    replicated = has_eligible_replica(candidates, agreed, database, returning)
+    against = {each: reasons_against(each, agreed, replicated) for each in candidates}
     eligible = [each for each in candidates if not against[each]]
-    eligible = eligible or _least_unable([each for each in candidates if against[each] == (Ineligible.UNABLE,)])
+    eligible = eligible or _least_unable_candidates([each for each in candidates if against[each] == (Ineligible.UNABLE,)])
     if not eligible:
-        eligible = _with_newest_file(candidates, against, agreed)
+        eligible = _candidates_with_newest_file(candidates, against, agreed)
     return next((entry.id for entry in rank(each.entry for each in eligible if each.entry is not None)), None)
 
 
-def _least_unable(unable: list[Candidate]) -> list[Candidate]:
+def _least_unable_candidates(unable: list[Candidate]) -> list[Candidate]:
     """Return the fallback candidates for the case that all members are unable.
 
     A member whose duty kept failing may succeed at the next attempt, but a member without a network or a hook cannot. Among
@@ -110,7 +110,7 @@ def _least_unable(unable: list[Candidate]) -> list[Candidate]:
     return [each for each in best if each.incumbent] or best
 
 
-def _with_newest_file(
+def _candidates_with_newest_file(
     candidates: tuple[Candidate, ...], against: dict[Candidate, tuple[Ineligible, ...]], agreed: ConfigId
 ) -> list[Candidate]:
     """Return the fallback candidates for the case that no eligible member has the agreed corosync.conf. The members with the

@@ -47,7 +47,7 @@ def pause_row(paused: bool, by: str) -> Extra:
     return Extra(*PAUSE, (by or "an operator") if paused else "")
 
 
-def _hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
+def _duties_with_hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
     """Yield the configured duties that a hook checks, each with the path of a custom hook, or '' for the shipped hook."""
     serving = s.config.serving
     if serving.promotes:
@@ -56,29 +56,29 @@ def _hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
         yield s.duties.service, serving.hook
 
 
-def watched(s: MastershipScope) -> list[Duty]:
+def watched_duties(s: MastershipScope) -> list[Duty]:
     """Return the configured duties that must work for the manager to serve."""
-    return [s.duties.address] * (s.config.cloud is not None) + [duty for duty, _ in _hooks(s)]
+    return [s.duties.address] * (s.config.cloud is not None) + [duty for duty, _ in _duties_with_hooks(s)]
 
 
-def to_check(s: MastershipScope) -> dict[str, int]:
+def duties_to_check(s: MastershipScope) -> dict[str, int]:
     """Return the duties that the daemon must check now, each with the number that `DutyChecked` must carry."""
-    held = [duty for duty, _ in _hooks(s) if s.role.acting and duty.established and duty.ticket is None]
+    held = [duty for duty, _ in _duties_with_hooks(s) if s.role.acting and duty.established and duty.ticket is None]
     return {duty.name.value: duty.watch.run for duty in held}
 
 
-def configured(s: MastershipScope, old: Serving) -> None:
+def on_config_changed(s: MastershipScope, old: Serving) -> None:
     """Start a service that the settings have just got. The master has taken that duty before, but nothing was started."""
     added = old.hook is None and s.config.serving.hook is not None
     if added and s.role.acting and s.duties.service.had is True:
         s.duties.service.had = False
 
 
-def checked(s: MastershipScope, event: DutyChecked, now: Instant) -> None:
+def on_duty_checked(s: MastershipScope, event: DutyChecked, now: Instant) -> None:
     """Record the result of a check, unless the duty was taken again after the check began."""
-    for duty, hook in _hooks(s):
+    for duty, hook in _duties_with_hooks(s):
         watch = duty.watch
-        if duty.name.value == event.duty and to_check(s).get(event.duty) == event.run:
+        if duty.name.value == event.duty and duties_to_check(s).get(event.duty) == event.run:
             watch.works, watch.why = event.works, event.why[-WHY_MOST:]
             if event.works and not watch.confirmed:
                 watch.start_ms = now - watch.since if watch.since else None
@@ -86,73 +86,73 @@ def checked(s: MastershipScope, event: DutyChecked, now: Instant) -> None:
                 watch.confirmed, watch.trusted = True, hook
 
 
-def heard(s: MastershipScope, sender: NodeId, duties: tuple[DutyHealth, ...]) -> None:
+def on_master_report(s: MastershipScope, sender: NodeId, duties: tuple[DutyHealth, ...]) -> None:
     """Record the master's report. Trust the hooks that work there, so that a duty which never comes up here is noticed."""
     if sender != s.elected.master or sender == s.me or s.duties.heard == (sender, duties):
         return
     s.duties.heard = sender, duties
-    for duty, hook in _hooks(s):
+    for duty, hook in _duties_with_hooks(s):
         if any(each.duty == duty.name.value and each.condition is Condition.OK for each in duties):
             duty.watch.trusted = hook
 
 
-def finished(s: MastershipScope, duty: Duty, outcome: Outcome, now: Instant) -> None:
+def on_duty_action_finished(s: MastershipScope, duty: Duty, outcome: Outcome, now: Instant) -> None:
     """Record the outcome of an action that takes a duty."""
     watch = duty.watch
-    if not duty.toward or not s.role.acting or outcome.result is Result.SUPERSEDED or duty not in watched(s):
+    if not duty.toward or not s.role.acting or outcome.result is Result.SUPERSEDED or duty not in watched_duties(s):
         return
-    watch.check_anew()
+    watch.discard_checks()
     watch.why = outcome.why[-WHY_MOST:]
     if outcome.result is Result.DONE:
         duty.established, watch.since, watch.confirmed = True, now, False
     elif outcome.result is not Result.LATER:
         # A problem of the machine has its own, shorter bar. It must not also count as a failure of the duty.
         counts = not s.ability.machine.found and not (watch.failure and now < watch.counted_at + ATTEMPTS_MS)
-        _fail(s, duty, watch.why or outcome.result.value, counts, now)
+        _record_failure(s, duty, watch.why or outcome.result.value, counts, now)
 
 
-def proceed(s: MastershipScope, now: Instant) -> None:
+def supervise_duties(s: MastershipScope, now: Instant) -> None:
     """Mark failed duties for repair, and log failures and recoveries."""
-    _follow_pause(s)
+    _apply_pause_row(s)
     if not s.role.acting:
-        for duty in s.duties.all() if s.mode is not Mode.ADOPTING else ():
+        for duty in s.duties.all_duties() if s.mode is not Mode.ADOPTING else ():
             duty.established, duty.watch.failure, duty.watch.failures = False, "", 0
         return
     if (why := s.ability.uplink.why) and s.duties.address.watch.failure != why:
-        _fail(s, s.duties.address, why, False, now)
-    for duty, hook in _hooks(s):
-        _judge(s, duty, hook, now)
-    for duty in watched(s):
-        _recover(s, duty, now)
-    if s.ability.gave_up and (s.duties.paused or all(_works_for(duty, STABLE_MS, now) for duty in watched(s))):
-        ability.forgive(s)
+        _record_failure(s, s.duties.address, why, False, now)
+    for duty, hook in _duties_with_hooks(s):
+        _repair_if_down(s, duty, hook, now)
+    for duty in watched_duties(s):
+        _clear_failure_if_repaired(s, duty, now)
+    if s.ability.gave_up and (s.duties.paused or all(_has_worked_for(duty, STABLE_MS, now) for duty in watched_duties(s))):
+        ability.lift_duty_bar(s)
 
 
-def _follow_pause(s: MastershipScope) -> None:
+def _apply_pause_row(s: MastershipScope) -> None:
     by = paused_by(s)
     if bool(by) == s.duties.paused:
         return
     s.duties.paused = bool(by)
     s.out.note(NoteCode.WATCHING_PAUSED, by=by) if by else s.out.note(NoteCode.WATCHING_RESUMED)
-    for duty, _ in _hooks(s):
-        duty.watch.check_anew()  # the last check may be older than the operator's last step
+    for duty, _ in _duties_with_hooks(s):
+        duty.watch.discard_checks()  # the last check may be older than the operator's last step
 
 
-def _judge(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> None:
+def _repair_if_down(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> None:
     """Start the repair of a duty that is down. The service waits for the database, whose failure may be the cause."""
-    condition = _observed(s, duty, hook, now)
+    condition = _checked_condition(s, duty, hook, now)
     if condition is Condition.UNWATCHED:
         s.tell(f"unwatched-{duty.name.value}", NoteCode.DUTY_UNWATCHED, duty=duty.name.value, why=duty.watch.why)
     elif condition is Condition.OK:
         s.out.told.pop(f"unwatched-{duty.name.value}", None)
     waits = s.duties.paused or (duty is s.duties.service and s.duties.database.watch.failure)
     if condition is Condition.FAILED and duty.had is True and not waits:
-        _fail(s, duty, duty.watch.why, True, now)
+        _record_failure(s, duty, duty.watch.why, True, now)
         repairs = duty.watch.failures - 1 or int(bool(s.ability.gave_up))
         duty.had, duty.retry_at = None, Instant(now + (s.config.timing.pause_ms(repairs, REPAIR_MS) if repairs else 0))
 
 
-def _observed(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> Condition:
+def _checked_condition(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> Condition:
     """Return the state of a duty according to its last check."""
     watch = duty.watch
     if not duty.established or duty.ticket is not None:
@@ -161,12 +161,12 @@ def _observed(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> Condit
         return Condition.UNWATCHED if watch.why and not duty.failures else Condition.STARTING
     if watch.works:
         return Condition.OK
-    if not watch.confirmed and now < _started_by(s, watch, hook):
+    if not watch.confirmed and now < _start_deadline(s, watch, hook):
         return Condition.STARTING
     return Condition.FAILED if hook in ("", watch.trusted) else Condition.UNWATCHED
 
 
-def _started_by(s: MastershipScope, watch: Watch, hook: str) -> Instant:
+def _start_deadline(s: MastershipScope, watch: Watch, hook: str) -> Instant:
     """Return the time by which the hook must report that a started duty works.
 
     A shipped hook returns only when its duty runs. A custom hook may return earlier. It gets the service's timeout at first,
@@ -178,7 +178,7 @@ def _started_by(s: MastershipScope, watch: Watch, hook: str) -> Instant:
     return Instant(watch.since + min(most_ms, max(START_MS, 2 * watch.start_ms) << min(16, max(0, watch.failures - 1))))
 
 
-def _fail(s: MastershipScope, duty: Duty, why: str, counts: bool, now: Instant) -> None:
+def _record_failure(s: MastershipScope, duty: Duty, why: str, counts: bool, now: Instant) -> None:
     """Record a failure of a duty. Give up if the failure `counts` and is one too many."""
     watch, name = duty.watch, duty.name.value
     first, watch.failure = not watch.failure, why or "it is down"
@@ -191,37 +191,37 @@ def _fail(s: MastershipScope, duty: Duty, why: str, counts: bool, now: Instant) 
     if counts and watch.failures > s.config.serving.max_restarts and not s.duties.paused:
         if not s.ability.gave_up:
             s.out.note(NoteCode.DUTY_GIVEN_UP, duty=name, why=watch.failure, failures=watch.failures)
-        ability.give_up(s, name, f"its {name} keeps failing: {watch.failure}", now)
+        ability.give_up_duty(s, name, f"its {name} keeps failing: {watch.failure}", now)
 
 
-def _recover(s: MastershipScope, duty: Duty, now: Instant) -> None:
+def _clear_failure_if_repaired(s: MastershipScope, duty: Duty, now: Instant) -> None:
     watch = duty.watch
-    if watch.failure and duty.had is True and _condition(s, duty, now) in (Condition.OK, Condition.UNWATCHED):
+    if watch.failure and duty.had is True and _duty_condition(s, duty, now) in (Condition.OK, Condition.UNWATCHED):
         s.out.note(NoteCode.DUTY_REPAIRED, duty=duty.name.value, ms=now - watch.failed_at)
         watch.failure = ""
-    if _works_for(duty, FORGIVEN_MS, now):
+    if _has_worked_for(duty, FORGIVEN_MS, now):
         watch.failures = 0
 
 
-def _works_for(duty: Duty, ms: int, now: Instant) -> bool:
+def _has_worked_for(duty: Duty, ms: int, now: Instant) -> bool:
     return duty.had is True and not duty.watch.failure and now >= duty.watch.since + ms
 
 
-def _condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
+def _duty_condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
     if duty.name is DutyName.ADDRESS:
         return Condition.FAILED if s.ability.uplink.why else Condition.OK if duty.had else Condition.STARTING
-    return next(_observed(s, duty, hook, now) for each, hook in _hooks(s) if each is duty)
+    return next(_checked_condition(s, duty, hook, now) for each, hook in _duties_with_hooks(s) if each is duty)
 
 
-def report(s: MastershipScope, now: Instant) -> None:
+def update_duty_report(s: MastershipScope, now: Instant) -> None:
     """Update the state of the watched duties, which the heartbeats of the acting master carry."""
-    s.duties.report = tuple(_reported(s, duty, now) for duty in watched(s)) if s.role.acting else ()
-    if s.role.acting and not s.config.serving.promotes and standby.stale(s):
+    s.duties.report = tuple(_duty_health(s, duty, now) for duty in watched_duties(s)) if s.role.acting else ()
+    if s.role.acting and not s.config.serving.promotes and standby.lacks_needed_replica(s):
         s.duties.report += (DutyHealth(DutyName.DATABASE.value, Condition.FAILED, NO_REPLICA),)
 
 
-def _reported(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:
-    watch, condition = duty.watch, _condition(s, duty, now)
+def _duty_health(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:
+    watch, condition = duty.watch, _duty_condition(s, duty, now)
     if watch.failure and not (s.duties.paused and condition is Condition.OK):
         return DutyHealth(duty.name.value, Condition.FAILED, watch.failure, watch.failures)
     if s.role.phase is Phase.WAITING and duty is not s.duties.address and not duty.established:
@@ -229,12 +229,12 @@ def _reported(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:
     return DutyHealth(duty.name.value, condition, watch.why, watch.failures)
 
 
-def deadline(s: MastershipScope) -> list[Instant]:
+def next_deadlines(s: MastershipScope) -> list[Instant]:
     """Return when a start is overdue, and when failures are forgotten."""
     if not s.role.acting:
         return []
-    at = [_started_by(s, duty.watch, hook) for duty, hook in _hooks(s) if duty.watch.works is False]
-    for watch in (duty.watch for duty in watched(s)):
+    at = [_start_deadline(s, duty.watch, hook) for duty, hook in _duties_with_hooks(s) if duty.watch.works is False]
+    for watch in (duty.watch for duty in watched_duties(s)):
         at += [Instant(watch.since + FORGIVEN_MS)] * bool(watch.failures)
         at += [Instant(watch.since + STABLE_MS)] * bool(s.ability.gave_up)
     return at

@@ -12,14 +12,14 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant
 
 
-def found(s: MastershipScope, event: HoldingsFound) -> None:
+def on_holdings_found(s: MastershipScope, event: HoldingsFound) -> None:
     """Adopt the deadline of the previous daemon process. If that process held the service lock, it had the right to run the
     service, and this process inherits the right. An earlier release leaves no deadline."""
     s.keeper.deadline = event.deadline or Instant(0)
     s.holders.sole = Lock.SERVICE in event.locks and event.deadline != 0
 
 
-def heard(s: MastershipScope, event: KeeperSeen | KeeperActed, now: Instant) -> None:
+def on_keeper_event(s: MastershipScope, event: KeeperSeen | KeeperActed, now: Instant) -> None:
     """Record the keeper's state. After it has acted, the duties are unknown, so this node takes or releases them again."""
     if isinstance(event, KeeperSeen):
         s.keeper.problem = event.problem
@@ -27,29 +27,29 @@ def heard(s: MastershipScope, event: KeeperSeen | KeeperActed, now: Instant) -> 
             s.out.note(NoteCode.KEEPER_MISSING, why=event.problem)
         return
     s.out.note(NoteCode.KEEPER_ACTED)
-    for duty in s.duties.all():
+    for duty in s.duties.all_duties():
         if duty.had is not False:
-            duty.disturbed(False, now, s.config.timing)
+            duty.on_external_change(False, now, s.config.timing)
 
 
-def allows(s: MastershipScope) -> bool:
+def allows_acting(s: MastershipScope) -> bool:
     """Return whether the keeper's state allows this node to act as master. An acting master continues until it counts as
     unable, so that it hands over in an orderly way, and not at all if the keeper returns soon."""
     return not s.keeper.problem or (s.role.acting and not s.ability.unable)
 
 
-def renew(s: MastershipScope, now: Instant) -> None:
+def renew_deadline(s: MastershipScope, now: Instant) -> None:
     """Set the deadline before the first duty is taken, move it with the lease, and remove it after the last duty is gone."""
     old = s.keeper.deadline
     if old and now >= old:
         s.holders.sole = False
     needed = s.role.acting or not s.duties.service_stopped or (bool(old) and not s.duties.nothing_serves)
-    s.keeper.deadline = _deadline(s, now) if needed else Instant(0)
+    s.keeper.deadline = _compute_deadline(s, now) if needed else Instant(0)
     if s.keeper.deadline != old:
         s.out.do(SetDeadline(s.keeper.deadline))
 
 
-def _deadline(s: MastershipScope, now: Instant) -> Instant:
+def _compute_deadline(s: MastershipScope, now: Instant) -> Instant:
     """Return the deadline: halfway through the time that is reserved for the kill.
 
     A service that cannot be killed needs all its time for the stop. So its deadline is the time at which the stop must begin.
@@ -61,6 +61,8 @@ def _deadline(s: MastershipScope, now: Instant) -> Instant:
         return kill_at
     if s.lease.ends is None:  # the first deadline without a lease is for a service that a starting daemon has found
         return old or Instant(max(now, s.adopt_until or now) + timing.orderly_ms + lead_ms)
-    after_ms = service_limits.orderly_ms(s.role.serves_ms, timing) if serving.killable else s.role.serves_ms - serving.stop_ms
+    after_ms = (
+        service_limits.clean_stop_ms(s.role.serves_ms, timing) if serving.killable else s.role.serves_ms - serving.stop_ms
+    )
     at = Instant(s.lease.ends + max(0, after_ms) + lead_ms)
     return min(at, max(old, kill_at)) if old and kill_at is not None else at  # a new lease does not prolong an overdue service

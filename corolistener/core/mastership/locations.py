@@ -17,11 +17,11 @@ REFRESH_MS = 300_000
 """The interval at which all VMs are passed again. This corrects a manager that has restored its database by itself."""
 
 
-def proceed(s: MastershipScope, now: Instant) -> None:
+def call_placed_hook_if_due(s: MastershipScope, now: Instant) -> None:
     """Call the hook `placed` if the manager runs on this node, and does not know the node of some VM."""
     locations, service = s.delegation.locations, s.duties.service
     if not (s.config.serving.told and s.role.acting and service.had) or service.found:
-        locations.forget()
+        locations.forget_known()
         locations.failures, locations.again_at = 0, Instant(0)
         return
     if locations.ticket is not None or s.delegation.ticket is not None or now < locations.again_at:
@@ -29,13 +29,13 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     if not s.replica.open or replication.committed_index(s) < s.replica.version.index:
         return
     if now >= locations.refresh_at:
-        locations.forget()
+        locations.forget_known()
         locations.refresh_at = Instant(now + REFRESH_MS)
     if locations.compared != s.replica.version:
-        _tell_changes(s)
+        _pass_changed_placements(s)
 
 
-def _tell_changes(s: MastershipScope) -> None:
+def _pass_changed_placements(s: MastershipScope) -> None:
     locations = s.delegation.locations
     locations.compared, rows = s.replica.version, s.replica.ledger.placements
     before, locations.known = locations.known, {name: (row.vm.uuid, row.node) for name, row in rows.items()}
@@ -44,14 +44,14 @@ def _tell_changes(s: MastershipScope) -> None:
         s.out.do(TellPlacements(locations.ticket, changed, s.in_force.nodes))
 
 
-def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the hook's outcome. After a call that did not succeed, nothing is known of the manager's records."""
     locations = s.delegation.locations
     locations.ticket = None
     if outcome.result is Result.DONE:
         locations.failures = 0
         return True
-    locations.forget()
+    locations.forget_known()
     locations.failures += 1
     pause_ms = s.config.timing.pause_ms(locations.failures)
     locations.again_at = Instant(now + pause_ms)
@@ -60,6 +60,6 @@ def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
     return True
 
 
-def deadline(s: MastershipScope) -> tuple[Instant, ...]:
+def next_deadlines(s: MastershipScope) -> tuple[Instant, ...]:
     """Return the times of the next retry and of the next refresh."""
     return s.delegation.locations.again_at, s.delegation.locations.refresh_at

@@ -39,13 +39,13 @@ FAREWELL_MS = 2000
 NO_ADDRESS = CloudAddress("", 0, "")
 
 
-def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
+def election_candidates(s: MastershipScope) -> tuple[Candidate, ...]:
     """Return the members whose daemon is present, as candidates for the election.
 
     The master stays eligible if its corosync.conf was edited without a version change, because it will raise the version.
     """
     found = []
-    needs_server = database_hosts.decide_election(s)
+    needs_server = database_hosts.must_master_have_server(s)
     for node in s.group.present:
         peer = s.group.peers[node]
         edited = node == s.elected.master and peer.file.version == s.in_force.file.version
@@ -64,40 +64,40 @@ def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
     return tuple(found)
 
 
-def with_database(s: MastershipScope) -> bool:
+def must_prefer_replicas(s: MastershipScope) -> bool:
     """Return whether the election must prefer the nodes with a replica of the database."""
-    return s.elected.database or database_hosts.decide_election(s)
+    return s.elected.database or database_hosts.must_master_have_server(s)
 
 
-def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Record the master of the new view. If this node is the acting master, announce the cloud IP again."""
     formed = fact.formed
     s.elected = Elected(formed.database, formed.master, formed.starting, formed.first)
     s.role.verdicts.clear()
     if s.role.acting and s.duties.address.had:
-        address.announce(s)
+        address.announce_cloud_ip(s)
 
 
-def corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
+def on_corosync_gone(s: MastershipScope, fact: CorosyncGone, now: Instant) -> None:
     """Clear the master: without a group there is no election."""
     s.elected.master = None
 
 
-def messages_lost(s: MastershipScope, fact: MessagesLost, now: Instant) -> None:
+def on_messages_lost(s: MastershipScope, fact: MessagesLost, now: Instant) -> None:
     """Make this node send `Released` and `Able` again, because the first message may be lost."""
     s.role.released = s.ability.told = None
 
 
-def choose(s: MastershipScope) -> Facts:
+def run_election(s: MastershipScope) -> Facts:
     """Elect the master. A master whose daemon is being restarted stays master."""
     if not s.group.settled or s.elected.master in s.group.pending:
         return
-    standing = candidates(s)
-    # Repeat the election until the result is stable. `candidates` tolerates a hand-edited file only on the current master, so a
-    # change of master can change the result again. The repetition cannot wait for a later step, because all members must reach
-    # the result at the same position in the message order.
+    standing = election_candidates(s)
+    # Repeat the election until the result is stable. `election_candidates` tolerates a hand-edited file only on the current
+    # master, so a change of master can change the result again. The repetition cannot wait for a later step, because all
+    # members must reach the result at the same position in the message order.
     for _ in range(len(standing) + 1):
-        master = election.elect(standing, s.in_force.file, with_database(s), returning(s))
+        master = election.elect_master(standing, s.in_force.file, must_prefer_replicas(s), restarting_entries(s))
         if master == s.elected.master:
             break
         s.elected.master = master
@@ -106,56 +106,56 @@ def choose(s: MastershipScope) -> Facts:
         s.role.verdicts.clear()  # members ignore readmissions that the former master still has in flight
         s.group.step()
         yield MasterChanged()
-        standing = candidates(s)
+        standing = election_candidates(s)
     if s.elected.master is not None:
         s.holders.possible.add(s.elected.master)
     if s.quorate:
         # Cluster startup ends only when a master can act. Being elected is not enough: the only daemon in a quorate ring is
         # elected, but cannot act until a quorum of daemons is present.
         s.elected.starting = s.elected.starting and (s.elected.master is None or not s.quorum.holds(s.group.present))
-        _tell(s, standing)
+        _log_election(s, standing)
 
 
-def returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
+def restarting_entries(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     """Return the nodelist entries of the nodes whose daemon is restarting."""
     return tuple(s.entry(node) for node in s.group.pending)
 
 
-def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
+def _log_election(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
     view = s.view()
-    differences.say(s)
+    differences.log_differences(s)
     s.tell("view", NoteCode.VIEW, ring=view.ring, members=",".join(str(node) for node in view.members))
     if s.elected.master is not None:
         s.tell("master", NoteCode.MASTER, node=s.elected.master)
     elif view.members:  # after the last member's farewell, no master is needed
         s.tell("master", NoteCode.NO_MASTER, ring=view.ring)
-    replicated = election.has_replica(standing, s.in_force.file, with_database(s), returning(s))
+    replicated = election.has_eligible_replica(standing, s.in_force.file, must_prefer_replicas(s), restarting_entries(s))
     for candidate in standing:
-        whys = [why.value for why in election.obstacles(candidate, s.in_force.file, replicated)]
+        whys = [why.value for why in election.reasons_against(candidate, s.in_force.file, replicated)]
         if whys:
             s.tell(f"eligible-{candidate.id}", NoteCode.INELIGIBLE, node=candidate.id, why=" ".join(whys))
         elif f"eligible-{candidate.id}" in s.out.told:
             s.tell(f"eligible-{candidate.id}", NoteCode.ELIGIBLE, node=candidate.id)
-    if with_database(s) and any(each.id == s.elected.master and not each.replica for each in standing):
+    if must_prefer_replicas(s) and any(each.id == s.elected.master and not each.replica for each in standing):
         s.tell("replica", NoteCode.REPLICATION_OFF, node=s.elected.master)
     else:
         s.out.told.pop("replica", None)
 
 
-def here(s: MastershipScope) -> bool:
+def may_reachable_node_serve(s: MastershipScope) -> bool:
     """Return whether another reachable node may be serving clients.
 
     If two partitions can both have quorum, unreachable nodes count too, until this node has gone on without them."""
-    others = (node for node in s.holders.possible if node != s.me and not address.cut_off(s, node))
+    others = (node for node in s.holders.possible if node != s.me and not address.is_cloud_ip_cut_off(s, node))
     return any(s.group.includes(n) or possible_holders.may_be_quorate(s, n) for n in others)
 
 
-def no_other_holder(s: MastershipScope, now: Instant) -> bool:
+def is_service_stopped_elsewhere(s: MastershipScope, now: Instant) -> bool:
     """Return whether no other node can still run the service."""
-    return not possible_holders.awaited(s, now)
+    return not possible_holders.nodes_that_may_serve(s, now)
 
 
-def may_act(s: MastershipScope, now: Instant) -> bool:
+def may_act_as_master(s: MastershipScope, now: Instant) -> bool:
     """Return whether this node may act as master: it is elected, and has quorum, a lease and a keeper. Before the node starts
     to act, the view must also be settled, and no other reachable node may still be serving clients.
     """
@@ -165,16 +165,19 @@ def may_act(s: MastershipScope, now: Instant) -> bool:
         and s.me in s.group.peers
         and s.quorum.quorate
         and s.lease.valid(now)
-        and keeper.allows(s)
+        and keeper.allows_acting(s)
         and (s.holders.sole or not alone.is_half_possibly_stale(s))
-        and (s.role.acting or (s.matched and s.group.settled and s.quorum.holds(s.group.present) and not here(s)))
+        and (
+            s.role.acting
+            or (s.matched and s.group.settled and s.quorum.holds(s.group.present) and not may_reachable_node_serve(s))
+        )
     )
 
 
-def act(s: MastershipScope, now: Instant) -> None:
+def update_acting(s: MastershipScope, now: Instant) -> None:
     """Start or stop acting as master. Leave the startup mode ADOPTING once the master is known."""
-    acting = may_act(s, now)
-    if s.mode is Mode.ADOPTING and (acting or _decided(s, now)):
+    acting = may_act_as_master(s, now)
+    if s.mode is Mode.ADOPTING and (acting or _may_end_adopting(s, now)):
         s.mode = Mode.RUNNING
     s.holders.sole = s.holders.sole and (acting or s.mode is Mode.ADOPTING)
     if acting == s.role.acting:
@@ -195,7 +198,7 @@ def act(s: MastershipScope, now: Instant) -> None:
     s.out.note(NoteCode.ROLE, role="slave" if s.quorate else "none", reason=s.why_not.value)
 
 
-def _decided(s: MastershipScope, now: Instant) -> bool:
+def _may_end_adopting(s: MastershipScope, now: Instant) -> bool:
     """Return whether the startup mode ADOPTING can end: this node is certainly not master, or the mode has timed out."""
     if s.adopt_until is not None and now >= s.adopt_until:
         return True
@@ -204,7 +207,7 @@ def _decided(s: MastershipScope, now: Instant) -> bool:
     return s.quorate and s.group.settled and s.elected.master not in (None, s.me)
 
 
-def _hands_over(s: MastershipScope, now: Instant) -> bool:
+def _is_planned_handover(s: MastershipScope, now: Instant) -> bool:
     """Return whether this is a planned handover, in which the next master waits for this node to release its duties.
 
     The next master does not wait if the cluster has already continued without this node.
@@ -214,49 +217,50 @@ def _hands_over(s: MastershipScope, now: Instant) -> bool:
     return awaited and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
 
 
-def fulfil(s: MastershipScope, now: Instant) -> None:
+def reconcile_duties(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose actual state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
-    clear, addressed = s.role.acting and no_other_holder(s, now), s.config.cloud is not None
-    if not s.role.acting and s.config.serving.promotes and s.duties.database.maybe:
-        s.duties.service.doubt()  # stop the service even if it never started: that also stops the primary database
-    planned = _hands_over(s, now)
-    service_limits.bound(s, planned, now)
-    wanted = duties.wanted(s.duties, s.role.acting, clear, planned, addressed)
-    if not s.role.acting and address.cut_off(s, s.me):
+    clear, addressed = s.role.acting and is_service_stopped_elsewhere(s, now), s.config.cloud is not None
+    if not s.role.acting and s.config.serving.promotes and s.duties.database.may_be_held:
+        # stop the service even if it never started: that also stops the primary database
+        s.duties.service.force_release_again()
+    planned = _is_planned_handover(s, now)
+    service_limits.set_kill_deadline(s, planned, now)
+    wanted = duties.wanted_duties(s.duties, s.role.acting, clear, planned, addressed)
+    if not s.role.acting and address.is_cloud_ip_cut_off(s, s.me):
         wanted[DutyName.ADDRESS] = False
-    delegation.order_locks(s, wanted, now)
+    delegation.adjust_wanted_locks(s, wanted, now)
     if not wanted[DutyName.DATABASE] and s.duties.database.ticket is None:
         s.duties.database.had = False
-    _take_up_due(s, wanted, clear, now)
+    _start_due_duty_actions(s, wanted, clear, now)
     served = not s.config.serving.absent
-    _tell_waiting(s, served and s.role.acting and not clear and not s.duties.service.keeps, now)
+    _log_service_wait(s, served and s.role.acting and not clear and not s.duties.service.keeps, now)
     phase = duty_actions.phase_of(s.duties, s.role.acting, clear, addressed, not s.transaction.idle, served)
     if phase is not s.role.phase:
         s.role.phase = phase
         s.out.note(NoteCode.PHASE, phase=phase.value)
 
 
-def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
+def _start_due_duty_actions(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
     """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
     unwatched = device.must_hold_work_back(s) and not s.guard.mute
-    for duty in s.duties.controlled():
+    for duty in s.duties.controlled_duties():
         if unwatched and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
             continue  # the other nodes would take the watchdog's timeout as proof that this duty has ended
         again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
-        late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
-        if again or late or duty.due(wanted[duty.name], now):
-            _take_up(s, duty, wanted[duty.name], now)
+        late = duty is s.duties.service and service_limits.is_stop_overdue(s, now) and not duty.hard
+        if again or late or duty.is_action_due(wanted[duty.name], now):
+            _start_duty_action(s, duty, wanted[duty.name], now)
 
 
-def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
+def _log_service_wait(s: MastershipScope, waits: bool, now: Instant) -> None:
     """Log the nodes that delay the start of the service.
 
     The log entry gives the full length of the wait in ms. If only a fencing proof can end the wait, the entry gives
     the minutes waited so far instead.
     """
-    others = possible_holders.awaited(s, now) if waits else []
+    others = possible_holders.nodes_that_may_serve(s, now) if waits else []
     silent = [node for node in others if node in s.holders.unattended]
     if not waits:
         s.out.told.pop("waits", None)
@@ -265,11 +269,11 @@ def _tell_waiting(s: MastershipScope, waits: bool, now: Instant) -> None:
         minutes = max(0, now - since) // proofs.REMIND_MS
         s.tell("waits", NoteCode.SERVICE_WAITS_FOR_PROOF, former=",".join(map(str, silent)), minutes=minutes)
     else:
-        left_ms = max(possible_holders.wait_ms(s, node) for node in others)
+        left_ms = max(possible_holders.service_wait_ms(s, node) for node in others)
         s.tell("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
 
 
-def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None:
+def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None:
     reason = Reason.RETRIED if duty.failures and duty.toward == wanted else s.why_not
     ticket = s.out.ticket(Owner.DUTIES)
     cloud = s.config.cloud or NO_ADDRESS
@@ -280,19 +284,21 @@ def _take_up(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None
             reason = Reason.ADOPTED if duty.found else Reason.RESTORED if had_before else Reason.ELECTED
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
-        ports, replicas = s.local_file.cluster.ports, standby.replicas(s)
-        known = database.succession(s, now) if duty is s.duties.database else ""
-        action = duty_actions.taking(duty, ticket, until, reason, cloud, ports, former, replicas, standby.stale(s), known)
-    elif duty is s.duties.service and service_limits.overdue(s, now):
+        ports, replicas = s.local_file.cluster.ports, standby.other_replica_addresses(s)
+        known = database.begin_promotion_attempt(s, now) if duty is s.duties.database else ""
+        action = duty_actions.acquire_action(
+            duty, ticket, until, reason, cloud, ports, former, replicas, standby.lacks_needed_replica(s), known
+        )
+    elif duty is s.duties.service and service_limits.is_stop_overdue(s, now):
         action = KillService(ticket, reason)
         s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)
     else:
-        action = duty_actions.letting_go(duty.name, ticket, reason, cloud)
-    duty.begin(ticket, wanted, isinstance(action, KillService))
+        action = duty_actions.release_action(duty.name, ticket, reason, cloud)
+    duty.begin_action(ticket, wanted, isinstance(action, KillService))
     s.out.do(action)
 
 
-def say(s: MastershipScope, now: Instant) -> None:
+def send_announcements(s: MastershipScope, now: Instant) -> None:
     """Send the messages that other members wait for: `Released` (duties), `Verdict` (readmission) or `Farewell` (leave)."""
     held = not s.duties.nothing_serves
     if s.mode is Mode.LEAVING:
@@ -300,13 +306,13 @@ def say(s: MastershipScope, now: Instant) -> None:
         return
     if not s.group.settled:
         return
-    if s.mode is Mode.RUNNING and not s.role.acting and not held and s.elected.master != s.me and _believed_to_hold(s):
+    if s.mode is Mode.RUNNING and not s.role.acting and not held and s.elected.master != s.me and _must_send_released(s):
         s.role.released = s.group.epoch
         s.out.do(Multicast(Released(s.group.epoch)))
     # Readmit returned nodes even while the service start waits for a proof. Otherwise their VMs would stay suspended.
-    ready = s.duties.taken(s.config.cloud is not None) or not no_other_holder(s, now)
+    ready = s.duties.taken(s.config.cloud is not None) or not is_service_stopped_elsewhere(s, now)
     if s.role.acting and ready and s.transaction.idle:
-        _admit(s)
+        _readmit_clean_nodes(s)
 
 
 def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
@@ -315,7 +321,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     `held` is True if this node may still hold a duty of the master, such as the service.
     """
     still = not held and _vms_may_stay(s, now)
-    if _blind(s) and not s.guard.storing:
+    if _must_leave_without_farewell(s) and not s.guard.storing:
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.do(Leave())
     elif s.guard.engaged or s.guard.storing:
@@ -323,7 +329,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     elif s.role.farewell_at is not None or (
         still and all([resignation.announce_leave(s, now), closing.disarm_before_farewell(s)])
     ):
-        _leave(s, now)
+        _send_farewell_or_leave(s, now)
 
 
 def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
@@ -342,7 +348,7 @@ def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
     )
 
 
-def _blind(s: MastershipScope) -> bool:
+def _must_leave_without_farewell(s: MastershipScope) -> bool:
     """Return whether this node has released all duties, but cannot vouch for its VMs: it has no hypervisor, xapi runs them, or
     it has stood down, and has no view in which to say farewell. VMs that stay held run on too."""
     if s.departure.keeps_hold:
@@ -350,31 +356,31 @@ def _blind(s: MastershipScope) -> bool:
     if s.arming.spares and not s.group.has_view:
         return s.duties.nothing_held and s.watchdog.switching is None
     if s.guard.engaged:
-        return s.duties.nothing_held and (s.guard.armed or not s.watchdog.timeout_ms or _rests(s))
+        return s.duties.nothing_held and (s.guard.armed or not s.watchdog.timeout_ms or _is_watchdog_resting(s))
     return s.duties.nothing_held and not s.config.vms.hypervisor and bool(s.replica.ledger.at.get(s.me))
 
 
-def _rests(s: MastershipScope) -> bool:
+def _is_watchdog_resting(s: MastershipScope) -> bool:
     return s.watchdog.resting and s.watchdog.switching is None
 
 
-def _believed_to_hold(s: MastershipScope) -> bool:
+def _must_send_released(s: MastershipScope) -> bool:
     """Return whether this node must still send `Released` in this view, because other members assume that it holds duties."""
     peer = s.group.peers.get(s.me)
     return peer is not None and (peer.holding or s.me in s.holders.possible) and s.role.released != s.group.epoch
 
 
-def _admit(s: MastershipScope) -> None:
+def _readmit_clean_nodes(s: MastershipScope) -> None:
     if arming.is_panic(s.replica.ledger.panic):
         return
     for node, peer in sorted(s.group.peers.items()):
         clean = not peer.holding and peer.file == s.in_force.file
-        if peer.disallowed and clean and node not in s.role.verdicts and _reconciled(s, node):
+        if peer.disallowed and clean and node not in s.role.verdicts and _may_be_readmitted(s, node):
             s.role.verdicts.add(node)
             s.out.do(Multicast(Verdict(node, peer.incarnation)))
 
 
-def _reconciled(s: MastershipScope, node: NodeId) -> bool:
+def _may_be_readmitted(s: MastershipScope, node: NodeId) -> bool:
     """Return whether `node` has destroyed its instances of VMs that are placed elsewhere, and is not being fenced.
 
     A node that a recovery has named must also have stored the ledger, because its own may say that it can go on alone.
@@ -388,7 +394,7 @@ def _reconciled(s: MastershipScope, node: NodeId) -> bool:
     return not eviction.outdated_instances(s, node) and replication.committed_index(s) >= 0
 
 
-def _leave(s: MastershipScope, now: Instant) -> None:
+def _send_farewell_or_leave(s: MastershipScope, now: Instant) -> None:
     if not s.group.joined or (s.role.farewell_at is not None and now >= s.role.farewell_at):
         s.mode = Mode.LEFT
         s.out.do(Leave())
@@ -397,19 +403,19 @@ def _leave(s: MastershipScope, now: Instant) -> None:
         s.out.do(Multicast(Farewell(s.departure.reboots)))
 
 
-def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_duty_action_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of a duty's action. Return False if a newer action has superseded that action."""
-    for duty in s.duties.all():
-        if duty.end(ticket, outcome, now, s.config.timing):
+    for duty in s.duties.all_duties():
+        if duty.record_outcome(ticket, outcome, now, s.config.timing):
             if duty is s.duties.address or outcome.result is not Result.DONE or not s.config.serving.absent:
-                duty_actions.tell(duty, outcome, now, s.out)
-            health.finished(s, duty, outcome, now)
+                duty_actions.log_outcome(duty, outcome, now, s.out)
+            health.on_duty_action_finished(s, duty, outcome, now)
             return True
     return False
 
 
-def deadline(s: MastershipScope) -> list[Instant | None]:
+def next_deadlines(s: MastershipScope) -> list[Instant | None]:
     """Return the deadlines of mastership: the timeout of mode ADOPTING, duty retries, and the waits for former masters."""
-    retries = [duty.deadline(duty.toward) for duty in s.duties.all()]
-    waits = possible_holders.deadlines(s) if s.role.acting else ()
+    retries = [duty.retry_deadline(duty.toward) for duty in s.duties.all_duties()]
+    waits = possible_holders.next_deadlines(s) if s.role.acting else ()
     return [s.adopt_until if s.mode is Mode.ADOPTING else None, *retries, *waits]

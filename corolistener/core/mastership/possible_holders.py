@@ -19,12 +19,12 @@ FINAL = (ProofKind.AGENT, ProofKind.FAREWELL)
 """The proofs that also end the wait for a service that cannot be killed."""
 
 
-def awaited(s: MastershipScope, now: Instant) -> list[NodeId]:
+def nodes_that_may_serve(s: MastershipScope, now: Instant) -> list[NodeId]:
     """Return the other nodes that may still run the service, sorted."""
-    return sorted(node for node in _suspects(s) if (at := stopped_at(s, node)) is None or now < at)
+    return sorted(node for node in _suspected_holders(s) if (at := service_stopped_at(s, node)) is None or now < at)
 
 
-def _suspects(s: MastershipScope) -> set[NodeId]:
+def _suspected_holders(s: MastershipScope) -> set[NodeId]:
     holders = s.holders
     if holders.sole:  # no node outside the view can have started the service, because it would wait for this node
         return {node for node in holders.possible if s.group.includes(node)} - {s.me}
@@ -32,11 +32,11 @@ def _suspects(s: MastershipScope) -> set[NodeId]:
     return (holders.possible | outside) - {s.me}
 
 
-def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
+def service_stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     """Return the time from which a node certainly does not run the service; None if that needs a report or a proof."""
     if s.group.includes(node):
         return None
-    known, proof, since = proofs.announcement_of(s, node), _proof(s, node), s.fencing.gone.get(node)
+    known, proof, since = proofs.announcement_of(s, node), _committed_proof_kind(s, node), s.fencing.gone.get(node)
     if proof is not None and (proof in FINAL or not known.stop_ms):
         return Instant(0)
     needs_proof = node in s.holders.unattended or (node in s.holders.possible and may_be_quorate(s, node))
@@ -44,16 +44,16 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
         return None
     since = max(since, s.holders.leased_since)
     if needs_proof and proof is None:
-        return _vouched_at(s, node, since)
+        return _keeper_vouches_at(s, node, since)
     if node in s.holders.named_unattended:  # its daemon may be restarting, and would stop the service
         since = max(since, s.fencing.grace_until.get(node, since))
     reset_ms = known.watchdog_ms + s.config.timing.margin_ms if needs_proof and proof is ProofKind.WATCHDOG else 0
-    return Instant(since + wait_ms(s, node) + reset_ms)
+    return Instant(since + service_wait_ms(s, node) + reset_ms)
 
 
-def _vouched_at(s: MastershipScope, node: NodeId, since: Instant) -> Instant | None:
+def _keeper_vouches_at(s: MastershipScope, node: NodeId, since: Instant) -> Instant | None:
     """Return since when a held node runs no service. Its keeper asks to hold only if the kill has succeeded by then."""
-    ended_at = Instant(since + wait_ms(s, node) + s.config.timing.margin_ms)
+    ended_at = Instant(since + service_wait_ms(s, node) + s.config.timing.margin_ms)
     return ended_at if holds.may_still_renew(s, node) and holds.has_asked_to_hold_after(s, node, ended_at) else None
 
 
@@ -67,20 +67,20 @@ def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
     return not s.quorum.exclusive and s.entry(node) is not None and not sync.is_committed_out_of_sync(s, node)
 
 
-def wait_ms(s: MastershipScope, node: NodeId) -> int:
+def service_wait_ms(s: MastershipScope, node: NodeId) -> int:
     """Return how long the service may run on a lost node: by this node's settings or that node's, whichever is longer."""
     known = proofs.announcement_of(s, node)
     return max(s.config.timing.holder_deadline_ms, known.lease_ms + service_limits.may_last_ms(known))
 
 
-def _proof(s: MastershipScope, node: NodeId) -> ProofKind | None:
+def _committed_proof_kind(s: MastershipScope, node: NodeId) -> ProofKind | None:
     """Return the kind of the committed proof that a lost node runs nothing, or None."""
     proof = s.replica.ledger.proven(node)
     valid = proof is not None and not presence.here(s, node) and replication.committed_index(s) >= s.replica.version.index
     return proof.kind if proof is not None and valid else None
 
 
-def track(s: MastershipScope, now: Instant) -> None:
+def track_unattended(s: MastershipScope, now: Instant) -> None:
     """Record the start of the lease, and for which possible holders the master needs a proof.
 
     With a database, these are all that are outside the view, because clients may still be writing to the old primary. A
@@ -90,7 +90,7 @@ def track(s: MastershipScope, now: Instant) -> None:
     if holders.leased_since is None and s.lease.valid(now):
         holders.leased_since = now
     outside = {node for node in holders.possible if node != s.me and not group.includes(node)}
-    if s.config.serving.promotes or (outside and database_hosts.known(s)):
+    if s.config.serving.promotes or (outside and database_hosts.has_cluster_a_database(s)):
         holders.unattended = outside
         return
     named = outside & holders.named_unattended
@@ -99,27 +99,29 @@ def track(s: MastershipScope, now: Instant) -> None:
     s.out.hello = s.out.hello or bool(new)  # a member that has restarted does not know that this node needs a proof
 
 
-def forget(s: MastershipScope, now: Instant) -> None:
+def drop_stopped_holders(s: MastershipScope, now: Instant) -> None:
     """Drop the possible holders that no longer run the service. Only a member of the primary view may decide that."""
     holders = s.holders
     if s.quorate and s.standing.epoch == s.group.epoch:
-        holders.possible -= {n for n in holders.possible if n != s.me and (at := stopped_at(s, n)) is not None and now >= at}
+        holders.possible -= {
+            n for n in holders.possible if n != s.me and (at := service_stopped_at(s, n)) is not None and now >= at
+        }
         holders.unattended &= holders.possible
     if s.role.acting and not holders.sole:
-        holders.sole = not awaited(s, now)
+        holders.sole = not nodes_that_may_serve(s, now)
 
 
-def deadlines(s: MastershipScope) -> list[Instant | None]:
+def next_deadlines(s: MastershipScope) -> list[Instant | None]:
     """Return when the wait for each node ends. core/fencing/proofs schedules the reminders."""
-    return [stopped_at(s, node) for node in _suspects(s)]
+    return [service_stopped_at(s, node) for node in _suspected_holders(s)]
 
 
-def nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
+def on_nodes_lost(s: MastershipScope, fact: NodesLost, now: Instant) -> None:
     if s.elected.master in fact.nodes:
         s.holders.former = s.elected.master
 
 
-def released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant) -> None:
+def on_service_released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant) -> None:
     """Record that a node no longer runs the service."""
     if fact.node in s.holders.possible:
         s.holders.former = fact.node
@@ -128,18 +130,18 @@ def released(s: MastershipScope, fact: NodeLeft | ServiceReleased, now: Instant)
         s.holders.left.add(fact.node)
 
 
-def lease_expired(s: MastershipScope, fact: LeaseExpired, now: Instant) -> None:
+def on_lease_expired(s: MastershipScope, fact: LeaseExpired, now: Instant) -> None:
     """Restart all waits: the other nodes may form a view without this node."""
     s.holders.leased_since = None
     s.holders.left.clear()
 
 
-def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Take the possible holders from the Hellos of the members."""
     formed, holders = fact.formed, s.holders
     holders.possible, holders.remembering = set(formed.holders), formed.remembering
     if (holders.unattended & holders.named_unattended & formed.holders) - formed.unattended - formed.peers.keys():
-        s.out.hello = True  # see `track`: this node's Hello was sent too early
+        s.out.hello = True  # see `track_unattended`: this node's Hello was sent too early
     holders.unattended |= formed.unattended
     holders.left -= formed.holders | formed.peers.keys()
     if s.me in formed.left_behind:
@@ -148,7 +150,7 @@ def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     holders.named_unattended = (holders.named_unattended | formed.unattended) - formed.peers.keys()
 
 
-def primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
+def on_primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Instant) -> None:
     """Count every missing node as a possible holder, unless the members that remember earlier views form a quorum.
 
     Without such a quorum, a missing node may have run the service in a view that no member knows about.

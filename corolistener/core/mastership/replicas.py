@@ -23,30 +23,30 @@ class Replica(NamedTuple):
     lag_ms: int | None = None
 
 
-def lineage(s: MastershipScope) -> Lineage:
+def recorded_lineage(s: MastershipScope) -> Lineage:
     """Return the ledger's record of the database."""
     row = s.replica.ledger.extras.get(RECORD)
     return databases.loads(row.text, Lineage()) if row is not None else Lineage()
 
 
-def servers(s: MastershipScope) -> list[Server]:
+def reported_servers(s: MastershipScope) -> list[Server]:
     """Return the server of each listed node with a replica, as last reported."""
     found = []
     for entry in s.in_force.nodes:
         if entry.replicated:
-            report = s.databases.reports.get(entry.id) or Server(state=_unreported(s, entry.id))
+            report = s.databases.reports.get(entry.id) or Server(state=_state_without_report(s, entry.id))
             found.append(report._replace(node=entry.id, name=entry.name or str(entry.id), address=s.address_of(entry.id)))
     return found
 
 
-def _unreported(s: MastershipScope, node: NodeId) -> str:
+def _state_without_report(s: MastershipScope, node: NodeId) -> str:
     if node != s.me and node not in s.group.present:
         return databases.UNKNOWN if node in s.group.pending else databases.ABSENT
     settings = dict(s.group.peers[node].relied_on) if node in s.group.peers else {}
     return databases.UNMANAGED if settings and "database.directory" not in settings else databases.UNKNOWN
 
 
-def primary(s: MastershipScope) -> Server | None:
+def primary_server(s: MastershipScope) -> Server | None:
     """Return the master's report if its server is the primary."""
     report = s.databases.reports.get(s.elected.master or NodeId(0))
     return report if report is not None and report.state == databases.PRIMARY and s.quorate else None
@@ -57,14 +57,14 @@ def stream_of(source: Server, server: Server) -> databases.Stream | None:
     return max((each for each in source.streams if each.name == server.name[:63]), default=None)
 
 
-def replicas(s: MastershipScope) -> list[Replica]:
+def replica_states(s: MastershipScope) -> list[Replica]:
     """Return all servers. For a standby, what the primary sees counts more than what the standby reports."""
-    source = primary(s)
-    system = source.system if source is not None else lineage(s).system
-    return [_replica(s, each, source, system) for each in servers(s)]
+    source = primary_server(s)
+    system = source.system if source is not None else recorded_lineage(s).system
+    return [_replica_state(s, each, source, system) for each in reported_servers(s)]
 
 
-def _replica(s: MastershipScope, server: Server, source: Server | None, system: str) -> Replica:
+def _replica_state(s: MastershipScope, server: Server, source: Server | None, system: str) -> Replica:
     if system and server.system not in ("", system):
         return Replica(server, FOREIGN)
     if source is None or server.node == s.elected.master:
@@ -73,13 +73,13 @@ def _replica(s: MastershipScope, server: Server, source: Server | None, system: 
     if stream is None:
         state = databases.STANDBY if server.state == databases.STREAMING else server.state
         has = min(server.position, fork(server.history, source.history))
-        return Replica(server, state, *((max(0, source.position - has), age_ms(s, has)) if has else ()))
-    late_ms, replay_ms = age_ms(s, stream.received), age_ms(s, stream.replayed)
+        return Replica(server, state, *((max(0, source.position - has), position_age_ms(s, has)) if has else ()))
+    late_ms, replay_ms = position_age_ms(s, stream.received), position_age_ms(s, stream.replayed)
     state = LAGGING if late_ms >= LATE_MS else REPLAY_LAGGING if replay_ms >= LATE_MS else databases.STREAMING
     state = server.state if server.state == databases.PAUSED else state
     return Replica(server, state, max(0, source.position - stream.received), late_ms)
 
 
-def age_ms(s: MastershipScope, position: int) -> int:
+def position_age_ms(s: MastershipScope, position: int) -> int:
     """Return for how long, at the primary's last report, the primary had been known to be beyond this position."""
     return next((s.databases.seen_at - at for at, reached in s.databases.positions if reached > position), 0)

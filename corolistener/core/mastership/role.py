@@ -71,7 +71,7 @@ class Problem:
     since: Instant = Instant(0)
     why: str = ""
 
-    def observed(self, found: str, now: Instant) -> None:
+    def record_observation(self, found: str, now: Instant) -> None:
         """Record an observation. A problem in the first observation takes effect without delay. Otherwise a daemon restart
         would make a faulty node eligible as master for a while."""
         if not self.looked or bool(found) is not bool(self.found):
@@ -125,17 +125,17 @@ class Standby:
     doubted_at: Instant = Instant(0)
     """The earliest time of the next check after a successful one."""
 
-    def due(self, primary: NodeId, now: Instant) -> bool:
+    def is_check_due(self, primary: NodeId, now: Instant) -> bool:
         """Return whether an action must start now, because the master has changed or the last check is too old."""
         return self.ticket is None and (primary != self.primary or now >= self.again_at)
 
-    def begin(self, primary: NodeId, ticket: Ticket) -> Ticket:
+    def begin_check(self, primary: NodeId, ticket: Ticket) -> Ticket:
         if primary != self.primary:
             self.failures = 0
         self.primary, self.ticket = primary, ticket
         return ticket
 
-    def end(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
+    def record_outcome(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         """Record the outcome. A failed action is retried with exponential back-off."""
         self.ticket = None
         if outcome.result is Result.DONE:
@@ -147,15 +147,15 @@ class Standby:
             self.failures += 1
             self.again_at = Instant(now + timing.pause_ms(self.failures))
 
-    def hurry(self, now: Instant) -> None:
+    def check_at_once(self, now: Instant) -> None:
         """Check at once, because there is a new primary."""
         self.failures, self.again_at = 0, now
 
-    def doubt(self) -> None:
+    def check_sooner(self) -> None:
         """Shorten the time after a successful check, because the server does not stream well. A back-off stays."""
         self.again_at = min(self.again_at, self.doubted_at) if not self.failures else self.again_at
 
-    def deadline(self) -> Instant | None:
+    def next_deadline(self) -> Instant | None:
         return self.again_at if self.ticket is None else None
 
 
@@ -173,11 +173,11 @@ class Role:
     farewell_at: Instant | None = None
     verdicts: set[NodeId] = field(default_factory=set)
 
-    def said_farewell(self, now: Instant) -> None:
+    def on_farewell_delivered(self, now: Instant) -> None:
         """Record that the other members have received this node's `Farewell`."""
         self.farewell_at = now
 
-    def surrender(self) -> None:
+    def stop_acting(self) -> None:
         """Stop acting as master, because an invariant is violated."""
         self.acting = False
 
@@ -197,7 +197,7 @@ class Locations:
     again_at: Instant = Instant(0)
     refresh_at: Instant = Instant(0)
 
-    def forget(self) -> None:
+    def forget_known(self) -> None:
         """Make the next call pass all VMs."""
         self.known, self.compared, self.refresh_at = {}, None, Instant(0)
 

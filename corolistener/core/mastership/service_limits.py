@@ -18,7 +18,7 @@ def may_last_ms(known: Known) -> int:
     return max(known.grace_ms, known.stop_ms)
 
 
-def believed(s: MastershipScope) -> None:
+def raise_limit_if_committed(s: MastershipScope) -> None:
     """Raise the time limit for stopping the service, once the ledger has committed the new limit.
 
     Raising the limit earlier would be unsafe, because other nodes might start the service as soon as the old limit expires.
@@ -28,12 +28,12 @@ def believed(s: MastershipScope) -> None:
         s.role.serves_ms = longest
 
 
-def shorten(s: MastershipScope) -> None:
+def lower_limit(s: MastershipScope) -> None:
     """Lower the time limit for stopping the service at once, because other nodes will soon rely on the shorter limit."""
     s.role.serves_ms = min(s.role.serves_ms, may_last_ms(admission.announced(s)))
 
 
-def recalled(s: MastershipScope) -> None:
+def on_ledger_recalled(s: MastershipScope) -> None:
     """Cap the time limit for stopping the service at the value that the previous daemon process announced.
 
     The other nodes rely on that value until the ledger has committed the value of this process.
@@ -43,12 +43,12 @@ def recalled(s: MastershipScope) -> None:
         s.role.serves_ms = min(s.role.serves_ms, may_last_ms(known))
 
 
-def orderly_ms(serves_ms: int, timing: Timing) -> int:
+def clean_stop_ms(serves_ms: int, timing: Timing) -> int:
     """Return how much of `serves_ms` is available for a clean stop of the service. The rest is reserved for killing it."""
     return serves_ms - (timing.grace_ms - timing.orderly_ms)
 
 
-def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
+def set_kill_deadline(s: MastershipScope, planned: bool, now: Instant) -> None:
     """Set the deadline for a clean stop of the service, after which the service is killed.
 
     In a planned handover, the service gets its full stop timeout. If the lease was lost, the timeout starts at the lease's
@@ -61,23 +61,23 @@ def bound(s: MastershipScope, planned: bool, now: Instant) -> None:
         at = Instant(now + s.config.serving.stop_ms)
     else:
         since = now if s.lease.ended_at is None else min(now, s.lease.ended_at)
-        at = Instant(since + max(0, orderly_ms(s.role.serves_ms, s.config.timing)))
+        at = Instant(since + max(0, clean_stop_ms(s.role.serves_ms, s.config.timing)))
     if s.role.kill_at is None or at < s.role.kill_at:
         s.role.kill_at = at
 
 
-def stopping_until(s: MastershipScope) -> Instant:
+def may_be_stopping_until(s: MastershipScope) -> Instant:
     """Return until when a service that cannot be killed may be stopping if the lease is not renewed; 0 for other services."""
     if s.config.serving.killable:
         return Instant(0)
-    return s.role.kill_at or Instant((s.lease.ends or 0) + orderly_ms(s.role.serves_ms, s.config.timing))
+    return s.role.kill_at or Instant((s.lease.ends or 0) + clean_stop_ms(s.role.serves_ms, s.config.timing))
 
 
-def overdue(s: MastershipScope, now: Instant) -> bool:
+def is_stop_overdue(s: MastershipScope, now: Instant) -> bool:
     """Return whether the deadline for a clean stop of the service has passed."""
     return s.role.kill_at is not None and now >= s.role.kill_at and s.mode is not Mode.ADOPTING
 
 
-def deadline(s: MastershipScope) -> Instant | None:
+def kill_deadline(s: MastershipScope) -> Instant | None:
     """Return when the service must be killed."""
     return s.role.kill_at if not s.duties.service.hard else None

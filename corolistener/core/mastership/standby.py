@@ -17,7 +17,7 @@ PATIENT_TIMES = 8
 """Failed attempts to reach a new primary database before the failure is logged. The primary may need a minute to start."""
 
 
-def replicas(s: MastershipScope) -> tuple[str, ...]:
+def other_replica_addresses(s: MastershipScope) -> tuple[str, ...]:
     """Return the addresses of the other members with a replica of the database."""
     if not s.config.serving.promotes:
         return ()
@@ -25,15 +25,15 @@ def replicas(s: MastershipScope) -> tuple[str, ...]:
     return tuple(s.address_of(entry.id) for entry in entries if entry is not None and entry.replicated)
 
 
-def stale(s: MastershipScope) -> bool:
+def lacks_needed_replica(s: MastershipScope) -> bool:
     """Return whether the service needs a database of which this node has no replica. Any data here may be arbitrarily old."""
     if not s.config.serving.promotes:
-        return database_hosts.known(s)
+        return database_hosts.has_cluster_a_database(s)
     me = s.entry(s.me)
     return me is not None and not me.replicated
 
 
-def proceed(s: MastershipScope, now: Instant) -> None:
+def follow_primary_if_due(s: MastershipScope, now: Instant) -> None:
     """Make the local database server a standby of the master's server. Wait if the local server may still be primary."""
     me, master = s.entry(s.me), s.elected.master
     if s.role.acting:
@@ -43,17 +43,17 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         return
     if s.mode is not Mode.RUNNING or not s.quorate or not s.duties.nothing_held or s.duties.database.ticket is not None:
         return
-    if s.standby.due(primary.id, now):
+    if s.standby.is_check_due(primary.id, now):
         address = s.config.cloud.ip if s.config.cloud is not None else s.address_of(primary.id)
-        ticket = s.standby.begin(primary.id, s.out.ticket(Owner.STANDBY))
+        ticket = s.standby.begin_check(primary.id, s.out.ticket(Owner.STANDBY))
         s.out.do(FollowDatabase(ticket, address, me.name or str(s.me)))
 
 
-def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_follow_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of `FollowDatabase`. Return False if the ticket belongs to another action."""
     if ticket != s.standby.ticket:
         return False
-    s.standby.end(outcome, now, s.config.timing)
+    s.standby.record_outcome(outcome, now, s.config.timing)
     if outcome.result is Result.SUPERSEDED:
         return True
     if outcome.result is Result.DONE:

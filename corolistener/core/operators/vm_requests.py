@@ -109,9 +109,9 @@ def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None
     """Do what every member does about a request."""
     request = message.body
     if request == ServiceRequest():
-        ability.clear(s)
+        ability.clear_duty_failures(s)
     if isinstance(request, AcceptLossRequest):
-        database.overrule(s, message.by, now)
+        database.accept_data_loss(s, message.by, now)
 
 
 def _left_to_its_node(s: OperatorsScope, request: PolicyRequest) -> Placed | None:
@@ -207,7 +207,7 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
     if isinstance(request, MaintenanceRequest):
         return maintenance.changed(s, request, message.by, admission), request.node
     if isinstance(request, AcceptLossRequest):
-        if not database.overrulable(s):
+        if not database.is_promotion_awaiting_operator(s):
             raise Refusal("refused", "there is no loss to accept: no promotion is waiting for an operator")
         return EMPTY, s.me
     if isinstance(request, DrillRequest):

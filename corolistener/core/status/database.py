@@ -12,9 +12,9 @@ WELL = (databases.STREAMING, databases.ABSENT)
 
 def database_of(s: StatusScope) -> answers.Database | None:
     """Return the status of the database; None if no node is known to control one."""
-    if not s.config.serving.promotes and not s.databases.reports and not database_hosts.known(s):
+    if not s.config.serving.promotes and not s.databases.reports and not database_hosts.has_cluster_a_database(s):
         return None
-    found, source, lineage = replicas.replicas(s), replicas.primary(s), replicas.lineage(s)
+    found, source, lineage = replicas.replica_states(s), replicas.primary_server(s), replicas.recorded_lineage(s)
     sync = source.sync if source is not None else max(lineage.sync, *(each.server.sync for each in found), 0)
     return {
         "system": (source.system if source is not None else lineage.system) or None,
@@ -22,7 +22,7 @@ def database_of(s: StatusScope) -> answers.Database | None:
         "synchronous": sync,
         "replicas": [_replica(each) for each in found],
         "warnings": list(_warnings(s, found, sync)) if s.quorate else [],
-        "overrulable": s.quorate and database.overrulable(s),
+        "overrulable": s.quorate and database.is_promotion_awaiting_operator(s),
     }
 
 
@@ -55,7 +55,7 @@ def unwell(s: StatusScope) -> list[NodeId]:
 
 def _warnings(s: StatusScope, found: list[Replica], sync: int) -> tuple[str, ...]:
     standbys = [each for each in found if each.server.node != s.elected.master]
-    if replicas.primary(s) is None:
+    if replicas.primary_server(s) is None:
         if s.elected.master in s.databases.reports:
             return ("the database has no primary",)
         # A master of an earlier release reports nothing.

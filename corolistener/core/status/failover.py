@@ -112,7 +112,9 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
         return [[each] for each in present]
     replicas = {each["node"] for each in database["replicas"]} if database is not None else set()
     eligible = {
-        each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, mastership.with_database(s))
+        each.id
+        for each in mastership.election_candidates(s)
+        if election.elect_master([each], s.in_force.file, mastership.must_prefer_replicas(s))
     }
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.joint_voter_sets(s))
     sets += frozenset(state_disk.unwritable_members(s)), _with_replica(s), _fit(s), _broken_standbys(database)
@@ -326,7 +328,9 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
     peer = s.group.peers.get(node)
     hosts = any(row.on for row in s.replica.ledger.on(node)) or (any_time and peer is not None and peer.capacity is not None)
     serves = any_time or node in s.holders.possible
-    return hosts or (serves and (s.config.serving.promotes or database_hosts.known(s) or not s.quorum.exclusive))
+    return hosts or (
+        serves and (s.config.serving.promotes or database_hosts.has_cluster_a_database(s) or not s.quorum.exclusive)
+    )
 
 
 def _behind(s: StatusScope, rest: frozenset[NodeId]) -> list[NodeId]:
@@ -345,9 +349,9 @@ def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
 def _elected(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
     """Return the result of an election. A member whose state disk has failed reports itself as unable only some time later."""
     fit = _fit(s)
-    standing = (each for each in mastership.candidates(s) if each.id in rest)
+    standing = (each for each in mastership.election_candidates(s) if each.id in rest)
     standing = (each if each.id in fit else replace(each, unable=True) for each in standing)
-    return election.elect(standing, s.in_force.file, mastership.with_database(s))
+    return election.elect_master(standing, s.in_force.file, mastership.must_prefer_replicas(s))
 
 
 def _fit(s: StatusScope) -> frozenset[NodeId]:
@@ -369,7 +373,7 @@ def _with_replica(s: StatusScope) -> frozenset[NodeId]:
 
 
 def _standbys(s: StatusScope, rest: frozenset[NodeId]) -> list[Gap]:
-    if database_hosts.known(s) and rest.isdisjoint(_with_replica(s)):
+    if database_hosts.has_cluster_a_database(s) and rest.isdisjoint(_with_replica(s)):
         return [_gap(Lack.REPLICA)]
     database = database_of(s)
     if database is None or not database["synchronous"]:

@@ -40,7 +40,7 @@ RUNS = {True: "running", False: "stopped", None: "in-doubt"}
 def status_of(s: StatusScope, now: Instant) -> Status:
     """Return the status. Only the daemon knows `uptime_ms`, `unusable` and `hook`, so these are empty."""
     group, agreed, file = s.group, s.in_force.file, s.local_file.file
-    had = {duty.name.value: duty.had for duty in s.duties.all()}
+    had = {duty.name.value: duty.had for duty in s.duties.all_duties()}
     lease_ms = max(0, s.lease.ends - now) if s.lease.ends is not None else 0
     status: Status = {
         "version": corolistener.__version__,
@@ -58,7 +58,9 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "ring": str(group.ring) if group.ring != NO_RING else None,
         "epoch": str(s.standing.epoch) if s.standing.epoch.seq else None,
         "master": master_of(s),
-        "waits_for": list(possible_holders.awaited(s, now)) if s.role.acting and not s.config.serving.absent else [],
+        "waits_for": list(possible_holders.nodes_that_may_serve(s, now))
+        if s.role.acting and not s.config.serving.absent
+        else [],
         "lease": {"valid": lease_ms > 0, "ms_left": lease_ms, "duration_ms": s.config.timing.lease_ms},
         "nodes": _nodes(s, now),
         "config": {"version": agreed.version, "sha256": agreed.sha256, "rewriting": s.transaction.stage.value},
@@ -80,7 +82,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "foreign": cluster_identity.foreign(s) or None,
         "unusable": None,
         "hook": None,
-        "differences": differences.differences(s),
+        "differences": differences.find_setting_differences(s),
         "missing_links": [{"node": a, "other": b, "heard_by": by} for a, b, by in broken_pairs(s.connectivity.links)],
         "corosync_stopped": s.connectivity.out,
         "rolled_back": _rolled_back(s, now),
@@ -120,7 +122,7 @@ def _address(s: StatusScope, now: Instant, had: bool | None) -> Address | None:
         "prefix": cloud.prefix,
         "device": cloud.device,
         "state": HELD[had],
-        "appeared": [{"device": name, "times": times, "ms_ago": ms} for name, times, ms in address.appeared(s, now)],
+        "appeared": [{"device": name, "times": times, "ms_ago": ms} for name, times, ms in address.recent_appearances(s, now)],
     }
 
 
@@ -133,10 +135,13 @@ def _service_state(s: StatusScope) -> str:
 
 
 def _nodes(s: StatusScope, now: Instant) -> list[Node]:
-    standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
-    replicated = election.has_replica(standing.values(), s.in_force.file, mastership.with_database(s), mastership.returning(s))
+    standing = {candidate.id: candidate for candidate in mastership.election_candidates(s)}
+    replicated = election.has_eligible_replica(
+        standing.values(), s.in_force.file, mastership.must_prefer_replicas(s), mastership.restarting_entries(s)
+    )
     obstacles = {
-        node: [why.value for why in election.obstacles(each, s.in_force.file, replicated)] for node, each in standing.items()
+        node: [why.value for why in election.reasons_against(each, s.in_force.file, replicated)]
+        for node, each in standing.items()
     }
     return [_node(s, entry, obstacles.get(entry.id), now) for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)]
 

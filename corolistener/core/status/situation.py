@@ -71,7 +71,7 @@ class Situation:
 
 def situation_of(s: StatusScope, now: Instant) -> Situation:
     """Return the current situation."""
-    peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.valid(now), health.watched(s)
+    peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.valid(now), health.watched_duties(s)
     duties = _duties(s)
     unchecked = any(each.condition is Condition.UNWATCHED for each in s.duties.report)
     return Situation(
@@ -94,8 +94,8 @@ def situation_of(s: StatusScope, now: Instant) -> Situation:
 
 def _duties(s: StatusScope) -> tuple[str, ...]:
     """Return what a master must provide. That includes the cluster's database, even if this node has no replica."""
-    own = tuple(duty.name.value for duty in health.watched(s))
-    return (*own, DATABASE) if database_hosts.known(s) and DATABASE not in own else own
+    own = tuple(duty.name.value for duty in health.watched_duties(s))
+    return (*own, DATABASE) if database_hosts.has_cluster_a_database(s) and DATABASE not in own else own
 
 
 def _serves(s: StatusScope, has_duties: bool) -> bool:
@@ -109,7 +109,7 @@ def _serves(s: StatusScope, has_duties: bool) -> bool:
 
 
 def _all_work(s: StatusScope, report: tuple[DutyHealth, ...]) -> bool:
-    if database_hosts.known(s) and all(each.duty != DATABASE for each in report):
+    if database_hosts.has_cluster_a_database(s) and all(each.duty != DATABASE for each in report):
         return False  # a master of an earlier release does not know that it lacks the database
     return all(each.condition in (Condition.OK, Condition.UNWATCHED) for each in report)
 

@@ -24,7 +24,7 @@ def test_a_healthy_cluster_does_not_write_its_ledger() -> None:
     state = teller.w.daemons[NodeId(1)].pump.core.state
     version = state.replica.version
     played(teller, "advance 40s")
-    assert (state.replica.version, replicas.lineage(state).node) == (version, 1)
+    assert (state.replica.version, replicas.recorded_lineage(state).node) == (version, 1)
 
 
 def test_every_member_warns_of_a_broken_replication_within_15_s_and_the_journal_can_hold_that() -> None:
@@ -42,9 +42,9 @@ def test_every_member_warns_of_a_broken_replication_within_15_s_and_the_journal_
 def test_the_floor_stays_when_the_standby_that_raised_it_is_gone() -> None:
     teller = played(cluster(), "at 12000ms server-cut n3", "advance 11s", "at 23000ms server-cut n2", "advance 1s")
     state = teller.w.daemons[NodeId(1)].pump.core.state
-    floor = replicas.lineage(state).floor
+    floor = replicas.recorded_lineage(state).floor
     played(teller, "advance 10s")
-    assert replicas.lineage(state).floor >= floor > 0
+    assert replicas.recorded_lineage(state).floor >= floor > 0
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corolistener.core.mastership.differences import Difference, differences, say
+from corolistener.core.mastership.differences import Difference, find_setting_differences, log_differences
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId
@@ -40,7 +40,7 @@ VERSION = ("version", "1")
 )
 def test_what_differs(here: Said, there: Said, found: list[tuple[str, str, str]]) -> None:
     """A node that announces no settings has an older version: no difference is reported."""
-    assert list(differences(state(here, there))) == [
+    assert list(find_setting_differences(state(here, there))) == [
         Difference(node=N2, setting=key, here=ours, there=theirs) for key, ours, theirs in found
     ]
 
@@ -48,12 +48,12 @@ def test_what_differs(here: Said, there: Said, found: list[tuple[str, str, str]]
 def test_a_difference_is_told_once_and_again_when_it_is_another_one() -> None:
     s = state((VERSION,), (("version", "2"),))
     told = Note(NoteCode.SETTINGS_DIFFER, (("node", "2"), ("why", "version is 2 there and 1 here")))
-    say(s)
-    say(s)
+    log_differences(s)
+    log_differences(s)
     assert s.out.take() == [told]
     s.group.peers[N2] = replace(s.group.peers[N2], relied_on=(VERSION,))
-    say(s)
+    log_differences(s)
     assert s.out.take() == []
     s.group.peers[N2] = replace(s.group.peers[N2], relied_on=(("version", "2"),))
-    say(s)
+    log_differences(s)
     assert s.out.take() == [told]

@@ -14,7 +14,7 @@ from corolistener.ids import Instant
 
 def master_with(**settings):
     s = acting().state
-    for duty in s.duties.all():
+    for duty in s.duties.all_duties():
         duty.ticket = None
         duty.had = duty.toward = duty.tried = True
     s.config = replace(s.config, **settings)
@@ -23,22 +23,22 @@ def master_with(**settings):
 
 
 def next_actions(s):
-    mastership.fulfil(s, Instant(1_000))
+    mastership.reconcile_duties(s, Instant(1_000))
     return [type(each) for each in s.out.take()]
 
 
 @pytest.mark.parametrize(("old", "starts"), [(Serving(hook=None, absent=True), 1), (Serving(hook=None), 1), (Serving(), 0)])
 def test_a_master_starts_a_service_that_is_added_later(old: Serving, starts: int) -> None:
     s = master_with(serving=Serving())
-    health.configured(s, old)
+    health.on_config_changed(s, old)
     assert next_actions(s).count(StartService) == starts
 
 
 def test_a_service_that_comes_with_its_address_is_not_stopped_first() -> None:
     s = master_with(serving=Serving(), cloud=CloudAddress("192.0.2.100", 24, "vmbr0"))
     s.duties.address = Duty(DutyName.ADDRESS)
-    address.configured(s, None)
-    health.configured(s, Serving(hook=None, absent=True))
+    address.on_config_changed(s, None)
+    health.on_config_changed(s, Serving(hook=None, absent=True))
     actions = next_actions(s)
     assert HoldAddress in actions
     assert StopService not in actions

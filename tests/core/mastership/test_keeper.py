@@ -18,7 +18,7 @@ NOW, WAIT_MS = Instant(1000), 5130 + 2000
 
 
 def renewed(s: State, now: int = NOW) -> list[int]:
-    keeper.renew(s, Instant(now))
+    keeper.renew_deadline(s, Instant(now))
     return [action.at for action in s.out.take() if isinstance(action, SetDeadline)]
 
 
@@ -63,7 +63,7 @@ def test_a_new_daemon_inherits_the_right_to_the_service_until_the_deadline(
     deadline: Instant | None, now: int, inherits: bool
 ) -> None:
     s = acting().state
-    keeper.found(s, HoldingsFound(locks=(Lock.SERVICE,), deadline=deadline))
+    keeper.on_holdings_found(s, HoldingsFound(locks=(Lock.SERVICE,), deadline=deadline))
     renewed(s, now)
     assert s.holders.sole is inherits
 
@@ -74,31 +74,31 @@ def without_a_node(promotes: bool = False) -> State:
     s.config = replace(s.config, serving=Serving(promotes=promotes))
     s.in_force.nodes = tuple(NodeEntry(node) for node in (ME, OTHER, GONE))
     s.fencing.gone[GONE] = Instant(100)
-    possible_holders.track(s, Instant(0))
+    possible_holders.track_unattended(s, Instant(0))
     return s
 
 
 @pytest.mark.parametrize("promotes", [False, True])
 def test_a_node_that_was_not_master_is_awaited_for_lease_and_grace(promotes: bool) -> None:
     s = without_a_node(promotes)
-    assert possible_holders.awaited(s, Instant(100 + WAIT_MS - 1)) == [GONE]
-    assert possible_holders.awaited(s, Instant(100 + WAIT_MS)) == []
+    assert possible_holders.nodes_that_may_serve(s, Instant(100 + WAIT_MS - 1)) == [GONE]
+    assert possible_holders.nodes_that_may_serve(s, Instant(100 + WAIT_MS)) == []
 
 
 def test_only_time_under_a_lease_counts_and_a_farewell_lasts_as_long_as_the_lease() -> None:
     s = without_a_node()
-    possible_holders.released(s, NodeLeft(GONE), NOW)
-    assert possible_holders.awaited(s, NOW) == []
-    possible_holders.lease_expired(s, LeaseExpired(), NOW)
-    assert possible_holders.awaited(s, Instant(1 << 40)) == [GONE]
-    possible_holders.track(s, Instant(3000))
-    assert possible_holders.stopped_at(s, GONE) == 3000 + WAIT_MS
+    possible_holders.on_service_released(s, NodeLeft(GONE), NOW)
+    assert possible_holders.nodes_that_may_serve(s, NOW) == []
+    possible_holders.on_lease_expired(s, LeaseExpired(), NOW)
+    assert possible_holders.nodes_that_may_serve(s, Instant(1 << 40)) == [GONE]
+    possible_holders.track_unattended(s, Instant(3000))
+    assert possible_holders.service_stopped_at(s, GONE) == 3000 + WAIT_MS
 
 
 def test_a_master_that_runs_the_service_does_not_wait_for_a_lost_slave() -> None:
     s = without_a_node()
     s.holders.sole = True
-    assert possible_holders.awaited(s, NOW) == []
+    assert possible_holders.nodes_that_may_serve(s, NOW) == []
 
 
 @pytest.mark.parametrize(
@@ -118,5 +118,5 @@ def test_the_wait_for_a_former_master(promotes: bool, proof: ProofKind | None, s
     s.replica.ledger.take(Rows(known=(Known(GONE, "boot", 5130, 2000, 10_000, stop_ms=stop_ms),)))
     s.replica.ledger.take(Rows(proven=(Proven(GONE, "boot", proof),) if proof is not None else ()))
     s.holders.possible.add(GONE)
-    possible_holders.track(s, NOW)
-    assert possible_holders.stopped_at(s, GONE) == at
+    possible_holders.track_unattended(s, NOW)
+    assert possible_holders.service_stopped_at(s, GONE) == at

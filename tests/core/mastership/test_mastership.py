@@ -30,9 +30,9 @@ def test_the_result_of_an_election_is_stable() -> None:
         NodeEntry(THIRD, priority=30),
     )
     step = s.group.epoch.step
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert (s.elected.master, s.group.epoch.step) == (THIRD, step + 1)
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert (s.elected.master, s.group.epoch.step) == (THIRD, step + 1)
 
 
@@ -40,7 +40,7 @@ def test_verdicts_on_their_way_are_void_when_the_master_changes() -> None:
     s = acting().state
     s.role.verdicts.add(OTHER)
     s.in_force.nodes = (NodeEntry(ME, priority=10), NodeEntry(OTHER, priority=50))
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert s.elected.master == OTHER
     assert not s.role.verdicts
 
@@ -49,20 +49,20 @@ def test_what_a_former_process_left_is_let_go_as_soon_as_it_is_clear_who_is_mast
     core = acting()
     s = core.state
     s.mode, s.role.acting, s.elected.master = Mode.ADOPTING, False, OTHER
-    assert mastership._decided(s, NOW), "another node is master"
+    assert mastership._may_end_adopting(s, NOW), "another node is master"
     s.elected.master = None
-    assert not mastership._decided(s, NOW)
+    assert not mastership._may_end_adopting(s, NOW)
     s.adopt_until = NOW
-    assert mastership._decided(s, NOW), "the wait for a master has timed out"
+    assert mastership._may_end_adopting(s, NOW), "the wait for a master has timed out"
     s.adopt_until, s.quorum.quorate = None, False
-    assert mastership._decided(s, NOW), "this partition has no quorum"
+    assert mastership._may_end_adopting(s, NOW), "this partition has no quorum"
 
 
 def test_nobody_is_admitted_while_an_agent_is_at_work_on_it() -> None:
     s = acting().state
-    assert mastership._reconciled(s, OTHER)
+    assert mastership._may_be_readmitted(s, OTHER)
     s.fencing.attempts[OTHER] = Attempt("boot-2", Ticket(7))
-    assert not mastership._reconciled(s, OTHER)
+    assert not mastership._may_be_readmitted(s, OTHER)
 
 
 def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -> None:
@@ -70,13 +70,13 @@ def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -
     s = acting().state
     s.elected.starting, s.elected.master, s.role.acting = True, None, False
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert (s.elected.master, s.elected.first) == (ME, ME)
     s.elected.starting, s.elected.master = False, None
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert (s.elected.master, s.elected.first) == (ME, ME)
     s.in_force.nodes = (NodeEntry(ME, priority=10), NodeEntry(OTHER, priority=50))
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert (s.elected.master, s.elected.first) == (OTHER, 0)
 
 
@@ -86,8 +86,8 @@ def test_a_start_goes_on_while_no_master_can_act() -> None:
     s.elected.starting, s.elected.master, s.role.acting, s.standing.epoch = True, None, False, s.group.epoch
     s.quorum.votes, s.quorum.needed = {ME: 1, OTHER: 1, THIRD: 1}, 3
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert s.elected.starting
     s.quorum.needed = 2
-    reactions.dispatch_facts(s, mastership.choose(s), NOW)
+    reactions.dispatch_facts(s, mastership.run_election(s), NOW)
     assert not s.elected.starting

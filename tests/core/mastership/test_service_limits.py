@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from core.test_invariants import acting
 from corolistener.core.mastership import ability, mastership, service_limits
-from corolistener.core.mastership.election import Candidate, elect, has_replica
+from corolistener.core.mastership.election import Candidate, elect_master, has_eligible_replica
 from corolistener.core.membership.formation import NOWHERE
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry, Timing
@@ -36,40 +36,40 @@ def test_the_bound_counts_from_the_end_of_the_lease_however_late_that_is_noticed
     s = acting().state
     s.role.acting, s.duties.service.had = False, True
     s.lease.ended_at = Instant(10_000)
-    service_limits.bound(s, planned=False, now=Instant(13_000))
+    service_limits.set_kill_deadline(s, planned=False, now=Instant(13_000))
     assert s.role.kill_at == 10_000 + 1500
-    assert service_limits.overdue(s, Instant(13_000))
+    assert service_limits.is_stop_overdue(s, Instant(13_000))
 
 
 def test_a_right_that_was_given_up_before_its_end_counts_from_now() -> None:
     s = acting().state
     s.role.acting, s.duties.service.had = False, True
     s.lease.ended_at = Instant(10_000)
-    service_limits.bound(s, planned=False, now=Instant(7_000))
+    service_limits.set_kill_deadline(s, planned=False, now=Instant(7_000))
     assert s.role.kill_at == 7_000 + 1500
 
 
 def test_a_handover_has_longer_until_the_lease_ends() -> None:
     s = acting().state
     s.role.acting, s.duties.service.had = False, True
-    service_limits.bound(s, planned=True, now=Instant(1_000))
+    service_limits.set_kill_deadline(s, planned=True, now=Instant(1_000))
     assert s.role.kill_at == 61_000
     s.lease.ended_at = Instant(4_000)
-    service_limits.bound(s, planned=False, now=Instant(4_000))
+    service_limits.set_kill_deadline(s, planned=False, now=Instant(4_000))
     assert s.role.kill_at == 5_500
-    service_limits.bound(s, planned=True, now=Instant(4_100))
+    service_limits.set_kill_deadline(s, planned=True, now=Instant(4_100))
     assert s.role.kill_at == 5_500, "the kill deadline is never postponed"
 
 
 def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> None:
     s = acting().state
     s.role.acting, s.duties.service.had, s.lease.ended_at = False, True, Instant(1_000)
-    mastership.fulfil(s, Instant(1_000))
+    mastership.reconcile_duties(s, Instant(1_000))
     stop = [each for each in s.out.take() if isinstance(each, StopService)]
     assert len(stop) == 1
-    mastership.fulfil(s, Instant(2_400))
+    mastership.reconcile_duties(s, Instant(2_400))
     assert not [each for each in s.out.take() if isinstance(each, StopService | KillService)]
-    mastership.fulfil(s, Instant(2_500))
+    mastership.reconcile_duties(s, Instant(2_500))
     assert [type(each) for each in s.out.take() if isinstance(each, StopService | KillService)] == [KillService]
     assert s.duties.service.hard
 
@@ -105,31 +105,31 @@ def candidate(node: NodeId, priority: int, unable: bool = False, replication: bo
 
 
 def test_a_node_that_cannot_serve_stands_back_unless_nobody_can() -> None:
-    assert elect([candidate(N1, 50, unable=True), candidate(N2, 40)], FILE) == N2
-    assert elect([candidate(N1, 50, unable=True), candidate(N2, 40, unable=True)], FILE) == N1
+    assert elect_master([candidate(N1, 50, unable=True), candidate(N2, 40)], FILE) == N2
+    assert elect_master([candidate(N1, 50, unable=True), candidate(N2, 40, unable=True)], FILE) == N1
 
 
 def test_a_replica_that_cannot_serve_is_not_replaced_by_a_node_without_the_data() -> None:
     both = [candidate(N1, 50, unable=True, replication=True), candidate(N2, 40, replication=False)]
-    assert has_replica(both, FILE, database=True)
-    assert elect(both, FILE, database=True) == N1
+    assert has_eligible_replica(both, FILE, database=True)
+    assert elect_master(both, FILE, database=True) == N1
 
 
 def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None:
     s = acting().state
-    ability.probed(s, Probed(), Instant(0))
-    ability.probed(s, Probed(("/tmp: read-only",)), Instant(1_000))
-    ability.proceed(s, Instant(10_999))
+    ability.on_machine_probed(s, Probed(), Instant(0))
+    ability.on_machine_probed(s, Probed(("/tmp: read-only",)), Instant(1_000))
+    ability.update_ability(s, Instant(10_999))
     assert s.ability.unable == ""
-    ability.proceed(s, Instant(11_000))
+    ability.update_ability(s, Instant(11_000))
     assert s.ability.unable == "/tmp: read-only"
-    ability.say(s)
-    ability.probed(s, Probed(), Instant(20_000))
-    ability.probed(s, Probed(("/tmp: read-only",)), Instant(40_000))
-    ability.probed(s, Probed(), Instant(41_000))
-    ability.proceed(s, Instant(70_999))
+    ability.send_able_if_changed(s)
+    ability.on_machine_probed(s, Probed(), Instant(20_000))
+    ability.on_machine_probed(s, Probed(("/tmp: read-only",)), Instant(40_000))
+    ability.on_machine_probed(s, Probed(), Instant(41_000))
+    ability.update_ability(s, Instant(70_999))
     assert s.ability.unable, "the problem recurred, which restarted the recovery period"
-    ability.proceed(s, Instant(71_000))
+    ability.update_ability(s, Instant(71_000))
     assert s.ability.unable == ""
     said = [each.message for each in s.out.take() if isinstance(each, Multicast) and isinstance(each.message, Able)]
     assert said == [Able("/tmp: read-only"), Able("")] or said == [Able("/tmp: read-only")]
@@ -137,7 +137,7 @@ def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None
 
 def test_what_the_first_look_of_a_process_finds_counts_at_once() -> None:
     s = acting().state
-    ability.probed(s, Probed(("no device",)), Instant(0))
+    ability.on_machine_probed(s, Probed(("no device",)), Instant(0))
     assert s.ability.unable == "no device"
 
 
@@ -145,5 +145,5 @@ def test_a_restarted_daemon_keeps_the_shorter_limit_that_the_others_know() -> No
     s = acting().state
     s.role.serves_ms = 15_000
     s.replica.ledger.take(Rows(known=(replace(known(), node=s.me),)))
-    service_limits.recalled(s)
+    service_limits.on_ledger_recalled(s)
     assert s.role.serves_ms == 2000
