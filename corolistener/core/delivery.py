@@ -86,7 +86,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
     """Handle a message from a member of the group."""
     if sender in old_daemons.ignored_nodes(s) and not isinstance(message, Hello):
         return
-    s.group.heard(sender, now)
+    s.group.record_message_from(sender, now)
     match message:
         case Heartbeat(ring):
             if ring == s.group.ring:
@@ -113,7 +113,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
             xapi.delivered(s, sender, message, now)
         case Hello():
             old_daemons.repeat_hidden_heartbeat(s, message, now)
-            s.group.hello(sender, message, now)
+            s.group.record_hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
             _on_presence_message(s, sender, message, now)
         case Term() | Append() | Confirm() | Alarm() | OpenLedger() | Recover():
@@ -136,12 +136,12 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
                 change_requests.on_request_refused(s, message)
         case Offer() | Withdrawn() | Verdict():
             if isinstance(message, Withdrawn):
-                s.group.withdrawn(message.config)
+                s.group.forget_withdrawn_config(message.config)
             if sender == s.elected.master:
                 _on_master_message(s, message, now)
         case _:
             assert_never(message)
-    reactions.dispatch_facts(s, view_changes.form_if_complete(s, now), now)
+    reactions.dispatch_facts(s, view_changes.form_view_if_complete(s, now), now)
 
 
 def _on_heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> None:
@@ -150,9 +150,9 @@ def _on_heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) ->
     if s.config.xapi is not None:
         liveset.heard(s, sender, now)
     if sender == s.me:
-        s.lease.came_back(message.count)
+        s.lease.on_own_heartbeat(message.count)
     else:
-        s.lease.heard(sender)
+        s.lease.on_peer_heartbeat(sender)
 
 
 def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
@@ -161,14 +161,14 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case Inventory() | InventoryChange():
             if (said := inventory.resolve_message(s, sender, message)) is not None:
                 inventory.on_member_inventory(s, sender, said)
-                s.group.inventoried(sender, said)
+                s.group.record_inventory(sender, said)
                 s.planning.mark_report_unread(
                     sender, message.inventory.by_name if isinstance(message, InventoryChange) else None
                 )
         case Definition() | Definitions():
             for key in s.definitions.on_definitions_delivered(message, sender == s.me, s.out):
                 s.instances.on_definition_replicated(key)
-                s.pace.count_news(1, now)
+                s.pace.count_toward_burst(1, now)
         case DefinitionRequest():
             s.definitions.on_definition_request(message, s.me)
         case RequestForwarded():
@@ -193,17 +193,17 @@ def _on_presence_message(
     """Handle messages about a node's status: absence, graceful leave, release of the service, ability, and disk path."""
     match message:
         case Absent():
-            reactions.dispatch_facts(s, view_changes.absent_delivered(s, message), now)
+            reactions.dispatch_facts(s, view_changes.on_declared_absent(s, message), now)
         case Farewell():
             if message.reboots:
-                s.group.reboots(sender, now)
-            reactions.dispatch_facts(s, view_changes.farewell_delivered(s, sender), now)
+                s.group.record_reboot(sender, now)
+            reactions.dispatch_facts(s, view_changes.on_farewell(s, sender), now)
             if sender == s.me and s.mode is Mode.LEAVING:
                 s.role.on_farewell_delivered(now)
         case Released():
-            reactions.dispatch_facts(s, view_changes.released_delivered(s, sender, message), now)
+            reactions.dispatch_facts(s, view_changes.on_duties_released(s, sender, message), now)
         case DutiesReleased():
-            reactions.dispatch_facts(s, view_changes.duties_released_delivered(s, sender), now)
+            reactions.dispatch_facts(s, view_changes.on_daemon_stopped_for_good(s, sender), now)
         case DiskReport():
             paths.on_disk_report(s, sender, message)
         case Able():
@@ -227,7 +227,7 @@ def _on_ledger_message(
                 resignation.log_nodes_taken_out(s, message.rows)
                 s.planning.forget_vms(message.rows.forgotten)
                 relocation.log_and_clear_alarm(s, message.rows, before)
-                s.pace.count_news(adopted.count_adoption_rows(message.rows), now)
+                s.pace.count_toward_burst(adopted.count_adoption_rows(message.rows), now)
         case Confirm():
             proofs.on_operator_confirmation(s, message, now)
         case Alarm():
@@ -270,6 +270,6 @@ def _on_master_message(s: State, message: Offer | Withdrawn | Verdict, now: Inst
         case Withdrawn():
             coordinator.on_offer_withdrawn(s, message, now)
         case Verdict():
-            reactions.dispatch_facts(s, view_changes.verdict_delivered(s, message), now)
+            reactions.dispatch_facts(s, view_changes.on_readmission(s, message), now)
         case _:
             assert_never(message)

@@ -35,7 +35,7 @@ def _is_lease_about_to_expire(s: State) -> bool:
 
 
 def _build_hello(s: State, told: Inventory) -> Hello:
-    known = admission.announced(s)
+    known = admission.own_announcement(s)
     return Hello(
         ring=s.group.ring,
         members=s.group.here,

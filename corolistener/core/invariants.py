@@ -40,7 +40,7 @@ Check = Callable[[State, list[Action], Instant], str | None]
 
 
 def _check_acting_has_lease(s: State, actions: list[Action], now: Instant) -> str | None:
-    if s.role.acting and not s.lease.valid(now):
+    if s.role.acting and not s.lease.is_valid(now):
         return f"acting, lease ends {s.lease.ends}, now {now}"
     return None
 
@@ -149,7 +149,7 @@ def _check_ledger_changes(s: State, actions: list[Action], now: Instant) -> str 
             decides = s.role.acting or _is_resignation(s, rows)
             if not decides or (ledger.panic is not None and _decides_about_vms(ledger, rows)):
                 return f"the ledger is changed by node {s.me}: acting {s.role.acting}, panic {ledger.panic}"
-            here = [node for node in (each.node for each in rows.proven) if presence.here(s, node)]
+            here = [node for node in (each.node for each in rows.proven) if presence.is_present(s, node)]
             if here:
                 return f"a proof was proposed for node {here[0]}, although the node is present"
             if why := replica.why_change_is_forbidden(
@@ -198,7 +198,7 @@ def _vms_need_a_lease(s: State, now: Instant) -> bool:
 def _check_only_lost_are_fenced(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         barred = not (s.role.acting or alone.is_leading_half(s, now)) or s.replica.ledger.panic is not None
-        if isinstance(action, Fence) and (barred or presence.here(s, action.node)):
+        if isinstance(action, Fence) and (barred or presence.is_present(s, action.node)):
             return f"fences node {action.node}"
     return None
 

@@ -126,7 +126,7 @@ class Core(Questions):
         quiet, before = pass_gate.is_quiet_event(s, event), pass_gate.pass_inputs(s)
         patient = pass_gate.is_burst_event(s, event, now)
         self._take_in(event, now)
-        transport.notice_stall(s, now)
+        transport.track_ring_stall(s, now)
         if isinstance(event, TimePassed):  # after a pause of this process, the result of the beat may still be queued
             beats.mark_slow_if_overdue(s, now)
         if quiet and before == pass_gate.pass_inputs(s) and pass_gate.may_skip_pass(s, now):
@@ -136,7 +136,7 @@ class Core(Questions):
             self._postpone_pass(event, now)
         else:
             self.turns += 1
-            reactions.dispatch_facts(s, view_changes.weigh(s), now)
+            reactions.dispatch_facts(s, view_changes.update_quorum(s), now)
             if pass_gate.may_affect_election(event):
                 reactions.dispatch_facts(s, mastership.run_election(s), now)
             steps.run_pass(s, now)
@@ -145,13 +145,13 @@ class Core(Questions):
         return actions
 
     def _postpone_pass(self, event: Event, now: Instant) -> None:
-        self.state.pace.postpone()
+        self.state.pace.postpone_pass()
         self._send_beats_and_feed(now)
         self.turns += not (isinstance(event, Delivered) and isinstance(event.message, Heartbeat))
 
     def _send_beats_and_feed(self, now: Instant) -> None:
         """Do the work that needs no full pass: heartbeat, keeper's deadline and permit, watchdog, and heartbeat disk."""
-        view_changes.beat(self.state, now)
+        view_changes.heartbeat_and_renew_lease(self.state, now)
         if self.state.keeper.deadline:
             keeper.renew_deadline(self.state, now)
         feeding.feed_or_starve(self.state, now)
@@ -162,12 +162,12 @@ class Core(Questions):
         """If this process was stalled, restart the other members' timeouts, because it could not receive their messages."""
         s = self.state
         if s.pace.last_step and now - s.pace.last_step > STALL_HEARTBEATS * s.config.timing.heartbeat_ms:
-            s.group.restart_clocks(now)
+            s.group.restart_member_timeouts(now)
         s.pace.last_step = now
 
     def _take_in(self, event: Event, now: Instant) -> None:
         """Turn an event about processes into events about nodes, and dispatch them."""
-        for each in self.state.processes.sift(event, self.state.out):
+        for each in self.state.processes.to_node_events(event, self.state.out):
             self._dispatch_event(each, now)
 
     def _dispatch_event(self, event: Event, now: Instant) -> None:
@@ -182,9 +182,9 @@ class Core(Questions):
             case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost() | CorosyncReloaded():
                 self._on_corosync_event(event, now)
             case BadMessage(sender, why):
-                transport.bad_message(s, sender, why)
+                transport.on_bad_message(s, sender, why)
             case SendingLost() | Speaking():
-                reactions.dispatch_facts(s, transport.carried(s, event, now), now)
+                reactions.dispatch_facts(s, transport.on_transport_event(s, event, now), now)
             case (
                 HoldingsFound()
                 | Probed()
@@ -236,7 +236,7 @@ class Core(Questions):
         match event:
             case Defined():
                 s.definitions.on_local_definition(event, s.out)
-                s.pace.count_news(1, now)
+                s.pace.count_toward_burst(1, now)
             case BelongingsChanged():
                 custody.on_belongings_changed(s, event)
             case MirrorsSeen():
@@ -252,7 +252,7 @@ class Core(Questions):
             s.definitions.on_definitions_listed(event)
             return
         replication.on_ledger_recalled(s, event)
-        view_changes.recalled(s)
+        view_changes.on_ledger_recalled(s)
         service_limits.on_ledger_recalled(s)
         disarming.restore_stage_from_ledger(s)
         waiving.restore_waiver_step(s)
@@ -264,16 +264,16 @@ class Core(Questions):
         s = self.state
         match event:
             case RingChanged():
-                reactions.dispatch_facts(s, view_changes.ring_changed(s, event, now), now)
+                reactions.dispatch_facts(s, view_changes.on_ring_changed(s, event, now), now)
             case GroupChanged():
-                reactions.dispatch_facts(s, view_changes.group_changed(s, event, now), now)
+                reactions.dispatch_facts(s, view_changes.on_group_changed(s, event, now), now)
             case QuorumChanged():
-                reactions.dispatch_facts(s, view_changes.quorum_changed(s, event), now)
-                recount.heard(s, event, now)
+                reactions.dispatch_facts(s, view_changes.on_quorum_changed(s, event), now)
+                recount.on_quorum_changed(s, event, now)
             case VotesCounted():
-                reactions.dispatch_facts(s, view_changes.votes_counted(s, event), now)
+                reactions.dispatch_facts(s, view_changes.on_votes_counted(s, event), now)
             case CorosyncLost():
-                reactions.dispatch_facts(s, view_changes.corosync_lost(s, now), now)
+                reactions.dispatch_facts(s, view_changes.on_corosync_lost(s, now), now)
             case CorosyncReloaded():
                 reloads.on_corosync_reloaded(s, now)
             case _:
@@ -321,9 +321,9 @@ class Core(Questions):
             case SelfChecked():
                 ability.on_self_checked(s, event)
             case CorosyncConfigVersion():
-                s.recount.started(event)
+                s.recount.record_running_config(event)
                 s.local_file.record_running_version(
-                    0 if cluster_identity.foreign(s) else event.version
+                    0 if cluster_identity.describe_mismatch(s) else event.version
                 )  # another cluster's version means nothing
             case WatchdogArmed(timeout_ms, fresh, isolated):
                 device.record_timeout(s, timeout_ms, fresh)
@@ -331,7 +331,7 @@ class Core(Questions):
             case Linked(nodes):
                 s.fencing.record_linked_nodes(nodes)
             case LinksSurveyed():
-                connectivity.surveyed(s, event, now)
+                connectivity.on_links_surveyed(s, event, now)
             case KeeperSeen() | KeeperActed():
                 keeper.on_keeper_event(s, event, now)
             case DatabaseSeen() | DataReplaced():
@@ -342,24 +342,24 @@ class Core(Questions):
                 outages.on_storages_changed(s, event)
             case UplinksChanged():
                 ability.on_uplinks_changed(s, event, now)
-                uplink.changed(s, event, now)
+                uplink.on_uplinks_changed(s, event, now)
             case RingLinksChanged():
-                connectivity.ring_links_changed(s, event)
+                connectivity.on_ring_links_changed(s, event)
             case _:
                 assert_never(event)
 
     def _on_config_changed(self, config: Config, reloaded: bool, now: Instant) -> None:
-        s, announced = self.state, admission.announced(self.state)
+        s, announced = self.state, admission.own_announcement(self.state)
         old, s.config = s.config, config
-        view_changes.shorten(s, config.timing.lease_ms)
+        view_changes.shorten_lease(s, config.timing.lease_ms)
         service_limits.lower_limit(s)
         address.on_config_changed(s, old.cloud)
         health.on_config_changed(s, old.serving)
-        uplink.measured(s, now)
+        uplink.recheck_if_networks_changed(s, now)
         if reloaded:
             ability.clear_duty_failures(s)
         s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity
-        s.out.hello = s.out.hello or announced != admission.announced(s) or old.relied_on != config.relied_on
+        s.out.hello = s.out.hello or announced != admission.own_announcement(s) or old.relied_on != config.relied_on
         s.out.hello = s.out.hello or (old.vms.fences, old.vms.agents_by_name) != (config.vms.fences, config.vms.agents_by_name)
         coordinator.on_file_changed_externally(s, config.cluster)
 
@@ -375,7 +375,7 @@ class Core(Questions):
         stopping_until = service_limits.may_be_stopping_until(s)
         s.mode = Mode.BROKEN
         s.role.stop_acting()
-        s.lease.surrender()
+        s.lease.give_up()
         s.out.take()
         permit.revoke_permit(s)
         drop = DropAddress(s.out.ticket(), s.config.cloud, Reason.BROKEN) if s.config.cloud is not None else None

@@ -32,7 +32,7 @@ def _on_local_file_finished(s: State, ticket: Ticket, outcome: Outcome, now: Ins
 
 
 OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
-    Owner.CONNECTIVITY: connectivity.finished,
+    Owner.CONNECTIVITY: connectivity.on_action_finished,
     Owner.DISK: beats.on_beat_finished,
     Owner.REPLICA: writing.on_write_finished,
     Owner.ABSTENTION: abstention.on_note_finished,

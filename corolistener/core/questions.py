@@ -120,7 +120,7 @@ class Questions:
     @property
     def surveys_links(self) -> bool:
         """Whether this node needs to know which nodes can reach each other (`LinksSurveyed`)."""
-        return self.broken is None and connectivity.wanted(self.state)
+        return self.broken is None and connectivity.needs_link_survey(self.state)
 
     @property
     def serves_xapi(self) -> bool:
@@ -139,11 +139,11 @@ class Questions:
     def may_keeper_restart(self, now: Instant) -> bool:
         """Return whether this node's keeper may restart. It confirms the holds of other nodes too, which must not lapse."""
         s = self.state
-        if self.broken is not None or not s.lease.valid(now):
+        if self.broken is not None or not s.lease.is_valid(now):
             return False
         beats = now < s.hold.report.heard_upto + s.lease.duration_ms
         confirms = beats and bool(holds.held_nodes(s, now))
-        return admission.admitted(s, replication.committed_index(s)) and not confirms
+        return admission.is_admitted(s, replication.committed_index(s)) and not confirms
 
     def duties_to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""

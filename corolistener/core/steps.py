@@ -83,7 +83,7 @@ def _run_arbiter(s: State, now: Instant) -> Deadlines:
     before = s.arbiter.won, s.arbiter.refusal
     arbiter.bid_or_erase_mark(s, sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
     if before != (s.arbiter.won, s.arbiter.refusal):
-        reactions.dispatch_facts(s, view_changes.weigh(s), now)
+        reactions.dispatch_facts(s, view_changes.update_quorum(s), now)
     return arbiter.next_deadlines(s)
 
 
@@ -119,10 +119,10 @@ def _maintain_view_and_lease(s: State, now: Instant) -> Deadlines:
     if not s.group.joined:
         return ()
     if s.role.farewell_at is None:
-        reactions.dispatch_facts(s, view_changes.keep_up(s, now), now)
+        reactions.dispatch_facts(s, view_changes.maintain_membership(s, now), now)
         coordinator.report_local_file(s)
-        view_changes.declare_absent(s, now)
-    return *view_changes.deadline(s, now), *uplink.proceed(s, now)
+        view_changes.declare_silent_nodes_absent(s, now)
+    return *view_changes.next_deadlines(s, now), *uplink.end_doubt_if_all_present(s, now)
 
 
 def _reconcile_mastership(s: State, now: Instant) -> Deadlines:
@@ -294,9 +294,9 @@ def _control_corosync(s: State, now: Instant) -> Deadlines:
     the ring on which all other steps based their decisions."""
     eviction.evict_overdue_member(s, now)
     hold_ending.end_due_holds(s, partial(forecast.against_reset, s), now)
-    recount.reconcile(s, now)
-    connectivity.reconcile(s, now)
-    return *eviction.cleanup_deadlines(s), *recount.deadline(s), *connectivity.deadline(s)
+    recount.correct_expected_votes(s, now)
+    connectivity.stop_or_restart_corosync(s, now)
+    return *eviction.cleanup_deadlines(s), *recount.next_deadlines(s), *connectivity.next_deadlines(s)
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (

@@ -72,7 +72,7 @@ def change(cluster: Recorded) -> None:
     replica.ledger.take(Rows(placed=(replace(row, vm=vm),)))
     replica.version = replace(replica.version, index=replica.version.index + 1)
     reports = tuple(replace(each, vm=vm) if each.vm.name == vm.name else each for each in peer.inventory.instances)
-    state.group.inventoried(row.node, replace(peer.inventory, instances=reports))
+    state.group.record_inventory(row.node, replace(peer.inventory, instances=reports))
 
 
 def delay_ms(cluster: Recorded, seconds: float, changes: bool = False) -> float:

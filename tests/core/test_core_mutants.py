@@ -9,7 +9,7 @@ from corolistener.core.mastership import address, mastership, standby
 from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.membership import view_changes
 from corolistener.core.membership.facts import ViewFormed
-from corolistener.core.membership.formation import form
+from corolistener.core.membership.formation import form_view
 from corolistener.core.membership.lease import Sent
 from corolistener.core.model.config import CloudAddress, NodeEntry, Serving, Timing, VmConfig
 from corolistener.core.model.reports import VmState
@@ -73,7 +73,7 @@ def test_only_a_member_of_the_view_gets_a_lease(member: bool) -> None:
     s.lease.ends, s.lease.stirred, s.lease.returned = None, True, [Sent(NOW, {OTHER})]
     if not member:
         del s.group.peers[ME]
-    view_changes.beat(s, NOW)
+    view_changes.heartbeat_and_renew_lease(s, NOW)
     assert (s.lease.ends is not None) is member
 
 
@@ -96,7 +96,7 @@ def test_only_an_acting_master_announces_its_cloud_ip_in_a_new_view(master: bool
     s = acting().state
     s.config = replace(s.config, cloud=CLOUD)
     s.role.acting, s.duties.address.had = master, True
-    mastership.on_view_formed(s, ViewFormed(form({ME: hello()}, s.group.ring)), NOW)
+    mastership.on_view_formed(s, ViewFormed(form_view({ME: hello()}, s.group.ring)), NOW)
     assert does(s, AnnounceAddress) is master
 
 
@@ -121,8 +121,8 @@ def test_a_new_lease_is_logged_and_a_renewal_is_not(ends: Instant | None, codes:
     s = acting().state
     s.quorum.needed, s.quorum.votes = 2, dict.fromkeys((ME, OTHER), 1)
     s.lease.ends, s.lease.stirred, s.lease.returned = ends, True, [Sent(NOW, {OTHER})]
-    view_changes.beat(s, NOW)
-    assert s.lease.valid(Instant(NOW + 2))
+    view_changes.heartbeat_and_renew_lease(s, NOW)
+    assert s.lease.is_valid(Instant(NOW + 2))
     assert logged(s) == codes
 
 

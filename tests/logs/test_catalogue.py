@@ -126,7 +126,7 @@ def test_indirect_fields_match_their_origin(place: str) -> None:
     "body",
     [
         "out.note(NoteCode.LEFT, new=1)",
-        "s.tell('master', NoteCode.LEFT, new_=1)",
+        "s.log_if_changed('master', NoteCode.LEFT, new_=1)",
         "any_name('left', {'new': 1})",
         "more = {'new': 1}; log.say('left', **more)",
         "Note(NoteCode.LEFT, (('new', '1'),))",

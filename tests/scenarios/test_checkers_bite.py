@@ -35,7 +35,7 @@ SABOTAGES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "a lease needs no quorum": (Quorum, "holds", lambda self, nodes: True),
     "a lease needs no heartbeats of others": (
         Lease,
-        "confirm",
+        "renew_if_confirmed",
         lambda self, now, me, quorum, lease_ms: setattr(self, "ends", now + lease_ms),
     ),
     "the highest priority, whoever has what file": (election, "reasons_against", lambda candidate, agreed, replicated: ()),

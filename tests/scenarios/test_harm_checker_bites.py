@@ -36,7 +36,7 @@ CASES = {
     "a half without a network fences": Case(
         "nodes 2 two_node; vms agents",
         "fault port-down n1; advance 15s",
-        (uplink, "doubted_ms", lambda s, now: 0),
+        (uplink, "remaining_doubt_ms", lambda s, now: 0),
         "node 2 loses its power .is switched off",
     ),
     "an agent runs on without a quorum": Case(

@@ -154,7 +154,7 @@ def eager(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(inventory, "WHOLE_MOST", -1)
     monkeypatch.setattr(scope, "BURST", 0)
     monkeypatch.setattr(scope, "BURST_MS", 10**9)
-    send, inventoried, originals, wrong, compared = inventory.send_whole_or_change, Group.inventoried, {}, [], []
+    send, inventoried, originals, wrong, compared = inventory.send_whole_or_change, Group.record_inventory, {}, [], []
 
     def sending(s, said):
         s.instances.numbered = len(originals)  # unique among all processes
@@ -171,7 +171,7 @@ def eager(monkeypatch: pytest.MonkeyPatch):
         inventoried(group, sender, got)
 
     monkeypatch.setattr(inventory, "send_whole_or_change", sending)
-    monkeypatch.setattr(Group, "inventoried", receiving)
+    monkeypatch.setattr(Group, "record_inventory", receiving)
     yield
     assert compared
     assert not wrong

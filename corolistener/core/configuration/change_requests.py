@@ -54,7 +54,7 @@ def on_change_requested(s: ConfigurationScope, event: ChangeAsked, now: Instant)
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
-    if s.group.has_older(event.change.level):
+    if s.group.has_member_below_level(event.change.level):
         s.out.do(unknown_to_some(event.request))
         return
     if isinstance(event.change, PushText) and len(event.change.text) > TEXT_MOST:
@@ -149,9 +149,9 @@ def _why_node_must_stay(s: ConfigurationScope, cluster: Cluster, operators: bool
     for node in (*proofs.nodes_awaiting_recovery(s), *serving):
         if node not in listed and ledger.proven(node) is None:
             names = ", ".join(row.vm.name for row in ledger.on(node) if row.on) or "the service"
-            word = presence.argument(s, node)
+            word = presence.command_argument(s, node)
             mend = f"`corolistener fence {word}`, or switch it off and `corolistener fence --confirm {word}`"
-            return f"{presence.called(s, node)} may still run {names}, and nothing proves that it does not: {mend}"
+            return f"{presence.node_name(s, node)} may still run {names}, and nothing proves that it does not: {mend}"
     return ""
 
 
@@ -161,8 +161,13 @@ def _why_rename_breaks_agents(s: ConfigurationScope, cluster: Cluster) -> str:
     for entry in s.in_force.nodes:
         users = [node for node, peer in s.group.peers.items() if entry.id in peer.agents_by_name]
         if users and names.get(entry.id, entry.name) != entry.name:
-            why = f"the fence agents of {entry.name} depend on its name in the settings of {presence.listed(s, users)}"
-            mend = f"`corolistener fence agent add {presence.argument(s, entry.id)} PROGRAM`, without {{name}} in the options"
+            why = (
+                f"the fence agents of {entry.name} depend on its name in the settings of {presence.format_node_names(s, users)}"
+            )
+            mend = (
+                f"`corolistener fence agent add {presence.command_argument(s, entry.id)} PROGRAM`, "
+                f"without {{name}} in the options"
+            )
             return f"{why}: first replace them with {mend}"
     return ""
 
@@ -237,7 +242,7 @@ def on_file_stored(s: ConfigurationScope, sender: NodeId, message: Stored) -> No
     peer = s.group.peers.get(sender)
     if peer is not None and peer.file != message.config:
         _report_progress(s, sender, message.config, "stored", "")
-    s.group.stored(sender, message)
+    s.group.record_stored_config(sender, message)
 
 
 def on_file_not_stored(s: ConfigurationScope, sender: NodeId, message: Unstored) -> None:

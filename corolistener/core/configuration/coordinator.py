@@ -108,7 +108,7 @@ def _record_retired_nodes(s: ConfigurationScope, message: Committed) -> None:
 
 def on_file_committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: Instant) -> None:
     """Put the committed file into force. All members do this at the same position in the message order."""
-    s.group.came_into_force(message)
+    s.group.record_committed_config(message)
     s.transaction.on_result_delivered(message.config)
     if sender != s.elected.master or message.config.version <= s.in_force.file.version:
         return
@@ -187,7 +187,7 @@ def _start_next_change(s: ConfigurationScope, files: dict[NodeId, ConfigId], now
     if now >= s.transaction.retry_at:
         _start_masters_own_change(s, files, now)
     # The takeover comes first, unless it waits for a proof. That wait has no time limit.
-    free = s.transaction.queue and (s.holders.unattended or s.duties.taken(s.config.cloud is not None))
+    free = s.transaction.queue and (s.holders.unattended or s.duties.is_first_attempt_over(s.config.cloud is not None))
     if free and s.transaction.idle and s.local_file.file == s.in_force.file:
         _begin_transaction(s, s.transaction.queue.pop(0))
     if (
@@ -241,7 +241,7 @@ def _eligible_files(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> lis
 
 
 def _begin_transaction(s: ConfigurationScope, request: Request) -> None:
-    version, here = s.changes.highest_version + 1, presence.called(s, s.me)
+    version, here = s.changes.highest_version + 1, presence.node_name(s, s.me)
     request = replace(request, named=change_requests.reserved_node_ids(s))
     s.transaction.begin(request, s.local_file.file, version, s.group.present, here, s.out)
 
@@ -284,7 +284,7 @@ def _swap_priorities(s: ConfigurationScope) -> None:
         return  # the first election after cluster startup is not a takeover: higher-priority nodes may still be booting
     if s.duties.service_fails:
         return  # keep the priorities, so that a returning node can become master and try to start the service
-    if s.duties.taken(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
+    if s.duties.is_first_attempt_over(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
         swap = swapped(s.in_force.nodes, s.me)
         if swap:
             _begin_transaction(s, Request(Cause.TAKEOVER, SetPriorities(swap)))

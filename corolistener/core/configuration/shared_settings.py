@@ -103,7 +103,7 @@ def _on_vote(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
     del shared.polls[vote.config]
     s.out.note(NoteCode.SHARED_REFUSED, version=vote.config.version, node=sender, why=vote.why)
     for number in [number for number, each in shared.proposals.items() if each.config == vote.config]:
-        why = f"{presence.called(s, sender)}: {vote.why}; nothing was changed"
+        why = f"{presence.node_name(s, sender)}: {vote.why}; nothing was changed"
         shared.requests.answer(number, "refused", (("why", why),), s.out)
 
 
@@ -119,7 +119,7 @@ def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, 
     shared.failures += bool(why)
     shared.retry_at = Instant(now + s.config.timing.pause_ms(shared.failures or 1))
     if why:
-        s.tell("shared", NoteCode.SHARED_BEHIND, version=shared.agreed.version, why=why)
+        s.log_if_changed("shared", NoteCode.SHARED_BEHIND, version=shared.agreed.version, why=why)
     else:
         s.out.note(NoteCode.SHARED_APPLIED, version=s.config.shared.id.version, **dict(outcome.facts))
     return True

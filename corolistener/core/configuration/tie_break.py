@@ -23,9 +23,9 @@ def why_switch_must_wait(s: ConfigurationScope, now: Instant) -> str:
     behind = sync.nodes_in_state(s.replica.ledger, sync.OUT, sync.RETURNING)
     for node in sorted(arbiter.all_voters(s)):
         if node not in s.group.present or node in behind or s.replica.committed < 0:
-            return f"{presence.called(s, node)} is not a member in sync"
+            return f"{presence.node_name(s, node)} is not a member in sync"
         if is_arbiter_wanted(s) and not beats.is_node_beating(s, node, now):
-            return f"the heartbeat of {presence.called(s, node)} does not move on the disk"
+            return f"the heartbeat of {presence.node_name(s, node)} does not move on the disk"
     return ""
 
 

@@ -82,7 +82,7 @@ def _track_other_half(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> 
         arbiter.bid_at = Instant(now + YIELD_MS * should_yield_first_ballot(s, absent))
         if s.departure.emptying is not None:
             arbiter.bid_at = Instant(now + LEAVING_YIELD_MS)
-        if presence.lacks_storage(s):
+        if presence.has_any_storage_failed(s):
             arbiter.bid_at = Instant(arbiter.bid_at + 2 * YIELD_MS)
         if arbiter.undecided:
             beats.speed_up_beats(s, now)  # the loser must learn soon that it has lost
@@ -129,7 +129,11 @@ def is_overruled_by_operator(s: DiskScope) -> bool:
 
     After a boot, a higher mark is that of a later recovery.
     """
-    return s.replica.overruled and not admission.booted(s) and any(s.arbiter.absent <= named for named in s.quorum.without)
+    return (
+        s.replica.overruled
+        and not admission.has_booted_since_recorded(s)
+        and any(s.arbiter.absent <= named for named in s.quorum.without)
+    )
 
 
 def why_ledger_forbids_bid(s: DiskScope, side: frozenset[NodeId]) -> str:
@@ -146,7 +150,7 @@ def why_not_ready_for_split(s: DiskScope) -> str:
     if why := _why_disk_unusable(s) or describe_missing_claims(s, claims):
         return why
     if marked:
-        return f"{presence.listed(s, marked)} is not yet in sync"
+        return f"{presence.format_node_names(s, marked)} is not yet in sync"
     slow = s.disk.slow or any(each.slow for each in s.disk.reports.values())
     return "the heartbeat disk is too slow for a vote within a lease" if slow else ""
 
@@ -181,7 +185,7 @@ def is_own_claim_read_back(s: DiskScope) -> bool:
 def describe_missing_claims(s: DiskScope, claims: dict[NodeId, Claim]) -> str:
     """Return whose claim is missing, or ''. That node may have won on another disk, or before this disk was formatted."""
     missing = all_voters(s) - claims.keys()
-    return f"the disk does not say whether {presence.listed(s, missing)} went on alone" if missing else ""
+    return f"the disk does not say whether {presence.format_node_names(s, missing)} went on alone" if missing else ""
 
 
 def describe_mark_against_half(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[NodeId]) -> str:
@@ -192,9 +196,9 @@ def describe_mark_against_half(s: DiskScope, claims: dict[NodeId, Claim], side: 
     if rank <= ours:
         return ""
     if mark == {rank[1]}:
-        return f"{presence.listed(s, mark)} could not store the ledger, and the other nodes may have a newer one"
-    winner = presence.called(s, rank[1])
-    return f"{winner} has won the vote without {presence.listed(s, mark & side)}, and may have a newer ledger"
+        return f"{presence.format_node_names(s, mark)} could not store the ledger, and the other nodes may have a newer one"
+    winner = presence.node_name(s, rank[1])
+    return f"{winner} has won the vote without {presence.format_node_names(s, mark & side)}, and may have a newer ledger"
 
 
 def _advance_ballot(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
@@ -216,7 +220,7 @@ def _advance_ballot(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> 
 
 def should_delay_bid(s: DiskScope, now: Instant) -> bool:
     """Return whether this node may be without a network, while a node of the other half may be alive (safety rule 41)."""
-    if s.config.disk is None or not uplink.doubted_ms(s, now):
+    if s.config.disk is None or not uplink.remaining_doubt_ms(s, now):
         return False
     watched = now >= s.group.ring_since + s.config.disk.stale_ms
     return not watched or any(beats.is_node_beating(s, node, now) for node in s.arbiter.absent)

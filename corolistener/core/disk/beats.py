@@ -89,7 +89,7 @@ def _build_own_cell(s: DiskScope, now: Instant) -> Cell:
         cluster=cluster_id(s),
         ring=s.group.ring,
         quorate=s.quorate,
-        leased=s.lease.valid(now),
+        leased=s.lease.is_valid(now),
         running=s.instances.running if s.config.vms.hypervisor else 0,
         watchdog_ms=0 if s.watchdog.declared_off else s.guard.reset_ms or s.watchdog.timeout_ms,
         promised=disk.promise.token,
@@ -149,7 +149,7 @@ def _record_reading(s: DiskScope, reading: Reading, now: Instant) -> None:
 def _record_takeover_signs(s: DiskScope, now: Instant) -> None:
     """Record whether other nodes may have taken the VMs of this node, if it has no lease (core/vms/abandonment)."""
     disk = s.disk
-    if s.lease.valid(now):
+    if s.lease.is_valid(now):
         disk.written_off = False
         return
     ledgers = [cell.proven for cell in _fresh_peer_cells(s, now) if cell.leased and cell.proven is not None]

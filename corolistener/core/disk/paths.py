@@ -65,9 +65,9 @@ def _report_own_path(s: DiskScope) -> None:
 
 def _log_lost_paths(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
     if gone:
-        s.tell("disk", NoteCode.DISK_GONE)
+        s.log_if_changed("disk", NoteCode.DISK_GONE)
     elif alone:
-        s.tell("disk", NoteCode.DISK_PATH_LOST, nodes=",".join(map(str, alone)))
+        s.log_if_changed("disk", NoteCode.DISK_PATH_LOST, nodes=",".join(map(str, alone)))
     else:
         s.out.told.pop("disk", None)
 

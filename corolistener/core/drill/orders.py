@@ -70,7 +70,12 @@ def obey_or_expire_order(s: StatusScope, now: Instant) -> list[Instant]:
     drill.starves = False
     if not must_prepare_for_power_loss(s):
         drill.locked = None
-    if not drill.live and drill.order is not None and drill.order.step is DrillStep.AGENT and presence.here(s, drill.sender):
+    if (
+        not drill.live
+        and drill.order is not None
+        and drill.order.step is DrillStep.AGENT
+        and presence.is_present(s, drill.sender)
+    ):
         drill.order = None  # the command has died, but not with its node
     if drill.order is None or not drill.live:
         return [_order_expires_at(s)] if _nodes_left_in_maintenance(s) else []
@@ -102,7 +107,7 @@ def _why_must_not_go_down(s: StatusScope, now: Instant) -> str:
     """Return why this node must not go down now, or ''."""
     if why := prospect.why_drill_is_refused(s, s.me) or _why_still_in_use(s):
         return why
-    if s.mode is not Mode.RUNNING or not s.lease.valid(now) or replication.committed_index(s) < s.replica.version.index:
+    if s.mode is not Mode.RUNNING or not s.lease.is_valid(now) or replication.committed_index(s) < s.replica.version.index:
         return "the members have not settled"
     if prospect.failover_gaps(s, s.me):
         return "the cluster could not bear its loss"
@@ -137,7 +142,7 @@ def clean_up_after_drill(s: StatusScope, now: Instant) -> Rows:
         drill.order = None
         survived = order.node in s.group.present and s.group.peers[order.node].boot == order.boot
         if survived:
-            text = f"{presence.called(s, drill.sender)}, which ran it, went off instead"
+            text = f"{presence.node_name(s, drill.sender)}, which ran it, went off instead"
             return Rows(
                 extras=drill_results.rows_for_request(
                     s.replica.ledger, DrillRequest(order.node, drill_results.AGENT, text=text)

@@ -15,7 +15,7 @@ from corolistener.ids import Instant, NodeId
 
 def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
     """Return what forbids a drill, apart from `failover_gaps` and the VMs that a drain would move; '' if nothing does."""
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     if s.config.xapi is not None:
         return "in xapi mode, corolistener does not know the VMs of a host"
     if not s.quorate or not s.replica.open:
@@ -58,7 +58,7 @@ def build_prospect(s: StatusScope, node: NodeId, now: Instant) -> Prospect:
 def _testable_watchdog_ms(s: StatusScope, node: NodeId) -> int:
     known = proofs.announcement_of(s, node)
     if drill_results.has_failed(s.replica.ledger, node, WATCHDOG):
-        return waiver.device_ms(known)
+        return waiver.watchdog_timeout_ms(known)
     return known.watchdog_ms if s.quorum.exclusive and ProofKind.WATCHDOG in proofs.accepted_kinds(s, node) else 0
 
 

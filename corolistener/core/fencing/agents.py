@@ -43,7 +43,7 @@ def _is_quorum_undecided(s: FencingScope) -> bool:
 def _drop_disproved_successes(s: FencingScope) -> None:
     """Drop an agent's success if the node has returned. It would count as a proof when the node is lost again."""
     for node, attempt in sorted(s.fencing.attempts.items()):
-        if attempt.done_at is not None and presence.here(s, node):
+        if attempt.done_at is not None and presence.is_present(s, node):
             del s.fencing.attempts[node]
 
 
@@ -77,7 +77,7 @@ def fence_lost_nodes(s: FencingScope, now: Instant) -> None:
     vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
     if ProofKind.AGENT not in vms.proofs:
         return
-    fencing.requested -= {node for node in fencing.requested if presence.here(s, node) or ledger.proven(node) is not None}
+    fencing.requested -= {node for node in fencing.requested if presence.is_present(s, node) or ledger.proven(node) is not None}
     wanted = _nodes_to_fence(s)
     for node in [node for node, each in fencing.attempts.items() if node not in wanted and each.ticket is None]:
         del fencing.attempts[node]
@@ -129,7 +129,7 @@ def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant)
     A timeout does not end it: the node may hang, or keep the images of its suspended VMs locked. Nor does a
     confirmation: the operator may be wrong.
     """
-    if presence.here(s, node):
+    if presence.is_present(s, node):
         return "returned"  # otherwise a node that boots faster than its agent would be switched off after every boot
     if attempt.ordered:
         return ""
@@ -140,7 +140,7 @@ def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant)
         return "proven"
     if s.replica.ledger.panic is not None:
         return "panic"
-    if not s.lease.valid(now) or (s.quorate and s.group.settled and _too_few_to_commit_proof(s)):
+    if not s.lease.is_valid(now) or (s.quorate and s.group.settled and _too_few_to_commit_proof(s)):
         return "no-quorum"
     return ""
 
@@ -172,7 +172,7 @@ def on_fence_finished(s: FencingScope, ticket: Ticket, outcome: Outcome, now: In
     if attempt is None:
         return False
     attempt.ticket = None
-    if outcome.result is Result.DONE and not presence.here(s, node):
+    if outcome.result is Result.DONE and not presence.is_present(s, node):
         attempt.done_at = now
         s.out.note(NoteCode.FENCED, node=node)
     elif outcome.result is Result.SUPERSEDED:
@@ -192,7 +192,7 @@ def fence_failures(s: FencingScope) -> tuple[tuple[NodeId, str], ...]:
 def last_fence_error(s: FencingScope, node: NodeId) -> str:
     """Return the last error from fencing this lost node, with the name of the member that ran the agent; '' if none failed."""
     told = ((member, why) for member, peer in sorted(s.group.peers.items()) for lost, why in peer.unfenced if lost == node)
-    return next((f"{presence.called(s, member)}: {why}" for member, why in told), "")
+    return next((f"{presence.node_name(s, member)}: {why}" for member, why in told), "")
 
 
 def is_agent_running(s: FencingScope, node: NodeId) -> bool:

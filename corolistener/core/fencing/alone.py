@@ -17,9 +17,9 @@ from corolistener.ids import Instant, NodeId
 
 def is_leading_half(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
-    running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
+    running = s.lease.is_valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
     half = running and s.elected.master == s.me and replication.is_quorate_but_cannot_commit(s)
-    return half and not s.quorum.awaits_count and verdict.on_ledger(side.member_facts(s)) == verdict.ACTS
+    return half and not s.quorum.awaits_count and verdict.judge_ledger(side.member_facts(s)) == verdict.ACTS
 
 
 def is_half_possibly_stale(s: FencingScope) -> bool:
@@ -32,7 +32,7 @@ def is_half_possibly_stale(s: FencingScope) -> bool:
 
 def why_half_is_barred(s: FencingScope) -> str:
     """Return why no proof lets this half go on; '' if a proof would, as far as this node knows."""
-    found = verdict.on_ledger(side.member_facts(s))
+    found = verdict.judge_ledger(side.member_facts(s))
     lasting = isinstance(found, NeedsOperator) and found.why in (Need.INCOMPLETE, Need.OUTDATED)
     return side_text.describe_verdict(s, found) if lasting else ""
 
@@ -41,15 +41,17 @@ def go_on_alone_if_proven(s: FencingScope, now: Instant) -> None:
     """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
     outvoted = s.quorum.without and s.matched and not s.quorate
     if outvoted and now >= _peers_expected_by(s) and (why := side_text.why_cannot_go_on_alone(s, now)):
-        s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
-    if not replication.is_quorate_but_cannot_commit(s) or any(presence.here(s, node) for node in sync.absent_in_sync_nodes(s)):
+        s.log_if_changed("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
+    if not replication.is_quorate_but_cannot_commit(s) or any(
+        presence.is_present(s, node) for node in sync.absent_in_sync_nodes(s)
+    ):
         return
     if is_leading_half(s, now):
         _open_term_if_all_proven(s, now)
     elif s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided:
         why = why_half_is_barred(s)
         if why and sync.absent_in_sync_nodes(s):  # a node that joins is a member before its vote counts
-            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
+            s.log_if_changed("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
 
 
 def _peers_expected_by(s: FencingScope) -> Instant:

@@ -54,7 +54,7 @@ def grace_ends_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | None
 def _do_master_timeouts_run(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether the master's timeouts about a node run, and began no later than this node's."""
     master = s.elected.master
-    if master is None or node not in s.fencing.gone or not (s.quorate and s.group.settled and s.lease.valid(now)):
+    if master is None or node not in s.fencing.gone or not (s.quorate and s.group.settled and s.lease.is_valid(now)):
         return False
     if start_grace.is_spared_while_link_dead(s, node):
         return False
@@ -73,6 +73,6 @@ def _has_master_same_timeouts(s: FencingScope, master: NodeId, node: NodeId) -> 
 def _can_master_record_proofs(s: FencingScope, now: Instant) -> bool:
     if replication.is_quorate_but_cannot_commit(s):
         return alone.is_leading_half(s, now)
-    if verdict.on_ledger(side.member_facts(s)) != verdict.ACTS:
+    if verdict.judge_ledger(side.member_facts(s)) != verdict.ACTS:
         return False
     return replication.committed_index(s) >= 0 and s.replica.ledger.panic is None

@@ -74,9 +74,9 @@ def _give_up_hold_if_useful(s: FencingScope, node: NodeId, hold: ForeignHold, ob
 def _request_fence_or_object(s: FencingScope, node: NodeId, stalled: list[VmName], objection: str) -> None:
     if objection:
         s.fencing.withdraw_request(node)
-        why = f"it waits for the daemon of {presence.called(s, node)}; that host is not reset, because {objection}"
+        why = f"it waits for the daemon of {presence.node_name(s, node)}; that host is not reset, because {objection}"
         for name in stalled:
-            s.tell(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, why=why)
+            s.log_if_changed(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, why=why)
     elif node not in s.fencing.requested and would_yield_proof(s, node):
         s.out.note(NoteCode.HOLD_GIVEN_UP, node=node, vms=",".join(stalled))
         s.fencing.request_fence(node)

@@ -27,7 +27,7 @@ def update_foreign_holds(s: FencingScope, now: Instant) -> None:
             holds.pop(node, None)
             continue
         lease_ms = s.replica.ledger.known[node].lease_ms
-        if node not in holds or holds[node].lease_ms != lease_ms or not s.lease.valid(now):
+        if node not in holds or holds[node].lease_ms != lease_ms or not s.lease.is_valid(now):
             holds[node] = ForeignHold(lease_ms, now)
         if not holds[node].lapsed:
             _update_foreign_hold(s, node, holds[node], now)
@@ -83,7 +83,7 @@ def is_held(s: FencingScope, node: NodeId, now: Instant) -> bool:
 
     If this node's keeper reports nothing, a hold cannot be ruled out, and counts too.
     """
-    if presence.here(s, node) or node not in s.group.reached or not s.group.formed_once:
+    if presence.is_present(s, node) or node not in s.group.reached or not s.group.formed_once:
         return False
     if not _may_hold(s, node) or not (s.group.settled or node in s.fencing.gone):
         return False

@@ -33,7 +33,7 @@ def node_state_of(s: FencingScope, node: NodeId) -> NodeState:
     now = s.pace.last_step
     if node in s.group.present:
         return NodeState.MEMBER
-    if presence.here(s, node):
+    if presence.is_present(s, node):
         return NodeState.RESTARTING
     if s.replica.ledger.proven(node) is not None:
         return NodeState.OFF  # a node that was fenced a moment ago has a recent beat too

@@ -30,7 +30,7 @@ def send_and_check_requests(s: FencingScope, now: Instant) -> None:
         s.out.note(NoteCode.POISON_SENT, node=node)
         beats.speed_up_beats(s, now)
     sender = s.me, s.config.incarnation, beats.cluster_id(s), Version(at.seq, at.term)
-    requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.here(s, node)}
+    requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.is_present(s, node)}
     s.disk.set_poison_requests(requests)
     for node, mail in requests.items():
         if is_answered(s, mail) and (s.config.xapi is None or check_watchdog_expired(s, mail, now)):
@@ -43,7 +43,7 @@ def _nodes_to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
     if s.replica.ledger.panic is not None or _is_commit_unconfirmed(s):
         return []
     lost = {*proofs.nodes_needing_proof(s), *fencing.requested} & fencing.gone.keys()
-    new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
+    new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.is_present(s, node)]
     able = [node for node in new if ProofKind.DISK in proofs.accepted_kinds(s, node)]
     for node in able:
         if now >= schedule.spared_until(s, node):

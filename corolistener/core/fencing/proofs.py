@@ -24,13 +24,13 @@ REPORTS_MS = 1000
 def absent_nodes_with_vms(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that have VMs in the ledger. VMs that are shut down count too, because an operator may want to
     start them on another node."""
-    return tuple(sorted(node for node, names in s.replica.ledger.at.items() if names and not presence.here(s, node)))
+    return tuple(sorted(node for node, names in s.replica.ledger.at.items() if names and not presence.is_present(s, node)))
 
 
 def nodes_awaiting_recovery(s: FencingScope) -> tuple[NodeId, ...]:
     """Return the absent nodes that may have VMs that should run. The cluster must still start these VMs elsewhere."""
     ledger = s.replica.ledger
-    gone = [node for node in ledger.at if not presence.here(s, node)]
+    gone = [node for node in ledger.at if not presence.is_present(s, node)]
     return tuple(sorted(node for node in gone if any(ledger.placements[name].on for name in ledger.at[node])))
 
 
@@ -46,7 +46,7 @@ def record_absences(s: FencingScope, now: Instant) -> None:
         absent = (*absent_nodes_with_vms(s), *s.fencing.requested, *_nodes_outside_view(s), *nodes_needing_proof(s))
         for node in absent:
             s.fencing.gone.setdefault(node, now)
-        if s.lease.valid(now):
+        if s.lease.is_valid(now):
             start_grace.start_or_extend_grace(s, sorted(set(absent)), now)
 
 
@@ -55,13 +55,13 @@ def nodes_needing_proof(s: FencingScope) -> set[NodeId]:
     half = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
     hosts = s.guard.fenceable & s.guard.live.union(half) if s.config.xapi is not None else half
     nodes = (*s.holders.unattended, *hosts, *s.drill.struck)
-    return {*nodes_awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
+    return {*nodes_awaiting_recovery(s), *(node for node in nodes if not presence.is_present(s, node))}
 
 
 def _nodes_outside_view(s: FencingScope) -> list[NodeId]:
     """Return the nodes outside the view that are listed or may run the service, unless they may have a lease."""
     nodes = (*(entry.id for entry in s.in_force.nodes), *s.holders.possible)
-    return [node for node in nodes if not s.group.includes(node) and not old_daemons.may_have_lease(s, node)]
+    return [node for node in nodes if not s.group.is_member_or_pending(node) and not old_daemons.may_have_lease(s, node)]
 
 
 # -- proofs
@@ -112,7 +112,7 @@ def log_missing_proof(s: FencingScope, node: NodeId, now: Instant) -> None:
         return
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
-    s.tell(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
+    s.log_if_changed(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
 
 
 def on_nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
@@ -123,7 +123,7 @@ def on_nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
     """
     for node in fact.nodes:
         s.fencing.holds.pop(node, None)
-        if s.lease.valid(now):
+        if s.lease.is_valid(now):
             s.fencing.gone[node] = now
         else:
             s.fencing.gone.pop(node, None)
@@ -182,7 +182,7 @@ def _are_all_vms_suspended(s: FencingScope, node: NodeId, inventory: Inventory) 
 
 def on_operator_confirmation(s: FencingScope, message: Confirm, now: Instant) -> None:
     """Record an operator's confirmation that a node is off. Ignore the confirmation if the node is present."""
-    if not presence.here(s, message.node) and message.node not in s.group.ring_nodes:
+    if not presence.is_present(s, message.node) and message.node not in s.group.ring_nodes:
         s.fencing.record_evidence(Proven(message.node, message.boot, ProofKind.OPERATOR, message.by))
         s.fencing.gone.setdefault(message.node, now)
 

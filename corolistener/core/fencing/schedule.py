@@ -70,7 +70,7 @@ def collect_new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
         *_confirmed_mirror_hosts(s),
     }
     for node in sorted(wanted | useful):
-        if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
+        if node not in s.fencing.gone or presence.is_present(s, node) or ledger.proven(node) is not None:
             continue
         if (seen := valid_proof(s, node, now, half=False)) is not None:
             found.append(seen)
@@ -164,7 +164,7 @@ def _fencing_turn_at(s: FencingScope, node: NodeId) -> Instant:
     if s.quorum.exclusive or node not in s.fencing.gone:
         return AT_ONCE
     turn = 1 if node in s.holders.possible else 0
-    if presence.lacks_storage(s):
+    if presence.has_any_storage_failed(s):
         turn += 2
     return Instant(s.fencing.gone[node] + turn * s.config.timing.slave_delay_ms)
 

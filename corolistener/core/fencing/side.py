@@ -15,19 +15,21 @@ from corolistener.ids import Instant, NodeId
 def current_verdict(s: FencingScope, now: Instant) -> Verdict:
     """Return whether this node's side may act. A view that is still forming has no verdict of its own."""
     counted = vote_facts(s, now)
-    restarting = any(presence.here(s, node) for node in sync.absent_in_sync_nodes(s))
+    restarting = any(presence.is_present(s, node) for node in sync.absent_in_sync_nodes(s))
     if s.group.joined and counted.corosync and (restarting or not s.group.settled or s.me not in s.group.peers):
-        if not s.quorate or replication.is_quorate_but_cannot_commit(s) or not s.lease.valid(now):
+        if not s.quorate or replication.is_quorate_but_cannot_commit(s) or not s.lease.is_valid(now):
             return Waits(Wait.RING, Instant(now + s.config.timing.restart_ms))
         return verdict.ACTS
     half = start_grace.are_members_a_half(s)
     awaited = proofs.nodes_needing_proof(s) if half or s.replica.ledger.panic is None else set()  # a panic takes nothing over
     lost = sorted(node for node in awaited if s.replica.ledger.proven(node) is None)
-    return verdict.of(counted, member_facts(s), [absence_facts(s, node, s.elected.master, half, now) for node in lost], now)
+    return verdict.judge_side(
+        counted, member_facts(s), [absence_facts(s, node, s.elected.master, half, now) for node in lost], now
+    )
 
 
 def vote_facts(s: FencingScope, now: Instant) -> Votes:
-    found = votes.of(s, now)
+    found = votes.gather_facts(s, now)
     quorum = s.quorum
     ahead = (node for node in found.absent if quorum.without and node not in quorum.without[-1])
     return replace(
@@ -51,7 +53,7 @@ def _ballot_ends_at(s: FencingScope, now: Instant) -> Instant | None:
         elif s.uplink.dead:
             return None
         else:
-            bids_at = Instant(now + uplink.doubted_ms(s, now))
+            bids_at = Instant(now + uplink.remaining_doubt_ms(s, now))
     return Instant(bids_at + beats.overdue_after_ms(s))
 
 

@@ -28,7 +28,7 @@ def describe_verdict(s: FencingScope, found: Verdict) -> str:
 
 
 def _describe_wait(s: FencingScope, found: Waits) -> str:
-    names = presence.listed(s, found.nodes)
+    names = presence.format_node_names(s, found.nodes)
     match found.why:
         case Wait.RING:
             return "the members are forming a view"
@@ -43,16 +43,16 @@ def _describe_wait(s: FencingScope, found: Waits) -> str:
 def _describe_operator_need(s: FencingScope, found: NeedsOperator) -> str:
     if not found.nodes and found.why not in (Need.COROSYNC, Need.REMOVED, Need.STATE_DISK):
         return "no node is missing, but too few votes count; if that lasts, run `corolistener check`"
-    names = presence.listed(s, found.nodes)
-    word = presence.argument(s, *found.nodes[:1])
+    names = presence.format_node_names(s, found.nodes)
+    word = presence.command_argument(s, *found.nodes[:1])
     absent = [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
-    overrule = f"`corolistener recover --without {presence.argument(s, *sorted({*absent, *found.nodes}))}`"
+    overrule = f"`corolistener recover --without {presence.command_argument(s, *sorted({*absent, *found.nodes}))}`"
     unknown = (
         f"{names} may have gone on alone; bring the network back, or start {names}; "
         f"only if it is off and stays off, run {overrule}"
     )
     if held := [node for node in absent if holds.may_still_renew(s, node) or holds.is_held(s, node, s.pace.last_step)]:
-        unknown = f"the VMs of {presence.listed(s, held)} may run without a daemon; repair the daemon, do not reboot"
+        unknown = f"the VMs of {presence.format_node_names(s, held)} may run without a daemon; repair the daemon, do not reboot"
     unvoted = s.quorum.exclusive and not s.quorum.device
     voter = "the heartbeat disk" if s.local_file.cluster.arbiter else "the quorum device"
     return {

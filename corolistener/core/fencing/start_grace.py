@@ -34,9 +34,9 @@ def track_quorum_outage(s: FencingScope, now: Instant) -> Instant | None:
     A half may wait as long as a lease for the vote of the quorum device or of the disk.
     """
     fencing = s.fencing
-    if s.quorate or s.lease.valid(now):
+    if s.quorate or s.lease.is_valid(now):
         fencing.inquorate_since = None
-        fencing.outage = fencing.outage and not s.lease.valid(now)
+        fencing.outage = fencing.outage and not s.lease.is_valid(now)
         return None
     if fencing.inquorate_since is None:
         fencing.inquorate_since = now
@@ -92,7 +92,7 @@ def check_grace_over(s: FencingScope, node: NodeId, now: Instant) -> bool:
 def log_wait(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once in each grace period that the cluster waits for `node`."""
     if remaining_ms(s, node, now):
-        s.tell(f"awaited-{node}", NoteCode.AWAITED, node=node, wait_ms=s.config.timing.start_grace_ms)
+        s.log_if_changed(f"awaited-{node}", NoteCode.AWAITED, node=node, wait_ms=s.config.timing.start_grace_ms)
     else:
         s.out.told.pop(f"awaited-{node}", None)
 
@@ -101,7 +101,7 @@ def remaining_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     """Return the remaining grace period (ms) of an absent node; 0 if nothing is delayed."""
     if node in s.fencing.requested or s.replica.ledger.proven(node) is not None:
         return 0
-    doubted_ms = uplink.doubted_ms(s, now) if _may_doubt_own_network(s, node) else 0
+    doubted_ms = uplink.remaining_doubt_ms(s, now) if _may_doubt_own_network(s, node) else 0
     if node in s.fencing.met:
         return doubted_ms
     awaited = s.fencing.awaited.get(node)

@@ -47,7 +47,7 @@ def _end_round(s: FencingScope, node: NodeId, hearing: Hearing, now: Instant) ->
     assert hearing.asked_at is not None
     hearing.results = {member: each for member, each in hearing.results.items() if member not in hearing.awaited}
     if alive := _answering_vms(s, hearing):
-        s.tell(f"witness-{node}", NoteCode.WITNESS_HOLDS, node=node, alive=len(alive), vm=min(alive))
+        s.log_if_changed(f"witness-{node}", NoteCode.WITNESS_HOLDS, node=node, alive=len(alive), vm=min(alive))
         if now >= hearing.asked_at + AGAIN_MS:
             _start_round(s, node, hearing, now)
         return
@@ -101,7 +101,7 @@ def _answering_vms(s: FencingScope, hearing: Hearing) -> set[VmName]:
 
 def drop_ended_hearings(s: FencingScope) -> None:
     """Drop the hearings of nodes that are back, or proven to run nothing."""
-    for node in [node for node in s.hearings if presence.here(s, node) or s.replica.ledger.proven(node) is not None]:
+    for node in [node for node in s.hearings if presence.is_present(s, node) or s.replica.ledger.proven(node) is not None]:
         del s.hearings[node]
         s.out.told.pop(f"witness-{node}", None)
 
@@ -118,7 +118,7 @@ def why_agents_wait(s: FencingScope, node: NodeId) -> str:
     hearing = s.hearings.get(node)
     if hearing is None or hearing.over or s.pace.last_step >= hearing.until or not (alive := _answering_vms(s, hearing)):
         return ""
-    name, answer = presence.called(s, node), f"{len(alive)} of its VMs answer{'s' * (len(alive) == 1)}"
+    name, answer = presence.node_name(s, node), f"{len(alive)} of its VMs answer{'s' * (len(alive) == 1)}"
     if node in s.group.ring_nodes:
         return f"{name} has no working daemon but {answer}"
     return f"{name} is not in the ring but {answer}: network partition?"

@@ -45,7 +45,7 @@ def update_permit(s: MastershipScope, now: Instant) -> None:
     voters = _confirming_voters(s)
     until = shortened(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
     allowed = _is_hold_allowed(s, voters)
-    admitted = allowed and s.lease.valid(now) and admission.admitted(s, replication.committed_index(s))
+    admitted = allowed and s.lease.is_valid(now) and admission.is_admitted(s, replication.committed_index(s))
     granted = admitted or (allowed and _does_hold_continue(s, until, now))
     hold.until = until if granted else NEVER
     hold.lease_ends = s.lease.ends
@@ -75,7 +75,7 @@ def revoke_permit(s: MastershipScope) -> None:
 
 def _confirming_voters(s: MastershipScope) -> Voters:
     """Return which keepers confirm a hold. With bare two_node, another node may act without this one."""
-    outside = votes.removed(s) or votes.missed_recovery(s) or cluster_identity.foreign(s)
+    outside = votes.is_own_node_removed(s) or votes.has_missed_recovery(s) or cluster_identity.describe_mismatch(s)
     if outside or not (s.quorum.exclusive or _has_no_rival(s)):
         return Voters()
     return Voters(s.quorum.wholes, s.quorum.without)
@@ -113,7 +113,7 @@ def _does_hold_continue(s: MastershipScope, until: Instant, now: Instant) -> boo
     """
     if s.hold.permit is not None and not s.hold.permit.granted:
         return False
-    return now < until or (s.lease.valid(now) and not s.instances.unadmitted)
+    return now < until or (s.lease.is_valid(now) and not s.instances.unadmitted)
 
 
 def _permit_lease_end(s: MastershipScope, admitted: bool) -> Instant:
@@ -144,6 +144,6 @@ def _keeper_beat_ms(s: MastershipScope) -> int:
 
 def next_deadlines(s: MastershipScope, now: Instant) -> list[Instant]:
     """Return when to read the report again, if the VMs depend on it. The keeper may end the hold early."""
-    if not s.hold.covers(now) or (s.lease.valid(now) and not s.instances.unadmitted):
+    if not s.hold.covers(now) or (s.lease.is_valid(now) and not s.instances.unadmitted):
         return []
     return [s.hold.until, Instant(now + s.config.timing.send_ms)]

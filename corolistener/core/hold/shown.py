@@ -76,7 +76,7 @@ def _own_hold_state(s: MastershipScope, now: Instant) -> str:
     """Return a key of `text.hold_text.OWN`."""
     hold = s.hold
     if hold.covers(now):
-        return "ready" if s.lease.valid(now) else "holds"
+        return "ready" if s.lease.is_valid(now) else "holds"
     absent = any(entry.id not in s.group.peers for entry in s.in_force.nodes)
     if hold.report.barred and absent:
         return "mixed"

@@ -103,7 +103,7 @@ def members_to_take_out(s: LedgerScope, enough: Enough, told: Enough) -> tuple[N
 def take_out_of_sync(s: LedgerScope, nodes: Collection[NodeId]) -> Rows:
     """Return and log the change with which a term takes these members, or held nodes, out of sync."""
     for node in nodes:
-        if s.group.includes(node):
+        if s.group.is_member_or_pending(node):
             s.out.note(NoteCode.ABSTAINS, node=node)
         else:
             s.out.note(NoteCode.ALONE, without=node)

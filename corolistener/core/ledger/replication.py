@@ -195,7 +195,7 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     s.out.told.pop("ledger-waits", None)
     advance_committed_index(s)
     owner, owned = replica.ledger.cluster, replica.ledger.owned
-    s.group.ledger_opened(replica.version, owner, owned)
+    s.group.on_ledger_opened(replica.version, owner, owned)
     s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
 
 
@@ -251,7 +251,7 @@ def on_append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool
     if message.rows.extras:
         sync.refresh_out_of_sync_nodes(s)
     if message.rows.owned:
-        s.group.ledger_owned()
+        s.group.on_ledger_owned()
     _track_changed_vms(s, message.rows)
     return True
 
@@ -334,13 +334,13 @@ def _open_term_if_due(s: LedgerScope, now: Instant) -> None:
         return
     if (
         not s.quorate
-        or not (s.lease.valid(now) or recovered.has_survivor_missed_recovery(s))
+        or not (s.lease.is_valid(now) or recovered.has_survivor_missed_recovery(s))
         or is_quorate_but_cannot_commit(s)
     ):
         return
     if why := witnesses.why_ledger_must_stay_closed(s, can_commit, intersects_every_quorum):
         if s.me == min(group.present):
-            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
+            s.log_if_changed("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
         return
     versions = witnesses.member_versions(s)
     newest = max(versions.values())

@@ -98,7 +98,9 @@ def _rows_to_count_absent_nodes(s: LedgerScope) -> Rows:
         return EMPTY
     if not all(whole.kept(_staying_voters(s)) for whole in s.quorum.wholes):
         return EMPTY
-    return Rows(extras=tuple(sync.state_row(node, sync.RETURNING) for node in sorted(absent) if s.entry(node) is not None))
+    return Rows(
+        extras=tuple(sync.state_row(node, sync.RETURNING) for node in sorted(absent) if s.nodelist_entry(node) is not None)
+    )
 
 
 def propose_as_leaving_master(s: LedgerScope) -> None:

@@ -36,5 +36,5 @@ def unwritable_members(s: LedgerScope) -> dict[NodeId, str]:
 def describe_unwritable_members(s: LedgerScope) -> str:
     """Return a text that names these members for an operator; '' if there are none."""
     return "; ".join(
-        f"{presence.called(s, node)} cannot write to its disk ({why})" for node, why in unwritable_members(s).items()
+        f"{presence.node_name(s, node)} cannot write to its disk ({why})" for node, why in unwritable_members(s).items()
     )

@@ -141,11 +141,11 @@ def update_unproven_flag(s: LedgerScope, now: Instant) -> None:
     """Keep `Replica.unproven`. Another half waits a grace period and a margin longer than this node (core/fencing/alone)."""
     replica = s.replica
     if replica.lapsed_at is not None:
-        announced, known = admission.announced(s), replica.ledger.known.get(s.me)
+        announced, known = admission.own_announcement(s), replica.ledger.known.get(s.me)
         if now >= replica.lapsed_at + min(announced.watchdog_ms, known.watchdog_ms if known is not None else 0):
             replica.unproven = False
     replica.lapsed_at = s.lease.ended_at if s.lease.ends is None else None
-    replica.unproven = replica.unproven or (replica.committed >= 0 and s.lease.valid(now))
+    replica.unproven = replica.unproven or (replica.committed >= 0 and s.lease.is_valid(now))
 
 
 def has_resigned(s: LedgerScope, node: NodeId) -> bool:

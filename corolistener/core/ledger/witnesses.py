@@ -65,7 +65,7 @@ def on_view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
         if why and node == s.me and not s.replica.doubt and node not in aliens:
             s.replica.doubt = why
         if why:
-            s.tell(f"doubted-{node}", NoteCode.LEDGER_WENT_BACK, node=node, why=why)
+            s.log_if_changed(f"doubted-{node}", NoteCode.LEDGER_WENT_BACK, node=node, why=why)
 
 
 def member_versions(s: LedgerScope, trusted: bool = False) -> dict[NodeId, Version]:
@@ -92,7 +92,7 @@ def why_ledger_must_stay_closed(s: LedgerScope, enough: Enough, told: Enough) ->
     """
     found, aliens = member_versions(s), _members_of_other_clusters(s)
     if aliens and max(found.values()) == NOTHING:
-        why = f"the ledgers of {presence.listed(s, aliens)} are of several clusters"
+        why = f"the ledgers of {presence.format_node_names(s, aliens)} are of several clusters"
         return f"{why}: move the files of the wrong ones away, and restart"
     if s.replica.trusted:
         return ""
@@ -111,8 +111,8 @@ def _why_too_few_witnesses(
     half = not fresh and told(s, witnesses) and not sync.may_be_stale(s)
     if enough(s, witnesses) or (half and enough(s, s.group.present)):
         return ""
-    others = f"; {presence.listed(s, doubtful)} do not count" if doubtful else ""
-    return f"the nodes that remember the ledger ({presence.listed(s, witnesses) or 'none'}) are no majority{others}"
+    others = f"; {presence.format_node_names(s, doubtful)} do not count" if doubtful else ""
+    return f"the nodes that remember the ledger ({presence.format_node_names(s, witnesses) or 'none'}) are no majority{others}"
 
 
 def _is_ledger_unused(s: LedgerScope) -> bool:
@@ -127,7 +127,7 @@ def _is_ledger_unused(s: LedgerScope) -> bool:
 
 def _members_of_other_clusters(s: LedgerScope) -> dict[NodeId, str]:
     there = {node: s.group.peers[node] for node in s.group.present}
-    return stale_replicas.strangers(
+    return stale_replicas.find_foreign_ledgers(
         {node: peer.owner for node, peer in there.items()}, any(peer.owned for peer in there.values())
     )
 

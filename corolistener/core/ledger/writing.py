@@ -56,7 +56,7 @@ def on_write_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Ins
     if outcome.result is Result.DONE:
         replica.stored, replica.failures = version, 0
         replica.retest = False
-        s.lease.beat_now(now)  # the other members wait for the heartbeat that acknowledges this write
+        s.lease.make_heartbeat_due(now)  # the other members wait for the heartbeat that acknowledges this write
         return True
     replica.failures += 1
     replica.error = outcome.why or outcome.result.value

@@ -169,7 +169,7 @@ def on_able_message(s: MastershipScope, sender: NodeId, message: Able) -> None:
     peer, why = s.group.peers.get(sender), message.health.state_disk
     if peer is not None and why and not peer.health.state_disk:
         s.out.note(NoteCode.STATE_DISK_FAILED, node=sender, why=why)
-    if s.group.able(sender, message) and message.why:
+    if s.group.record_ability(sender, message) and message.why:
         s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
 
 

@@ -110,7 +110,7 @@ def _log_standby_health(s: MastershipScope, now: Instant) -> None:
             if s.out.told.pop(key, None) and each.state == databases.STREAMING:
                 s.out.note(NoteCode.REPLICATION_WORKS, node=node)
         elif now >= troubled.setdefault(node, now) + replicas.LATE_MS or each.state == replicas.LAGGING:
-            s.tell(key, NoteCode.REPLICATION_BROKEN, node=node, state=each.state, why=each.server.why)
+            s.log_if_changed(key, NoteCode.REPLICATION_BROKEN, node=node, state=each.state, why=each.server.why)
 
 
 # -- the record

@@ -102,7 +102,7 @@ def _call_relocate_hook(s: MastershipScope, owed: list[Placed]) -> None:
     delegation = s.delegation
     delegation.ticket = s.out.ticket(Owner.DELEGATION)
     owed.sort(key=lambda row: (-row.vm.priority, row.vm.start_order, row.vm.name))
-    entries = (s.entry(each.node) for each in inputs.takers(s))
+    entries = (s.nodelist_entry(each.node) for each in inputs.takers(s))
     s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
 
 
@@ -113,7 +113,7 @@ def _vms_to_relocate(s: MastershipScope) -> list[Placed]:
 
 
 def _is_proven_off(s: MastershipScope, node: NodeId) -> bool:
-    return s.replica.ledger.proven(node) is not None and not presence.here(s, node)
+    return s.replica.ledger.proven(node) is not None and not presence.is_present(s, node)
 
 
 def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

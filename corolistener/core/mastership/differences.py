@@ -41,6 +41,6 @@ def log_differences(s: MastershipScope) -> None:
         by_node.setdefault(each["node"], []).append(f"{each['setting']} is {each['there']} there and {each['here']} here")
     for node in s.group.present:
         if node in by_node:
-            s.tell(f"differs-{node}", NoteCode.SETTINGS_DIFFER, node=node, why="; ".join(by_node[node]))
+            s.log_if_changed(f"differs-{node}", NoteCode.SETTINGS_DIFFER, node=node, why="; ".join(by_node[node]))
         else:
             s.out.told.pop(f"differs-{node}", None)

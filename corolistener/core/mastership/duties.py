@@ -230,7 +230,7 @@ class Duties:
         stuck = [lock for lock in locks if not lock.toward and lock.failures]
         return all((duty.had is False and duty.ticket is None) or duty in stuck for duty in self.visible_duties())
 
-    def taken(self, addressed: bool) -> bool:
+    def is_first_attempt_over(self, addressed: bool) -> bool:
         """Return whether the master has finished its first attempt to acquire its duties, so that its other work may start.
 
         A failed duty that is being retried does not delay that work. Duties that depend on the failed duty do not delay it

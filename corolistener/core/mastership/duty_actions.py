@@ -103,7 +103,7 @@ def phase_of(duties: Duties, acting: bool, no_other_holder: bool, addressed: boo
         return Phase.IDLE if duties.nothing_held else Phase.RELEASING
     if addressed and not (duties.address.had or duties.address.tried):
         return Phase.HOLDING
-    if served and not duties.taken(addressed):
+    if served and not duties.is_first_attempt_over(addressed):
         if not no_other_holder:
             return Phase.WAITING
         if duties.relocated_lock.had is not True and duties.database.had is not True:

@@ -142,7 +142,7 @@ def _repair_if_down(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> 
     """Start the repair of a duty that is down. The service waits for the database, whose failure may be the cause."""
     condition = _checked_condition(s, duty, hook, now)
     if condition is Condition.UNWATCHED:
-        s.tell(f"unwatched-{duty.name.value}", NoteCode.DUTY_UNWATCHED, duty=duty.name.value, why=duty.watch.why)
+        s.log_if_changed(f"unwatched-{duty.name.value}", NoteCode.DUTY_UNWATCHED, duty=duty.name.value, why=duty.watch.why)
     elif condition is Condition.OK:
         s.out.told.pop(f"unwatched-{duty.name.value}", None)
     waits = s.duties.paused or (duty is s.duties.service and s.duties.database.watch.failure)

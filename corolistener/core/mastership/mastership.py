@@ -52,7 +52,7 @@ def election_candidates(s: MastershipScope) -> tuple[Candidate, ...]:
         file = s.in_force.file if edited else peer.file
         candidate = Candidate(
             node,
-            s.entry(node),
+            s.nodelist_entry(node),
             file,
             disallowed=peer.disallowed,
             unable=bool(peer.unable),
@@ -104,7 +104,7 @@ def run_election(s: MastershipScope) -> Facts:
         if master is not None:  # keep `first` while there is no master, because the same node may be elected again
             s.elected.first = master if s.elected.starting or master == s.elected.first else NodeId(0)
         s.role.verdicts.clear()  # members ignore readmissions that the former master still has in flight
-        s.group.step()
+        s.group.advance_epoch()
         yield MasterChanged()
         standing = election_candidates(s)
     if s.elected.master is not None:
@@ -118,26 +118,26 @@ def run_election(s: MastershipScope) -> Facts:
 
 def restarting_entries(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     """Return the nodelist entries of the nodes whose daemon is restarting."""
-    return tuple(s.entry(node) for node in s.group.pending)
+    return tuple(s.nodelist_entry(node) for node in s.group.pending)
 
 
 def _log_election(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
-    view = s.view()
+    view = s.current_view()
     differences.log_differences(s)
-    s.tell("view", NoteCode.VIEW, ring=view.ring, members=",".join(str(node) for node in view.members))
+    s.log_if_changed("view", NoteCode.VIEW, ring=view.ring, members=",".join(str(node) for node in view.members))
     if s.elected.master is not None:
-        s.tell("master", NoteCode.MASTER, node=s.elected.master)
+        s.log_if_changed("master", NoteCode.MASTER, node=s.elected.master)
     elif view.members:  # after the last member's farewell, no master is needed
-        s.tell("master", NoteCode.NO_MASTER, ring=view.ring)
+        s.log_if_changed("master", NoteCode.NO_MASTER, ring=view.ring)
     replicated = election.has_eligible_replica(standing, s.in_force.file, must_prefer_replicas(s), restarting_entries(s))
     for candidate in standing:
         whys = [why.value for why in election.reasons_against(candidate, s.in_force.file, replicated)]
         if whys:
-            s.tell(f"eligible-{candidate.id}", NoteCode.INELIGIBLE, node=candidate.id, why=" ".join(whys))
+            s.log_if_changed(f"eligible-{candidate.id}", NoteCode.INELIGIBLE, node=candidate.id, why=" ".join(whys))
         elif f"eligible-{candidate.id}" in s.out.told:
-            s.tell(f"eligible-{candidate.id}", NoteCode.ELIGIBLE, node=candidate.id)
+            s.log_if_changed(f"eligible-{candidate.id}", NoteCode.ELIGIBLE, node=candidate.id)
     if must_prefer_replicas(s) and any(each.id == s.elected.master and not each.replica for each in standing):
-        s.tell("replica", NoteCode.REPLICATION_OFF, node=s.elected.master)
+        s.log_if_changed("replica", NoteCode.REPLICATION_OFF, node=s.elected.master)
     else:
         s.out.told.pop("replica", None)
 
@@ -147,7 +147,7 @@ def may_reachable_node_serve(s: MastershipScope) -> bool:
 
     If two partitions can both have quorum, unreachable nodes count too, until this node has gone on without them."""
     others = (node for node in s.holders.possible if node != s.me and not address.is_cloud_ip_cut_off(s, node))
-    return any(s.group.includes(n) or possible_holders.may_be_quorate(s, n) for n in others)
+    return any(s.group.is_member_or_pending(n) or possible_holders.may_be_quorate(s, n) for n in others)
 
 
 def is_service_stopped_elsewhere(s: MastershipScope, now: Instant) -> bool:
@@ -164,7 +164,7 @@ def may_act_as_master(s: MastershipScope, now: Instant) -> bool:
         and s.elected.master == s.me
         and s.me in s.group.peers
         and s.quorum.quorate
-        and s.lease.valid(now)
+        and s.lease.is_valid(now)
         and keeper.allows_acting(s)
         and (s.holders.sole or not alone.is_half_possibly_stale(s))
         and (
@@ -189,7 +189,7 @@ def update_acting(s: MastershipScope, now: Instant) -> None:
         return
     if s.mode is Mode.LEAVING:
         s.why_not = Reason.LEAVING
-    elif s.lease.valid(now):
+    elif s.lease.is_valid(now):
         peer = s.group.peers.get(s.me)
         # If the cluster continued without this node, it already has a new master: an orderly handover is not possible.
         s.why_not = Reason.DISALLOWED if peer is not None and peer.disallowed else Reason.SUPERSEDED_MASTER
@@ -213,7 +213,7 @@ def _is_planned_handover(s: MastershipScope, now: Instant) -> bool:
     The next master does not wait if the cluster has already continued without this node.
     """
     peer = s.group.peers.get(s.me)
-    awaited = s.lease.valid(now) and not (peer is not None and peer.disallowed)
+    awaited = s.lease.is_valid(now) and not (peer is not None and peer.disallowed)
     return awaited and (s.mode is Mode.LEAVING or s.why_not is Reason.SUPERSEDED_MASTER)
 
 
@@ -267,10 +267,10 @@ def _log_service_wait(s: MastershipScope, waits: bool, now: Instant) -> None:
     elif silent:
         since = min(s.fencing.gone.get(node, now) for node in silent)
         minutes = max(0, now - since) // proofs.REMIND_MS
-        s.tell("waits", NoteCode.SERVICE_WAITS_FOR_PROOF, former=",".join(map(str, silent)), minutes=minutes)
+        s.log_if_changed("waits", NoteCode.SERVICE_WAITS_FOR_PROOF, former=",".join(map(str, silent)), minutes=minutes)
     else:
         left_ms = max(possible_holders.service_wait_ms(s, node) for node in others)
-        s.tell("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
+        s.log_if_changed("waits", NoteCode.SERVICE_WAITS, former=",".join(map(str, others)), ms=left_ms)
 
 
 def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None:
@@ -310,7 +310,7 @@ def send_announcements(s: MastershipScope, now: Instant) -> None:
         s.role.released = s.group.epoch
         s.out.do(Multicast(Released(s.group.epoch)))
     # Readmit returned nodes even while the service start waits for a proof. Otherwise their VMs would stay suspended.
-    ready = s.duties.taken(s.config.cloud is not None) or not is_service_stopped_elsewhere(s, now)
+    ready = s.duties.is_first_attempt_over(s.config.cloud is not None) or not is_service_stopped_elsewhere(s, now)
     if s.role.acting and ready and s.transaction.idle:
         _readmit_clean_nodes(s)
 

@@ -27,14 +27,14 @@ def nodes_that_may_serve(s: MastershipScope, now: Instant) -> list[NodeId]:
 def _suspected_holders(s: MastershipScope) -> set[NodeId]:
     holders = s.holders
     if holders.sole:  # no node outside the view can have started the service, because it would wait for this node
-        return {node for node in holders.possible if s.group.includes(node)} - {s.me}
+        return {node for node in holders.possible if s.group.is_member_or_pending(node)} - {s.me}
     outside = {entry.id for entry in s.in_force.nodes} - s.group.peers.keys() - holders.left
     return (holders.possible | outside) - {s.me}
 
 
 def service_stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     """Return the time from which a node certainly does not run the service; None if that needs a report or a proof."""
-    if s.group.includes(node):
+    if s.group.is_member_or_pending(node):
         return None
     known, proof, since = proofs.announcement_of(s, node), _committed_proof_kind(s, node), s.fencing.gone.get(node)
     if proof is not None and (proof in FINAL or not known.stop_ms):
@@ -64,7 +64,7 @@ def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
     """
     if old_daemons.may_have_lease(s, node):
         return True
-    return not s.quorum.exclusive and s.entry(node) is not None and not sync.is_committed_out_of_sync(s, node)
+    return not s.quorum.exclusive and s.nodelist_entry(node) is not None and not sync.is_committed_out_of_sync(s, node)
 
 
 def service_wait_ms(s: MastershipScope, node: NodeId) -> int:
@@ -76,7 +76,7 @@ def service_wait_ms(s: MastershipScope, node: NodeId) -> int:
 def _committed_proof_kind(s: MastershipScope, node: NodeId) -> ProofKind | None:
     """Return the kind of the committed proof that a lost node runs nothing, or None."""
     proof = s.replica.ledger.proven(node)
-    valid = proof is not None and not presence.here(s, node) and replication.committed_index(s) >= s.replica.version.index
+    valid = proof is not None and not presence.is_present(s, node) and replication.committed_index(s) >= s.replica.version.index
     return proof.kind if proof is not None and valid else None
 
 
@@ -87,14 +87,18 @@ def track_unattended(s: MastershipScope, now: Instant) -> None:
     member that knows of no database still follows the Hellos of the others (`Holders.named_unattended`).
     """
     holders, group = s.holders, s.group
-    if holders.leased_since is None and s.lease.valid(now):
+    if holders.leased_since is None and s.lease.is_valid(now):
         holders.leased_since = now
-    outside = {node for node in holders.possible if node != s.me and not group.includes(node)}
+    outside = {node for node in holders.possible if node != s.me and not group.is_member_or_pending(node)}
     if s.config.serving.promotes or (outside and database_hosts.has_cluster_a_database(s)):
         holders.unattended = outside
         return
     named = outside & holders.named_unattended
-    new = {node for node in named - holders.unattended - group.down if node in group.ring_nodes and not presence.here(s, node)}
+    new = {
+        node
+        for node in named - holders.unattended - group.down
+        if node in group.ring_nodes and not presence.is_present(s, node)
+    }
     holders.unattended = (holders.unattended & named) | new
     s.out.hello = s.out.hello or bool(new)  # a member that has restarted does not know that this node needs a proof
 
@@ -156,4 +160,6 @@ def on_primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Ins
     Without such a quorum, a missing node may have run the service in a view that no member knows about.
     """
     if not s.role.acting and not s.holders.sole and not s.quorum.trusts(s.holders.remembering & set(s.group.present)):
-        s.holders.possible |= {entry.id for entry in s.in_force.nodes if not s.group.includes(entry.id)} - s.holders.left
+        s.holders.possible |= {
+            entry.id for entry in s.in_force.nodes if not s.group.is_member_or_pending(entry.id)
+        } - s.holders.left

@@ -23,14 +23,14 @@ def raise_limit_if_committed(s: MastershipScope) -> None:
 
     Raising the limit earlier would be unsafe, because other nodes might start the service as soon as the old limit expires.
     """
-    longest = may_last_ms(admission.announced(s))
-    if s.quorate and s.role.serves_ms < longest and admission.admitted(s, replication.committed_index(s)):
+    longest = may_last_ms(admission.own_announcement(s))
+    if s.quorate and s.role.serves_ms < longest and admission.is_admitted(s, replication.committed_index(s)):
         s.role.serves_ms = longest
 
 
 def lower_limit(s: MastershipScope) -> None:
     """Lower the time limit for stopping the service at once, because other nodes will soon rely on the shorter limit."""
-    s.role.serves_ms = min(s.role.serves_ms, may_last_ms(admission.announced(s)))
+    s.role.serves_ms = min(s.role.serves_ms, may_last_ms(admission.own_announcement(s)))
 
 
 def on_ledger_recalled(s: MastershipScope) -> None:

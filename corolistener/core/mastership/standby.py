@@ -21,7 +21,7 @@ def other_replica_addresses(s: MastershipScope) -> tuple[str, ...]:
     """Return the addresses of the other members with a replica of the database."""
     if not s.config.serving.promotes:
         return ()
-    entries = (s.entry(node) for node in s.group.present if node != s.me)
+    entries = (s.nodelist_entry(node) for node in s.group.present if node != s.me)
     return tuple(s.address_of(entry.id) for entry in entries if entry is not None and entry.replicated)
 
 
@@ -29,16 +29,16 @@ def lacks_needed_replica(s: MastershipScope) -> bool:
     """Return whether the service needs a database of which this node has no replica. Any data here may be arbitrarily old."""
     if not s.config.serving.promotes:
         return database_hosts.has_cluster_a_database(s)
-    me = s.entry(s.me)
+    me = s.nodelist_entry(s.me)
     return me is not None and not me.replicated
 
 
 def follow_primary_if_due(s: MastershipScope, now: Instant) -> None:
     """Make the local database server a standby of the master's server. Wait if the local server may still be primary."""
-    me, master = s.entry(s.me), s.elected.master
+    me, master = s.nodelist_entry(s.me), s.elected.master
     if s.role.acting:
         s.out.told.pop("standby", None)  # a former primary must log that it follows again, even the same node as before
-    primary = s.entry(master) if master not in (None, s.me) else None
+    primary = s.nodelist_entry(master) if master not in (None, s.me) else None
     if not s.config.serving.promotes or me is None or not me.replicated or primary is None:
         return
     if s.mode is not Mode.RUNNING or not s.quorate or not s.duties.nothing_held or s.duties.database.ticket is not None:
@@ -57,7 +57,7 @@ def on_follow_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now
     if outcome.result is Result.SUPERSEDED:
         return True
     if outcome.result is Result.DONE:
-        s.tell("standby", NoteCode.DATABASE_FOLLOWS, node=s.standby.primary)
+        s.log_if_changed("standby", NoteCode.DATABASE_FOLLOWS, node=s.standby.primary)
     elif outcome.result is not Result.LATER or s.standby.failures > PATIENT_TIMES:
-        s.tell("standby", NoteCode.DATABASE_STRAYS, node=s.standby.primary, why=outcome.why)
+        s.log_if_changed("standby", NoteCode.DATABASE_STRAYS, node=s.standby.primary, why=outcome.why)
     return True

@@ -13,34 +13,34 @@ from corolistener.ids import Instant
 
 def may_run_vms(s: MembershipScope, now: Instant) -> bool:
     """Return True if VMs may continue to run on this node."""
-    return s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
+    return s.lease.is_valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
 
 
-def announced(s: MembershipScope) -> Known:
+def own_announcement(s: MembershipScope) -> Known:
     """Return this node's announcement: its boot id, its time limits, and its watchdog."""
-    known = s.hold.announcing(limits(s))
-    return arming.with_notice(waiver.announced(known, s.watchdog.waiver), s.arming.notice)
+    known = s.hold.announcing(armed_announcement(s))
+    return arming.with_notice(waiver.with_waiver(known, s.watchdog.waiver), s.arming.notice)
 
 
-def limits(s: MembershipScope) -> Known:
+def armed_announcement(s: MembershipScope) -> Known:
     """Return what this node announces while it is armed, and its watchdog may be a proof."""
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
     stop_ms = s.config.serving.announced_ms
     return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms, s.watchdog.offer)
 
 
-def booted(s: MembershipScope) -> bool:
+def has_booted_since_recorded(s: MembershipScope) -> bool:
     """Return True if this node has booted since its ledger last recorded it."""
     row = s.replica.ledger.known.get(s.me)
     return row is None or row.boot != s.config.boot
 
 
-def known(s: MembershipScope, upto: int) -> bool:
+def is_announcement_committed(s: MembershipScope, upto: int) -> bool:
     """Return True if the term is committed (`upto` >= 0) and the ledger has this node's current boot id and timeouts."""
-    return upto >= 0 and s.group.settled and s.me in s.group.peers and s.replica.ledger.known.get(s.me) == announced(s)
+    return upto >= 0 and s.group.settled and s.me in s.group.peers and s.replica.ledger.known.get(s.me) == own_announcement(s)
 
 
-def admitted(s: MembershipScope, upto: int) -> bool:
+def is_admitted(s: MembershipScope, upto: int) -> bool:
     """Return True if the committed ledger contains this node's announced boot id and timeouts, and the node
     is not quarantined."""
-    return known(s, upto) and not s.group.peers[s.me].disallowed and not s.standing.asks_quarantine
+    return is_announcement_committed(s, upto) and not s.group.peers[s.me].disallowed and not s.standing.asks_quarantine

@@ -10,7 +10,7 @@ from corolistener.ids import NodeId
 MEND = "systemctl restart corosync"
 
 
-def foreign(s: MembershipScope) -> str:
+def describe_mismatch(s: MembershipScope) -> str:
     """Return how the running corosync differs from corosync.conf, with a repair command; '' if no difference is known."""
     runs = s.recount.runs
     if runs is None:
@@ -20,12 +20,12 @@ def foreign(s: MembershipScope) -> str:
         return f"corosync runs cluster {runs.cluster}, the file says {cluster.name or 'none'}: {MEND}"
     if runs.node not in (NodeId(0), s.me):
         return f"corosync runs as node {runs.node}, the file says {s.me}: {MEND}"
-    if runs.addresses and entry is not None and not _may_have(s, runs, entry.address):
+    if runs.addresses and entry is not None and not _is_address_plausible(s, runs, entry.address):
         return f"corosync runs with address {runs.addresses[0]}, the file says {entry.address}: {MEND}"
     return ""
 
 
-def _may_have(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
+def _is_address_plausible(s: MembershipScope, runs: CorosyncConfigVersion, address: str) -> bool:
     """Return True if corosync uses this address, or runs the previous or next version of corosync.conf.
 
     In the second case, the address may just be changing. Other versions are not tolerated, because a sample file can have the

@@ -7,7 +7,7 @@ nodes compute the same stable ring from the links. A node outside this ring stop
 again when its links allow it to join the ring, or when the other nodes need its votes for quorum (lease.md#links).
 """
 
-from corolistener.core.membership.links import Connectivity, Links, broken_pairs, hear, lasting_ring
+from corolistener.core.membership.links import Connectivity, Links, find_broken_pairs, find_stable_ring, reach_each_other
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.lifecycle import Mode
@@ -30,17 +30,17 @@ to rejoin then ends the leases of all nodes, so attempts must be rare."""
 SHOWN_MOST = 3
 
 
-def wanted(s: MembershipScope) -> bool:
+def needs_link_survey(s: MembershipScope) -> bool:
     """Return whether this node needs to know which nodes can reach each other."""
     troubled = s.lease.ends is None or s.connectivity.since is not None
     return s.mode is Mode.RUNNING and troubled and len(s.in_force.nodes) > 2
 
 
-def surveyed(s: MembershipScope, event: LinksSurveyed, now: Instant) -> None:
+def on_links_surveyed(s: MembershipScope, event: LinksSurveyed, now: Instant) -> None:
     """Record a new survey of the links."""
     mine = s.connectivity
     mine.links = dict(event.links)
-    if not broken_pairs(mine.links):
+    if not find_broken_pairs(mine.links):
         mine.broken_at = None
     elif mine.broken_at is None:
         mine.broken_at = now
@@ -50,63 +50,65 @@ def _log_missing_links(s: MembershipScope, now: Instant) -> None:
     mine = s.connectivity
     if mine.broken_at is None or now < mine.broken_at + CONNECT_MS:
         return
-    for one, other, third in broken_pairs(mine.links)[:SHOWN_MOST]:
-        s.tell(f"link {one} {other}", NoteCode.LINK_MISSING, node=one, other=other, by=third)
+    for one, other, third in find_broken_pairs(mine.links)[:SHOWN_MOST]:
+        s.log_if_changed(f"link {one} {other}", NoteCode.LINK_MISSING, node=one, other=other, by=third)
 
 
-def reconcile(s: MembershipScope, now: Instant) -> None:
+def stop_or_restart_corosync(s: MembershipScope, now: Instant) -> None:
     """Stop the local corosync while this node prevents the others from forming a stable ring. Restart corosync later."""
     mine = s.connectivity
     if s.lease.ends is not None:
-        _leased(s)
+        _forget_survey_if_harmless(s)
         return
     _log_missing_links(s, now)
     if s.mode is not Mode.RUNNING or mine.stopping or mine.starting or now < mine.retry_at:
         return
-    obstructs = _obstructs(s)
+    obstructs = _prevents_stable_ring(s)
     if mine.out:
-        if not obstructs and (now >= _returns_at(mine) or not _quorum(s, _ring(s, _without(s.me, mine.links)))):
+        if not obstructs and (
+            now >= _earliest_restart_at(mine) or not _is_majority(s, _stable_ring(s, _links_without(s.me, mine.links)))
+        ):
             s.out.note(NoteCode.COROSYNC_STARTED)
             mine.starting = s.out.ticket(Owner.CONNECTIVITY)
             s.out.do(StartCorosync(mine.starting))
         return
     mine.since = (mine.since or now) if obstructs else None
     if mine.since is not None and now >= mine.since + PATIENCE_MS:
-        s.out.note(NoteCode.COROSYNC_STOPPED, members=",".join(map(str, _ring(s, mine.links))))
+        s.out.note(NoteCode.COROSYNC_STOPPED, members=",".join(map(str, _stable_ring(s, mine.links))))
         mine.stopping = s.out.ticket(Owner.CONNECTIVITY)
         s.out.do(StopCorosync(mine.stopping))
 
 
-def _leased(s: MembershipScope) -> None:
+def _forget_survey_if_harmless(s: MembershipScope) -> None:
     """Forget the survey, unless it still shows that this node prevents a stable ring.
 
     An unstable ring may grant a lease every few seconds. If each lease restarted the wait, the node would never leave.
     """
-    if s.connectivity.since is None or not _obstructs(s):
+    if s.connectivity.since is None or not _prevents_stable_ring(s):
         s.connectivity.links, s.connectivity.since = {}, None
         s.connectivity.broken_at = None
 
 
-def _obstructs(s: MembershipScope) -> bool:
+def _prevents_stable_ring(s: MembershipScope) -> bool:
     """Return whether this node disturbs a stable, quorate ring: this node reaches some nodes of the ring, but cannot join."""
-    links, ring = s.connectivity.links, _ring(s, s.connectivity.links)
-    return s.me not in ring and _quorum(s, ring) and any(hear(links, s.me, node) for node in ring)
+    links, ring = s.connectivity.links, _stable_ring(s, s.connectivity.links)
+    return s.me not in ring and _is_majority(s, ring) and any(reach_each_other(links, s.me, node) for node in ring)
 
 
-def _ring(s: MembershipScope, links: Links) -> tuple[NodeId, ...]:
-    return lasting_ring(links, [entry.id for entry in rank(s.in_force.nodes)])
+def _stable_ring(s: MembershipScope, links: Links) -> tuple[NodeId, ...]:
+    return find_stable_ring(links, [entry.id for entry in rank(s.in_force.nodes)])
 
 
-def _without(me: NodeId, links: Links) -> Links:
+def _links_without(me: NodeId, links: Links) -> Links:
     return {node: [each for each in heard if each != me] for node, heard in links.items() if node != me}
 
 
-def _quorum(s: MembershipScope, ring: tuple[NodeId, ...]) -> bool:
+def _is_majority(s: MembershipScope, ring: tuple[NodeId, ...]) -> bool:
     """Return whether these nodes have a majority of all votes."""
     return bool(s.quorum.wholes) and all(whole.kept(ring) for whole in s.quorum.wholes)
 
 
-def finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the outcome of stopping or starting corosync. Return False if the ticket belongs to another action."""
     mine = s.connectivity
     if ticket not in (mine.stopping, mine.starting):
@@ -124,21 +126,21 @@ def finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
     return True
 
 
-def _returns_at(mine: Connectivity) -> Instant:
+def _earliest_restart_at(mine: Connectivity) -> Instant:
     """Return the earliest time to restart the local corosync. The time applies only while the other nodes have quorum."""
     return Instant((mine.stopped_at or 0) + Backoff(RETURN_MS, RETURN_MOST_MS).pause_ms(mine.stops))
 
 
-def deadline(s: MembershipScope) -> list[Instant]:
+def next_deadlines(s: MembershipScope) -> list[Instant]:
     """Return the next times at which this node may need to log a missing link, or to stop or start its corosync."""
     mine = s.connectivity
     at = [Instant(mine.since + PATIENCE_MS)] if mine.since is not None else []
     if mine.broken_at is not None:
         at.append(Instant(mine.broken_at + CONNECT_MS))
-    return [*at, mine.retry_at, *([_returns_at(mine)] if mine.out else [])]
+    return [*at, mine.retry_at, *([_earliest_restart_at(mine)] if mine.out else [])]
 
 
-def ring_links_changed(s: MembershipScope, event: RingLinksChanged) -> None:
+def on_ring_links_changed(s: MembershipScope, event: RingLinksChanged) -> None:
     """Record and log which redundant ring links are down."""
     old, new = set(s.connectivity.ring_links.down), set(event.down)
     for node, link in sorted(new - old):

@@ -68,7 +68,7 @@ NOWHERE = Epoch()
 """The epoch of a process that was never part of a primary view."""
 
 
-def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behind: bool = False) -> Peer:
+def peer_from_hello(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behind: bool = False) -> Peer:
     """Return the `Peer` that a Hello describes. `behind` is True if the cluster has continued without the node."""
     announced = hello.boot, hello.lease_ms, hello.grace_ms, hello.watchdog_ms, hello.weak, hello.stop_ms
     known = Known(node, *announced, hello.later) if hello.lease_ms else None
@@ -123,26 +123,28 @@ class Formed:
     """The number of the last `recover --without` that a member's trusted ledger has."""
 
 
-def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None = None) -> Formed:
+def form_view(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None = None) -> Formed:
     """Compute the view from the Hellos of a round and the configuration that was committed meanwhile. A pure function.
 
     The newest epoch wins, and a node with an older epoch counts as left behind. There are two exceptions: only the node's
-    daemon restarted (the other members list it as `pending`), or the node never left the view (`_staying`). A node that was
-    left behind and held master duties or VMs is quarantined (`disallowed`) until the master readmits it. If all nodes would be
-    quarantined, the nodes with the newest epoch are exempt, unless another node's daemon is restarting.
+    daemon restarted (the other members list it as `pending`), or the node never left the view (`_nodes_that_never_left`). A
+    node that was left behind and held master duties or VMs is quarantined (`disallowed`) until the master readmits it. If all
+    nodes would be quarantined, the nodes with the newest epoch are exempt, unless another node's daemon is restarting.
     Missing a recovery quarantines a node, whatever its epoch.
     """
-    doubtful = stale_replicas.doubted(hellos)
+    doubtful = stale_replicas.find_untrusted_ledgers(hellos)
     recovery = _last_recovery(hellos, doubtful)
-    overruled = _overruled(hellos, recovery)
-    current, pending, behind = _by_epoch({node: hello for node, hello in hellos.items() if node not in overruled})
+    overruled = _nodes_missing_recovery(hellos, recovery)
+    current, pending, behind = _group_by_epoch({node: hello for node, hello in hellos.items() if node not in overruled})
     behind |= overruled
     first = hellos[min(current, key=lambda node: (-hellos[node].agreed.version, node))]
     force = committed if committed is not None and committed.config.version > first.agreed.version else None
-    shut_out = _quarantined(hellos, current, behind, overruled)
+    shut_out = _nodes_to_quarantine(hellos, current, behind, overruled)
     holders, unattended = _possible_holders(hellos, current)
     return Formed(
-        peers={n: peer_of(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())},
+        peers={
+            n: peer_from_hello(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())
+        },
         agreed=force.config if force is not None else first.agreed,
         nodes=force.nodes if force is not None else first.nodes,
         database=any(hellos[node].database for node in current),
@@ -164,23 +166,23 @@ def _last_recovery(hellos: dict[NodeId, Hello], doubtful: dict[NodeId, str]) -> 
     return max((hello.ledger.recovery for node, hello in hellos.items() if node not in doubtful), default=0)
 
 
-def _overruled(hellos: dict[NodeId, Hello], last: int) -> frozenset[NodeId]:
+def _nodes_missing_recovery(hellos: dict[NodeId, Hello], last: int) -> frozenset[NodeId]:
     """Return the nodes whose ledger is from before the last `recover --without` that a member knows (safety rule 30)."""
     return frozenset(node for node, hello in hellos.items() if hello.ledger != Version() and hello.ledger.recovery < last)
 
 
-def _by_epoch(hellos: dict[NodeId, Hello]) -> tuple[list[NodeId], frozenset[NodeId], frozenset[NodeId]]:
+def _group_by_epoch(hellos: dict[NodeId, Hello]) -> tuple[list[NodeId], frozenset[NodeId], frozenset[NodeId]]:
     """Return three groups of nodes: those with the newest epoch (sorted), those that are restarting, and those left behind."""
     key = {node: (hello.epoch, not hello.lease_expired) for node, hello in hellos.items()}
     newest = max(key.values())
     current = sorted(node for node in hellos if key[node] == newest)
     pending = frozenset(n for node in current for n in hellos[node].pending)
-    kept = pending | _staying(hellos, current)
+    kept = pending | _nodes_that_never_left(hellos, current)
     behind = frozenset(node for node in hellos if key[node] != newest and node not in kept)
     return current, pending, behind
 
 
-def _quarantined(
+def _nodes_to_quarantine(
     hellos: dict[NodeId, Hello], current: list[NodeId], behind: frozenset[NodeId], overruled: frozenset[NodeId]
 ) -> set[NodeId]:
     """Return the nodes that must wait until the master readmits them."""
@@ -212,7 +214,7 @@ def _next_epoch(hellos: dict[NodeId, Hello], ring: RingId) -> Epoch:
     return Epoch(ring.seq, step + 1)
 
 
-def _staying(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[NodeId]:
+def _nodes_that_never_left(hellos: dict[NodeId, Hello], current: list[NodeId]) -> frozenset[NodeId]:
     """Return the nodes that never left the view: they kept their lease, and every node in `current` lists them in its Hello.
 
     The newest view cannot have continued without such a node, even if the node's Hello has an older `epoch`. An older epoch has

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
+from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form_view
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import OLDEST_MEMBER, REFUSES_SINCE
 from corolistener.core.model.memo import Memo
@@ -144,7 +144,7 @@ class Group:
         """
         return min((peer.protocol for peer in self.peers.values()), default=None)
 
-    def has_older(self, level: int) -> bool:
+    def has_member_below_level(self, level: int) -> bool:
         """Return whether a member supports less than this protocol level."""
         return any(peer.protocol < level for peer in self.peers.values())
 
@@ -166,36 +166,36 @@ class Group:
             self._files = {node: self.peers[node].file for node in self.present}
         return self._files
 
-    def includes(self, node: NodeId) -> bool:
+    def is_member_or_pending(self, node: NodeId) -> bool:
         """Return whether a node is in the view, or its daemon is restarting."""
         return node in self.peers or node in self.pending
 
-    def heard(self, sender: NodeId, now: Instant) -> None:
+    def record_message_from(self, sender: NodeId, now: Instant) -> None:
         """Record that a message from this member was delivered."""
         if sender in self.seen:
             self.seen[sender] = now
 
-    def restart_clocks(self, now: Instant) -> None:
+    def restart_member_timeouts(self, now: Instant) -> None:
         """Restart the timeouts of all members, because this process could not receive their messages."""
         self.seen = dict.fromkeys(self.seen, now)
         self.round_since = now
 
-    def ledger_opened(self, version: Version, owner: str, owned: bool) -> None:
+    def on_ledger_opened(self, version: Version, owner: str, owned: bool) -> None:
         """Record that all members now have the given ledger version and owner."""
         self.peers = {
             node: replace(peer, ledger=version, owner=owner, owned=owned, doubt="") for node, peer in self.peers.items()
         }
 
-    def ledger_owned(self) -> None:
+    def on_ledger_owned(self) -> None:
         """Record that the ledger has had its first change. This change makes the cluster id in the ledger final."""
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
-    def open_round(self, now: Instant) -> None:
+    def open_state_exchange(self, now: Instant) -> None:
         self.open, self.round_since = True, now
         self.spoke.clear()
         self.said.clear()
 
-    def _fresh(self) -> None:
+    def _reset_for_new_membership(self) -> None:
         """Reset the state that belongs to the previous ring and group.
 
         All members do this reset at the same position in the message order. The reset is not tied to the start of a Hello
@@ -207,27 +207,27 @@ class Group:
         self.old_rounds = 0
         self.committed = None
 
-    def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
+    def apply_ring_change(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
         """Enter a new ring; return the nodes that left the view. Restart timeouts, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
         self.ring, self.ring_nodes, self.ring_wall_s, self.ring_since = event.ring, event.nodes, event.wall_s, now
-        self._fresh()
+        self._reset_for_new_membership()
         self.down.clear()
-        lost = self._lose(node for node in {*self.peers, *self.pending} if node not in event.nodes)
+        lost = self._remove_lost_nodes(node for node in {*self.peers, *self.pending} if node not in event.nodes)
         self.epoch = Epoch(event.ring.seq, 0)
         self.seen = dict.fromkeys(self.peers, now)
         if grew or self.open or self.me not in self.peers:
-            self.open_round(now)
+            self.open_state_exchange(now)
         return lost
 
-    def group_changed(self, event: GroupChanged, now: Instant) -> tuple[NodeId, ...]:
+    def apply_group_change(self, event: GroupChanged, now: Instant) -> tuple[NodeId, ...]:
         """Apply a CPG group change, and return the nodes that left the view.
 
         If a node's daemon left but the node is still in the ring, the node becomes `pending`: the daemon may be restarting.
         """
         self.members = event.members
         self.hung = (self.hung & set(event.members)) - set(event.joined)
-        self._fresh()
+        self._reset_for_new_membership()
         down = {node for node, why in event.left if why is Departure.NODEDOWN}
         self.down |= down & set(self.ring_nodes)
         for node, _ in event.left:
@@ -236,12 +236,12 @@ class Group:
                 del self.peers[node]
             if self.refused.pop(node, None) is not None and node not in down:
                 self.pending[node] = now  # an upgrade restarts the daemon
-        lost = self._lose(node for node in down if node in self.peers or node in self.pending)
+        lost = self._remove_lost_nodes(node for node in down if node in self.peers or node in self.pending)
         if event.joined or self.open:
-            self.open_round(now)
+            self.open_state_exchange(now)
         return lost
 
-    def _lose(self, nodes: Iterable[NodeId]) -> tuple[NodeId, ...]:
+    def _remove_lost_nodes(self, nodes: Iterable[NodeId]) -> tuple[NodeId, ...]:
         lost = tuple(sorted(nodes))
         for node in lost:
             self.peers.pop(node, None)
@@ -257,33 +257,33 @@ class Group:
         if self.peers and all(peer.disallowed for peer in self.peers.values()):
             self.peers = {node: replace(peer, disallowed=False) for node, peer in self.peers.items()}
 
-    def step(self) -> None:
+    def advance_epoch(self) -> None:
         """Advance the epoch, because the view or its master has changed within the ring."""
         self.epoch = replace(self.epoch, step=self.epoch.step + 1)
 
-    def lose(self, node: NodeId) -> bool:
+    def remove_node(self, node: NodeId) -> bool:
         """Remove a node that left or was declared absent. Return False if it was neither in the view nor in `pending`."""
         if node in self.ring_nodes:
             self.said.pop(node, None)
             self.unawaited.add(node)
         if node not in self.peers and node not in self.pending:
             return False
-        self._lose((node,))
-        self.step()
+        self._remove_lost_nodes((node,))
+        self.advance_epoch()
         return True
 
-    def reboots(self, node: NodeId, now: Instant) -> None:
+    def record_reboot(self, node: NodeId, now: Instant) -> None:
         """Record that a member leaves for a reboot."""
         if node in self.peers and self.peers[node].capacity is not None:
             self.rebooting[node] = now
 
-    def declared_absent(self, node: NodeId) -> bool:
+    def remove_absent_node(self, node: NodeId) -> bool:
         """Remove a silent node. Return False if it was neither in the view nor in `pending`."""
         if node in self.members and node != self.me:
             self.hung.add(node)
-        return self.lose(node)
+        return self.remove_node(node)
 
-    def hello(self, sender: NodeId, hello: Hello, now: Instant) -> None:
+    def record_hello(self, sender: NodeId, hello: Hello, now: Instant) -> None:
         """Record a Hello that was sent for this ring and this group. Start a round (an exchange of Hellos) if none is open.
 
         A member sends one Hello per round, and only after its previous Hello was delivered. So a Hello is never counted in a
@@ -295,7 +295,7 @@ class Group:
         if (hello.ring, hello.members) != (self.ring, self.here) or sender not in self.here:
             return
         if not self.open:
-            self.open_round(now)
+            self.open_state_exchange(now)
         if sender == self.me:
             self.own_hello_at = now
         self.said[sender] = hello
@@ -314,24 +314,24 @@ class Group:
         then begin a round here, and so on without end. Each restart takes one Hello off their lead.
         """
         self.old_rounds = 0
-        self.open_round(now)
+        self.open_state_exchange(now)
         self.said[sender] = hello
 
-    def stored(self, sender: NodeId, message: Stored) -> None:
+    def record_stored_config(self, sender: NodeId, message: Stored) -> None:
         """Record which corosync.conf a node has stored, and which version its corosync has loaded."""
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], file=message.config, running=message.running)
         if sender in self.peers:
             self.peers[sender] = replace(self.peers[sender], file=message.config, running=message.running)
 
-    def duties_released(self, sender: NodeId) -> None:
+    def on_duties_released(self, sender: NodeId) -> None:
         """Record that the sender's daemon has stopped permanently, so that state exchanges no longer wait for its Hello."""
         if sender in self.ring_nodes:
             self.said.pop(sender, None)
             self.unawaited.add(sender)
             self.freed.add(sender)
 
-    def able(self, sender: NodeId, message: Able) -> bool:
+    def record_ability(self, sender: NodeId, message: Able) -> bool:
         """Record a member's `Able` message. Return True if the reason why the member is unable has changed."""
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], unable=message.why, health=message.health)
@@ -348,7 +348,7 @@ class Group:
         found = self.said.get(node) or self.peers.get(node)
         return found.inventory if found is not None else None
 
-    def inventoried(self, sender: NodeId, inventory: Inventory) -> None:
+    def record_inventory(self, sender: NodeId, inventory: Inventory) -> None:
         """Record a node's new inventory of VM instances."""
         self.news += 1
         if sender in self.said:
@@ -356,12 +356,12 @@ class Group:
         if sender in self.peers:
             self.peers[sender] = replace(self.peers[sender], inventory=inventory)
 
-    def came_into_force(self, committed: Committed) -> None:
+    def record_committed_config(self, committed: Committed) -> None:
         """Record a committed corosync.conf. View formation needs this record, because earlier Hellos name the previous file."""
         if self.committed is None or committed.config.version > self.committed.config.version:
             self.committed = committed
 
-    def withdrawn(self, config: ConfigId) -> None:
+    def forget_withdrawn_config(self, config: ConfigId) -> None:
         """Forget a committed configuration that was withdrawn."""
         if self.committed is not None and self.committed.config == config:
             self.committed = None
@@ -392,13 +392,13 @@ class Group:
             return self.said
         return {node: hello for node, hello in self.said.items() if hello.protocol >= REFUSES_SINCE}
 
-    def close_round(self, now: Instant) -> Formed:
+    def close_state_exchange(self, now: Instant) -> Formed:
         """Form the view from the collected Hellos, and finish the state exchange."""
         accepted = self.accepted_hellos
         self.old_rounds = self.old_rounds + 1 if self._first_hello_is_refused else 0
         self.refused = {node: hello.protocol for node, hello in self.said.items() if node not in accepted}
-        self._lose(node for node in self.refused if self.includes(node))
-        formed = form(accepted, self.ring, self.committed)
+        self._remove_lost_nodes(node for node in self.refused if self.is_member_or_pending(node))
+        formed = form_view(accepted, self.ring, self.committed)
         formed = replace(formed, pending=formed.pending.difference(self.refused))
         if self.freed:
             kept = [each - self.freed for each in (formed.holders, formed.unattended, formed.pending)]
@@ -416,25 +416,25 @@ class Group:
         self.news += 1
         return formed
 
-    def silent(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
+    def overdue_nodes(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
         """Return the nodes that must be declared absent, because their Hello, heartbeat or daemon restart is overdue."""
         found: set[NodeId] = set()
-        if self.open and now >= self._round_ends(hello_ms):
+        if self.open and now >= self._hello_overdue_at(hello_ms):
             found |= {node for node in self.awaited if now >= self.spoke.get(node, self.round_since) + hello_ms}
         if lease_ms is not None and now >= min(self.seen.values(), default=now) + lease_ms:
             found |= {node for node in self.present if now >= self.seen.get(node, now) + lease_ms}
         found |= {node for node, since in self.pending.items() if now >= since + restart_ms and node not in self.members}
         return tuple(sorted(found - {self.me}))
 
-    def hellos_due(self, hello_ms: int) -> list[Instant]:
+    def hello_deadlines(self, hello_ms: int) -> list[Instant]:
         """Return the times at which a node may be declared absent because its Hello is missing."""
-        return [self._round_ends(hello_ms), *(Instant(since + hello_ms) for since in self.spoke.values())]
+        return [self._hello_overdue_at(hello_ms), *(Instant(since + hello_ms) for since in self.spoke.values())]
 
-    def _round_ends(self, hello_ms: int) -> Instant:
+    def _hello_overdue_at(self, hello_ms: int) -> Instant:
         """Return when a missing Hello is overdue. corosync may have held all of them back (lease.md#synchronisation)."""
         return Instant(max(self.round_since + hello_ms, self.own_hello_at + hello_ms // 4))
 
-    def silences(self, lease_ms: int, last: Instant) -> list[Instant]:
+    def silence_deadlines(self, lease_ms: int, last: Instant) -> list[Instant]:
         """Return deadlines at which a silent peer can be declared absent. The result can omit some deadlines, but always
         includes the first deadline after `last`."""
         oldest = min(self.seen.values(), default=None)
@@ -442,13 +442,13 @@ class Group:
             return [Instant(oldest + lease_ms)]
         return [Instant(seen + lease_ms) for node, seen in self.seen.items() if node != self.me]
 
-    def disconnected(self) -> None:
+    def on_corosync_lost(self) -> None:
         """Clear the ring, the group, the round and the view, because corosync is gone."""
         self.ring, self.ring_nodes, self.members = NO_RING, (), ()
         self.hung.clear()
         self.refused.clear()
         self.open, self.sent = False, None
-        self._fresh()
+        self._reset_for_new_membership()
         self.down.clear()
         self.said.clear()
         self.peers.clear()

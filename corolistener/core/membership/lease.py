@@ -31,7 +31,7 @@ class Recount:
     runs: CorosyncConfigVersion | None = None
     """The configuration that the local corosync reports; None before its first report."""
 
-    def started(self, event: CorosyncConfigVersion) -> None:
+    def record_running_config(self, event: CorosyncConfigVersion) -> None:
         """Record the configuration that the local corosync runs with."""
         self.runs = event
 
@@ -78,10 +78,10 @@ class Lease:
         """Return when to log the heartbeat in flight as late; None if no unlogged heartbeat is in flight."""
         return Instant(self.in_flight + stalled_ms) if self.in_flight is not None and not self.stalled else None
 
-    def valid(self, now: Instant) -> bool:
+    def is_valid(self, now: Instant) -> bool:
         return self.ends is not None and now < self.ends
 
-    def send(self, now: Instant, heartbeat_ms: int) -> int | None:
+    def take_due_heartbeat(self, now: Instant, heartbeat_ms: int) -> int | None:
         """Return the number of the heartbeat to send now, or None. At most one heartbeat is in flight."""
         if self.in_flight is not None or now < self.next_at:
             return None
@@ -90,32 +90,32 @@ class Lease:
         self.next_at = Instant(now + heartbeat_ms)
         return self.count
 
-    def beat_now(self, now: Instant) -> None:
+    def make_heartbeat_due(self, now: Instant) -> None:
         """Make the next heartbeat due at once."""
         self.next_at = min(self.next_at, now)
 
-    def surrender(self) -> None:
+    def give_up(self) -> None:
         """Give up the lease, because an invariant is broken."""
         self.ends = None
 
-    def void(self, now: Instant) -> None:
+    def void_sent_heartbeats(self, now: Instant) -> None:
         """Let only later heartbeats give a lease, because this node promises now to run nothing (safety rule 27)."""
         self.voided_at = now
 
-    def came_back(self, count: int) -> None:
+    def on_own_heartbeat(self, count: int) -> None:
         """Record that this node has received its own heartbeat, and that the ring has not changed since the sending."""
         if count == self.count and self.in_flight is not None:
             self.returned = [*self.returned[-3:], Sent(self.in_flight)]
             self.in_flight = None
             self.stirred = True
 
-    def heard(self, sender: NodeId) -> None:
+    def on_peer_heartbeat(self, sender: NodeId) -> None:
         """Record that another node's heartbeat was delivered in this ring."""
         for sent in self.returned:
             sent.heard.add(sender)
             self.stirred = True
 
-    def confirm(self, now: Instant, me: NodeId, quorum: Quorum, lease_ms: int) -> None:
+    def renew_if_confirmed(self, now: Instant, me: NodeId, quorum: Quorum, lease_ms: int) -> None:
         """Renew the lease from the send time of the newest confirmed heartbeat. Call this only if the ring is quorate."""
         self.stirred = False
         for index in range(len(self.returned) - 1, -1, -1):
@@ -126,7 +126,7 @@ class Lease:
                 del self.returned[: index + 1]
                 return
 
-    def new_ring(self, now: Instant) -> None:
+    def on_new_ring(self, now: Instant) -> None:
         """Discard the heartbeats of the previous ring, because they cannot confirm a lease in the new ring."""
         self.returned.clear()
         self.in_flight = None

@@ -52,13 +52,13 @@ class Uplink:
     networks: tuple[Network, ...] = ()
 
 
-def hear(links: Links, one: NodeId, other: NodeId) -> bool:
+def reach_each_other(links: Links, one: NodeId, other: NodeId) -> bool:
     """Return whether two nodes reach each other. A report from either node is enough, because knet connects a link only if both
     directions work."""
     return other in links.get(one, ()) or one in links.get(other, ())
 
 
-def lasting_ring(links: Links, ranked: Sequence[NodeId]) -> tuple[NodeId, ...]:
+def find_stable_ring(links: Links, ranked: Sequence[NodeId]) -> tuple[NodeId, ...]:
     """Return a stable ring: nodes that all reach each other, sorted. Every node computes the same ring from the same links.
 
     The algorithm is greedy: it prefers nodes with many links, then nodes with a high rank. It can miss the largest ring.
@@ -66,24 +66,24 @@ def lasting_ring(links: Links, ranked: Sequence[NodeId]) -> tuple[NodeId, ...]:
     nodes = {*links, *(node for heard in links.values() for node in heard)}
     places = {node: place for place, node in enumerate(ranked)}
     ring: list[NodeId] = []
-    for node in sorted(nodes, key=lambda node: (-_heard(links, node, nodes), places.get(node, len(places)), node)):
-        if all(hear(links, node, other) for other in ring):
+    for node in sorted(nodes, key=lambda node: (-_count_reachable(links, node, nodes), places.get(node, len(places)), node)):
+        if all(reach_each_other(links, node, other) for other in ring):
             ring.append(node)
     return tuple(sorted(ring))
 
 
-def _heard(links: Links, node: NodeId, nodes: Collection[NodeId]) -> int:
-    return sum(hear(links, node, other) for other in nodes if other != node)
+def _count_reachable(links: Links, node: NodeId, nodes: Collection[NodeId]) -> int:
+    return sum(reach_each_other(links, node, other) for other in nodes if other != node)
 
 
-def broken_pairs(links: Links) -> list[tuple[NodeId, NodeId, NodeId]]:
+def find_broken_pairs(links: Links) -> list[tuple[NodeId, NodeId, NodeId]]:
     """Return (a, b, c) for each pair of nodes a and b that cannot reach each other, but both reach a third node c. If there are
     several such third nodes, c has the lowest id."""
     nodes = sorted({*links, *(node for heard in links.values() for node in heard)})
     found = []
     for one, other in combinations(nodes, 2):
-        between = (each for each in nodes if hear(links, one, each) and hear(links, other, each))
+        between = (each for each in nodes if reach_each_other(links, one, each) and reach_each_other(links, other, each))
         reported = one in links or other in links  # the state of a link is unknown if neither node sent a report
-        if reported and not hear(links, one, other) and (third := next(between, None)) is not None:
+        if reported and not reach_each_other(links, one, other) and (third := next(between, None)) is not None:
             found.append((one, other, third))
     return found

@@ -54,7 +54,7 @@ def repeat_hidden_heartbeat(s: MembershipScope, hello: Hello, now: Instant) -> N
     if s.group.formed_once or not OLDEST_MEMBER <= hello.protocol < REFUSES_SINCE <= s.config.protocol:
         return
     if not _knows_previous_release(s):
-        s.lease.beat_now(now)
+        s.lease.make_heartbeat_due(now)
 
 
 def may_have_lease(s: MembershipScope, node: NodeId) -> bool:
@@ -74,7 +74,7 @@ def needs_new_view(s: MembershipScope) -> bool:
 def log_ignored_nodes(s: MembershipScope) -> None:
     """Log each daemon that is too old, once until its node is a member again."""
     for node, level in sorted(s.processes.too_old.items()):
-        s.tell(f"too-old-{node}", NoteCode.TOO_OLD, node=node, protocol=level, oldest=OLDEST_MEMBER)
+        s.log_if_changed(f"too-old-{node}", NoteCode.TOO_OLD, node=node, protocol=level, oldest=OLDEST_MEMBER)
 
 
 def forget_logged_members(s: MembershipScope) -> None:

@@ -9,7 +9,7 @@ from corolistener.core.protocol import commands
 from corolistener.ids import NodeId
 
 
-def here(s: MembershipScope, node: NodeId) -> bool:
+def is_present(s: MembershipScope, node: NodeId) -> bool:
     """Return True if the node is in the view, or if its daemon is restarting or about to send its Hello.
 
     A hung daemon stays in the CPG group, but its node counts as lost once the daemon is declared absent.
@@ -23,22 +23,22 @@ def here(s: MembershipScope, node: NodeId) -> bool:
     return node in group.here and node not in group.hung
 
 
-def lacks_storage(s: MembershipScope) -> bool:
+def has_any_storage_failed(s: MembershipScope) -> bool:
     """Return whether a member has reported a failed storage. Such a half lets the other go first (safety rule 41)."""
     return any(not each.vm for peer in s.group.peers.values() for each in peer.health.storages)
 
 
-def called(s: MembershipScope, node: NodeId) -> str:
+def node_name(s: MembershipScope, node: NodeId) -> str:
     """Return a node's name for operators. The fallback is the word `node` followed by the id."""
     return config.called(s.in_force.nodes, node)
 
 
-def listed(s: MembershipScope, nodes: Iterable[NodeId]) -> str:
+def format_node_names(s: MembershipScope, nodes: Iterable[NodeId]) -> str:
     """Return the names of these nodes, in the order of their ids."""
-    return ", ".join(called(s, node) for node in sorted(nodes))
+    return ", ".join(node_name(s, node) for node in sorted(nodes))
 
 
-def argument(s: MembershipScope, *nodes: NodeId) -> str:
+def command_argument(s: MembershipScope, *nodes: NodeId) -> str:
     """Return the argument that selects these nodes in a suggested command."""
     names: dict[int, str] = {entry.id: entry.name for entry in s.in_force.nodes}
     return ",".join(commands.node_word(node, names) for node in nodes)

@@ -69,15 +69,15 @@ class Processes:
     old_levels: dict[tuple[NodeId, int], int] = field(default_factory=dict)
     """The protocol level of each process in the group that is too old, by node id and process id."""
 
-    def sift(self, event: Event, out: Out) -> tuple[Event, ...]:
+    def to_node_events(self, event: Event, out: Out) -> tuple[Event, ...]:
         """Translate an event about processes into events about nodes. Return no events if the process is not a daemon."""
         match event:
             case GroupChanged(members, processes=processes):
-                return (event,) if members and not processes else self._changed(event)
+                return (event,) if members and not processes else self._apply_group_change(event)
             case Delivered() if event.pid:
-                return self._delivered(event, out)
+                return self._filter_message(event, out)
             case BadMessage(sender, _, pid) | Speaking(sender, pid) if pid:
-                return (event,) if self._daemon(sender) in (None, pid) else ()
+                return (event,) if self._daemon_pid(sender) in (None, pid) else ()
             case CorosyncLost():
                 for kept in (self.here, self.said, self.beside, self.gone, self.known, self.early, self.old_levels):
                     kept.clear()
@@ -85,7 +85,7 @@ class Processes:
                 pass
         return (event,)
 
-    def _delivered(self, event: Delivered, out: Out) -> tuple[Event, ...]:
+    def _filter_message(self, event: Delivered, out: Out) -> tuple[Event, ...]:
         """Accept, buffer or drop a message, depending on whether the sending process is its node's daemon."""
         sender, pid = event.sender, event.pid
         if isinstance(event.message, Heartbeat | Hello) and event.message.protocol < self.lowest_level:
@@ -93,23 +93,23 @@ class Processes:
             self.early.pop((sender, pid), None)
         match event.message:
             case Hello() as hello if hello.pid in (0, pid):
-                return self._hello(event, sender, hello, pid, out) if sender != self.me or pid == self.pid else ()
+                return self._on_hello(event, sender, hello, pid, out) if sender != self.me or pid == self.pid else ()
             case _ if (sender, pid) in self.old_levels:
                 return ()
-            case Committed() if self._daemon(sender) is None:
+            case Committed() if self._daemon_pid(sender) is None:
                 self.early.setdefault((sender, pid), {})[None] = event
                 return ()
-            case Absent(node=node) if self._daemon(sender) is None:
+            case Absent(node=node) if self._daemon_pid(sender) is None:
                 self.early.setdefault((sender, pid), {})[node] = event
                 return ()
             case message:
                 named = isinstance(message, DutiesReleased) and message.pid in (0, pid)
-                return (event,) if named or self._daemon(sender) == pid else ()
+                return (event,) if named or self._daemon_pid(sender) == pid else ()
 
     @property
     def too_old(self) -> dict[NodeId, int]:
         """The nodes whose daemon is too old to be a member, each with its protocol level."""
-        return {node: level for (node, pid), level in self.old_levels.items() if self._daemon(node) in (None, pid)}
+        return {node: level for (node, pid), level in self.old_levels.items() if self._daemon_pid(node) in (None, pid)}
 
     @property
     def newcomers(self) -> set[NodeId]:
@@ -120,16 +120,16 @@ class Processes:
                 found.add(node)
         return found
 
-    def _daemon(self, node: NodeId) -> int | None:
+    def _daemon_pid(self, node: NodeId) -> int | None:
         return self.pid if node == self.me and self.pid else self.said.get(node)
 
-    def _changed(self, event: GroupChanged) -> tuple[Event, ...]:
-        before, self.here = self.here, _by_node(event.processes)
+    def _apply_group_change(self, event: GroupChanged) -> tuple[Event, ...]:
+        before, self.here = self.here, _pids_by_node(event.processes)
         self.old_levels = {process: level for process, level in self.old_levels.items() if process in event.processes}
         lost: dict[NodeId, Departure] = {}
         for node, why in event.left:
             there = self.here.get(node, NO_PIDS)
-            if there and self._daemon(node) not in before.get(node, NO_PIDS) - there:
+            if there and self._daemon_pid(node) not in before.get(node, NO_PIDS) - there:
                 continue  # the process that left was not the daemon
             lost[node] = why
             self.said.pop(node, None)
@@ -149,14 +149,14 @@ class Processes:
     def _members(self) -> tuple[NodeId, ...]:
         return tuple(sorted(set(self.here) - self.gone))
 
-    def _hello(self, event: Event, node: NodeId, hello: Hello, pid: int, out: Out) -> tuple[Event, ...]:
+    def _on_hello(self, event: Event, node: NodeId, hello: Hello, pid: int, out: Out) -> tuple[Event, ...]:
         if hello.members == self._members:  # a Hello is valid only if it names the current group
             for each in self.early.values():
                 each.pop(node, None)
         early = self.early.pop((node, pid), {})
-        return (*self._spoke(node, pid, out), *early.values(), event)
+        return (*self._record_daemon(node, pid, out), *early.values(), event)
 
-    def _spoke(self, node: NodeId, pid: int, out: Out) -> tuple[Event, ...]:
+    def _record_daemon(self, node: NodeId, pid: int, out: Out) -> tuple[Event, ...]:
         """Record the process as its node's daemon. If the node had left the group, return an event for its return."""
         others = self.here.get(node, NO_PIDS) - {pid}
         for other in sorted(others - self.beside.get(node, NO_PIDS)):
@@ -169,7 +169,7 @@ class Processes:
         return (GroupChanged(self._members, (node,)),)
 
 
-def _by_node(processes: Iterable[tuple[NodeId, int]]) -> dict[NodeId, frozenset[int]]:
+def _pids_by_node(processes: Iterable[tuple[NodeId, int]]) -> dict[NodeId, frozenset[int]]:
     found: dict[NodeId, set[int]] = {}
     for node, pid in processes:
         found.setdefault(node, set()).add(pid)

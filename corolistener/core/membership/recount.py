@@ -25,7 +25,7 @@ ARRIVES_MS = 1000
 WATCHED_MS = 50_000
 
 
-def heard(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
+def on_quorum_changed(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
     """Start to watch votequorum when quorum is lost but the ring stays the same."""
     recount = s.recount
     if event.quorate:
@@ -36,24 +36,24 @@ def heard(s: MembershipScope, event: QuorumChanged, now: Instant) -> None:
         recount.until = Instant(now + WATCHED_MS)
 
 
-def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
+def is_threshold_too_high(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
     """Return True if votequorum's quorum threshold is too high.
 
     The threshold is too high if it exceeds both a majority of the locally expected votes and a majority of the present votes.
     """
-    return quorum.own > 0 and max(quorum.own, _there(quorum, nodes)) // 2 + 1 < quorum.needed
+    return quorum.own > 0 and max(quorum.own, _votes_present(quorum, nodes)) // 2 + 1 < quorum.needed
 
 
-def _there(quorum: Quorum, nodes: Collection[NodeId]) -> int:
+def _votes_present(quorum: Quorum, nodes: Collection[NodeId]) -> int:
     return sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
 
 
-def _catch_up(s: MembershipScope, now: Instant) -> None:
+def _pass_ledger_quorum_to_corosync(s: MembershipScope, now: Instant) -> None:
     """Give corosync's other clients the quorum that the ledger gives, if no other ring can be quorate for them.
 
     votequorum always adds the votes of a quorum device to the expected votes. two_node implies wait_for_all.
     """
-    quorum, there = s.quorum, _there(s.quorum, s.group.ring_nodes)
+    quorum, there = s.quorum, _votes_present(s.quorum, s.group.ring_nodes)
     if not s.quorate or quorum.said or s.me != min(s.group.present, default=0) or now < s.recount.lower_at:
         return
     if s.replica.overruled and there > quorum.offered:
@@ -65,12 +65,12 @@ def _catch_up(s: MembershipScope, now: Instant) -> None:
     s.recount.lower_at = Instant(now + ARRIVES_MS)
 
 
-def reconcile(s: MembershipScope, now: Instant) -> None:
+def correct_expected_votes(s: MembershipScope, now: Instant) -> None:
     """Set the expected votes if votequorum does not correct itself. Retry if the change was refused or had no effect."""
     recount, quorum = s.recount, s.quorum
-    _catch_up(s, now)
+    _pass_ledger_quorum_to_corosync(s, now)
     watched = recount.until is not None and now < recount.until and s.group.ring == quorum.ring
-    if not watched or not asks_too_much(quorum, s.group.ring_nodes):
+    if not watched or not is_threshold_too_high(quorum, s.group.ring_nodes):
         recount.since = None
         return
     if recount.since is None:
@@ -81,7 +81,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
         s.out.do(TellExpected(s.out.ticket(), quorum.own))
 
 
-def deadline(s: MembershipScope) -> list[Instant]:
+def next_deadlines(s: MembershipScope) -> list[Instant]:
     """Return when the wait for votequorum to correct itself ends, and the deadlines while nodes are out of sync."""
     at = [Instant(s.recount.since + ARRIVES_MS)] if s.recount.since is not None else []
-    return [*at, votes.heard_at(s), s.recount.lower_at] if s.quorum.without else at
+    return [*at, votes.listening_ends_at(s), s.recount.lower_at] if s.quorum.without else at

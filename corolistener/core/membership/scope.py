@@ -44,14 +44,14 @@ class Pace:
     drained_at: Instant = Instant(0)
     """When the leaky bucket that detects bursts is empty."""
 
-    def count_news(self, count: int, now: Instant) -> None:
+    def count_toward_burst(self, count: int, now: Instant) -> None:
         """Record new definitions, or rows of adoptions. Many in a short time begin or prolong a burst."""
         full = now + BURST * BURST_EACH_MS
         self.drained_at = Instant(min(max(self.drained_at, now) + count * BURST_EACH_MS, full))
         if count and self.drained_at == full:
             self.burst_until = Instant(now + BURST_MS)
 
-    def postpone(self) -> None:
+    def postpone_pass(self) -> None:
         """Leave the work of an event to the next pass of the burst."""
         self.due, self.last_pass_was_idle = min(self.due or self.batch_at, self.batch_at), False
 
@@ -123,21 +123,21 @@ class MembershipScope:
         """Return whether the current ring is quorate. A quorum report about a different ring does not count."""
         return self.matched and self.quorum.quorate
 
-    def entry(self, node: NodeId) -> NodeEntry | None:
+    def nodelist_entry(self, node: NodeId) -> NodeEntry | None:
         return next((entry for entry in self.in_force.nodes if entry.id == node), None)
 
     def address_of(self, node: NodeId) -> str:
         """Return the node's address on the first ring link that works; '' if the node is not in the nodelist."""
-        entry = self.entry(node)
+        entry = self.nodelist_entry(node)
         return "" if entry is None else dict(self.connectivity.ring_links.detours).get(node, entry.address)
 
-    def view(self) -> View:
+    def current_view(self) -> View:
         """Return the view that every member of this ring agrees on."""
         present = set(self.group.present)
         ranked = tuple(entry.id for entry in rank(e for e in self.in_force.nodes if e.id in present))
         return View(self.group.ring, self.quorate, ranked, self.in_force.nodes)
 
-    def tell(self, key: str, code: NoteCode, **fields: object) -> None:
+    def log_if_changed(self, key: str, code: NoteCode, **fields: object) -> None:
         """Write a log entry, unless it repeats the previous entry with the same key."""
         text = ",".join([code.value, *(f"{name}={value}" for name, value in fields.items())])
         if self.out.told.get(key) != text:

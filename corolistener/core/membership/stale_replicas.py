@@ -12,13 +12,15 @@ from corolistener.ids import NodeId
 NOTHING = Version()
 
 
-def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
+def find_untrusted_ledgers(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
     """Return the members whose ledger cannot be trusted, each with the reason.
 
     The function is pure, so all members get the same result from the same Hellos.
     """
     least = min(hello.ledger for hello in hellos.values())
-    aliens = strangers({n: hello.owner for n, hello in hellos.items()}, any(hello.owned for hello in hellos.values()))
+    aliens = find_foreign_ledgers(
+        {n: hello.owner for n, hello in hellos.items()}, any(hello.owned for hello in hellos.values())
+    )
     found = {node: "its file was restored or copied" for node, hello in hellos.items() if hello.doubted}
     found |= {node: f"its ledger is of another cluster ({owner})" for node, owner in aliens.items()}
     for witness, hello in sorted(hellos.items()):
@@ -26,13 +28,13 @@ def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
             if version <= least or witness in aliens:
                 continue
             for node in nodes:
-                if node in hellos and node not in found and _went_back(hellos[node], witness, version):
+                if node in hellos and node not in found and _has_ledger_gone_back(hellos[node], witness, version):
                     name = called(hello.nodes, witness)
                     found[node] = f"it has version {hellos[node].ledger}, and {name} remembers its version {version}"
     return found
 
 
-def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
+def _has_ledger_gone_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
     """Return True if the sender of `hello` now has an older ledger version than it once reported to `witness`.
 
     Exception: the sender already shares a view with the witness, and the reported version is from this ring. The sender's
@@ -42,7 +44,7 @@ def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
     return NOTHING < hello.ledger < remembered and not overtaken
 
 
-def strangers(owners: Mapping[NodeId, str], owned: bool) -> dict[NodeId, str]:
+def find_foreign_ledgers(owners: Mapping[NodeId, str], owned: bool) -> dict[NodeId, str]:
     """Return the members whose ledger belongs to a different cluster than most ledgers, each with that cluster's id.
 
     - `owners`: the cluster that owns each member's ledger; '' if the ledger has no owner yet. If the two most common owners are

@@ -31,19 +31,19 @@ class Standing:
     that hangs would reset the host, because no suspension is confirmed beside it.
     """
 
-    def note_comparison(self, outdated: bool) -> None:
+    def record_comparison(self, outdated: bool) -> None:
         """Record whether this process has inherited the reason for a quarantine."""
         self.compared = True
         self.asks_quarantine = outdated
         self.volunteered = outdated
 
-    def note_admission(self) -> None:
+    def record_admission(self) -> None:
         self.volunteered = False
 
-    def step_aside(self, aside: bool) -> None:
+    def set_out_of_view(self, aside: bool) -> None:
         """Record whether this node stays out of the view."""
         self.aside = aside
 
-    def hold(self, resources: bool) -> None:
+    def record_held_resources(self, resources: bool) -> None:
         """Record whether this node holds master duties or managed VMs while it has no lease."""
         self.held_resources = self.held_resources or resources

@@ -11,28 +11,28 @@ from corolistener.core.protocol.events import UplinksChanged
 from corolistener.ids import Instant
 
 
-def changed(s: MembershipScope, event: UplinksChanged, now: Instant) -> None:
+def on_uplinks_changed(s: MembershipScope, event: UplinksChanged, now: Instant) -> None:
     """Record whether the public link is dead."""
     s.uplink.lost = event.lost
-    _judge(s, now)
+    _update_link_state(s, now)
 
 
-def measured(s: MembershipScope, now: Instant) -> None:
+def recheck_if_networks_changed(s: MembershipScope, now: Instant) -> None:
     """Judge the link again if libvirt's networks have changed. After a boot, they are known later than the devices."""
     capacity = s.config.vms.capacity
     if capacity is not None and capacity.networks != s.uplink.networks:
         s.uplink.networks = capacity.networks
-        _judge(s, now)
+        _update_link_state(s, now)
 
 
-def _judge(s: MembershipScope, now: Instant) -> None:
-    dead = is_dead(s, s.uplink.lost, s.uplink.networks)
+def _update_link_state(s: MembershipScope, now: Instant) -> None:
+    dead = is_public_link_dead(s, s.uplink.lost, s.uplink.networks)
     if dead != s.uplink.dead:
         s.uplink.dead = dead
         s.uplink.back_at = None if dead else now
 
 
-def is_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...], networks: tuple[Network, ...]) -> bool:
+def is_public_link_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...], networks: tuple[Network, ...]) -> bool:
     """Return whether these lost links include the device of the cloud IP, or without one, all bridges of running VMs."""
     if not lost:
         return False
@@ -45,7 +45,7 @@ def is_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...], networks: tup
     return bool(links) and links <= dict(lost).keys()
 
 
-def proceed(s: MembershipScope, now: Instant) -> list[Instant]:
+def end_doubt_if_all_present(s: MembershipScope, now: Instant) -> list[Instant]:
     """End the doubt if all nodes are members, a lease after the link is back. Return when to look again.
 
     A ring that the interruption has broken ends within a lease.
@@ -59,7 +59,7 @@ def proceed(s: MembershipScope, now: Instant) -> list[Instant]:
     return [Instant(back_at + timing.lease_ms), Instant(back_at + timing.doubt_ms)]
 
 
-def doubted_ms(s: MembershipScope, now: Instant) -> int:
+def remaining_doubt_ms(s: MembershipScope, now: Instant) -> int:
     """Return for how long at least the silence of other nodes may be this node's own fault; 0 if its network works."""
     doubt_ms = s.config.timing.doubt_ms
     if s.uplink.dead:

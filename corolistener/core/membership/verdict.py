@@ -148,15 +148,15 @@ class Absence:
         return min((at for at in (self.proof_at, self.agent_at) if at is not None), default=None)
 
 
-def of(votes: Votes, members: Members, absences: Sequence[Absence], now: Instant) -> Verdict:
+def judge_side(votes: Votes, members: Members, absences: Sequence[Absence], now: Instant) -> Verdict:
     """Return whether the side may run its own VMs, and take over those of the lost nodes."""
-    for found in (on_quorum(votes, now), on_ledger(members), on_proofs(absences)):
+    for found in (judge_quorum(votes, now), judge_ledger(members), judge_proofs(absences)):
         if found != ACTS:
             return found
     return ACTS
 
 
-def on_quorum(votes: Votes, now: Instant) -> Verdict:
+def judge_quorum(votes: Votes, now: Instant) -> Verdict:
     """Return whether the side has a quorum, so that its nodes get leases and run their own VMs."""
     if not votes.corosync:
         return NeedsOperator(Need.COROSYNC)
@@ -167,13 +167,13 @@ def on_quorum(votes: Votes, now: Instant) -> Verdict:
     if not votes.counted:
         return Waits(Wait.RING, votes.counted_at)
     if not votes.enough:
-        return _without_votes(votes)
+        return _judge_missing_votes(votes)
     if votes.boot is not None:
-        return _after_boot(votes.boot, votes.absent, now)
+        return _judge_after_boot(votes.boot, votes.absent, now)
     return ACTS
 
 
-def _without_votes(votes: Votes) -> Verdict:
+def _judge_missing_votes(votes: Votes) -> Verdict:
     if votes.left_out:
         return NeedsOperator(Need.OUTDATED, votes.left_out)
     if votes.ballot_ends is not None:
@@ -183,7 +183,7 @@ def _without_votes(votes: Votes) -> Verdict:
     return NeedsOperator(Need.TOO_FEW, votes.absent)
 
 
-def _after_boot(boot: Boot, absent: Nodes, now: Instant) -> Verdict:
+def _judge_after_boot(boot: Boot, absent: Nodes, now: Instant) -> Verdict:
     if boot.beaten or boot.minority:
         return NeedsOperator(Need.OUTDATED, absent)
     if boot.link_dead:
@@ -193,7 +193,7 @@ def _after_boot(boot: Boot, absent: Nodes, now: Instant) -> Verdict:
     return ACTS
 
 
-def on_ledger(members: Members) -> Verdict:
+def judge_ledger(members: Members) -> Verdict:
     """Return whether the members can commit, or could as a half that has a proof about each missing node."""
     if not members.commits and not members.joined:
         return NeedsOperator(Need.NOT_JOINED, members.missing)
@@ -208,16 +208,16 @@ def on_ledger(members: Members) -> Verdict:
     return ACTS
 
 
-def on_proofs(absences: Sequence[Absence]) -> Verdict:
+def judge_proofs(absences: Sequence[Absence]) -> Verdict:
     """Return whether the side has the proofs that it needs, and when it will have the last of them."""
     held = tuple(each.node for each in absences if each.held)
-    found = _on_lost([each for each in absences if not each.held])
+    found = _judge_lost_nodes([each for each in absences if not each.held])
     if found == ACTS and held:
         return NeedsOperator(Need.HELD, held)
     return found
 
 
-def _on_lost(absences: Sequence[Absence]) -> Verdict:
+def _judge_lost_nodes(absences: Sequence[Absence]) -> Verdict:
     if spared := tuple(each.node for each in absences if each.spared):
         return NeedsOperator(Need.LINK_DEAD, spared)
     if endless := tuple(each.node for each in absences if each.due is None):

@@ -35,27 +35,27 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant, NodeId
 
 
-def ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
+def on_ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
     s.out.note(NoteCode.RING, ring=event.ring, nodes=",".join(map(str, event.nodes)))
     if s.group.ring == NO_RING:
         s.connectivity.out = False  # corosync runs again, even if this daemon did not start it
     alive, pending = set(s.group.peers), dict(s.group.pending)
-    yield from tell_lost(s, s.group.ring_changed(event, now), alive, pending)
+    yield from report_lost_nodes(s, s.group.apply_ring_change(event, now), alive, pending)
     yield RingLeft()
-    s.lease.new_ring(now)
+    s.lease.on_new_ring(now)
 
 
-def group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> Facts:
+def on_group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> Facts:
     for node, why in event.left:
         if (node in s.group.peers or node in s.group.refused) and node != s.me and why is not Departure.NODEDOWN:
             s.out.note(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
             if why is Departure.LEAVE:
                 yield RestartAnnounced(node)
     alive, pending = set(s.group.peers), dict(s.group.pending)
-    yield from tell_lost(s, s.group.group_changed(event, now), alive, pending)
+    yield from report_lost_nodes(s, s.group.apply_group_change(event, now), alive, pending)
 
 
-def tell_lost(
+def report_lost_nodes(
     s: MembershipScope,
     nodes: tuple[NodeId, ...],
     alive: Collection[NodeId] = (),
@@ -74,38 +74,38 @@ def tell_lost(
         return
     yield NodesLost(nodes, frozenset(alive), pending or {})
     rest = {*s.group.present, *s.group.pending}
-    if s.quorum.needed and not s.quorum.holds(rest) and not _may_win(s, rest):
+    if s.quorum.needed and not s.quorum.holds(rest) and not _may_win_arbiter_vote(s, rest):
         yield from end_lease(s, Reason.QUORUM_LOST)
 
 
-def quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
+def on_quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
     s.quorum.ring, s.quorum.said = event.ring, event.quorate
-    if not event.quorate and not s.quorum.quorate and not _may_win(s, s.group.ring_nodes):
+    if not event.quorate and not s.quorum.quorate and not _may_win_arbiter_vote(s, s.group.ring_nodes):
         yield from end_lease(s, Reason.QUORUM_LOST)
         yield QuorumLost(had=False)
 
 
-def _may_win(s: MembershipScope, nodes: Collection[NodeId]) -> bool:
+def _may_win_arbiter_vote(s: MembershipScope, nodes: Collection[NodeId]) -> bool:
     """Return whether the arbiter may yet vote for these nodes. The lease then runs on, but nothing renews it meanwhile."""
     if not s.arbitrated or s.arbiter.refusal or (s.lease.ends is None and s.mode is not Mode.ADOPTING):
         return False
     return all(whole.met(nodes) for whole in s.quorum.wholes)
 
 
-def weigh(s: MembershipScope) -> Facts:
+def update_quorum(s: MembershipScope) -> Facts:
     """Decide whether this node is quorate. corosync's report of quorum is accepted only if the ring has a majority of all votes
     (core/model/quorum), and if this corosync belongs to the cluster in corosync.conf (core/membership/cluster_identity)."""
     quorum = s.quorum
-    yield from _weigh_all(s)
-    _follow_arbiter(s)
-    if why := cluster_identity.foreign(s):
-        s.tell("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
+    yield from _update_voter_lists(s)
+    _apply_arbiter_decision(s)
+    if why := cluster_identity.describe_mismatch(s):
+        s.log_if_changed("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
     else:
         s.out.told.pop("foreign", None)
-    was, quorum.quorate = quorum.quorate, not why and _granted(s)
-    if quorum.said and not quorum.deciding and not quorum.without and not votes.most(s):
+    was, quorum.quorate = quorum.quorate, not why and _decide_quorate(s)
+    if quorum.said and not quorum.deciding and not quorum.without and not votes.may_have_majority(s):
         here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
-        s.tell("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
+        s.log_if_changed("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
     else:
         s.out.told.pop("claim", None)
     if quorum.quorate != was:
@@ -114,21 +114,21 @@ def weigh(s: MembershipScope) -> Facts:
             yield from end_lease(s, Reason.QUORUM_LOST)
             yield QuorumLost(had=True)
         elif quorum.without:
-            s.group.restart_clocks(s.pace.last_step)  # the members have sent no heartbeats (`confirms`)
+            s.group.restart_member_timeouts(s.pace.last_step)  # the members have sent no heartbeats (`may_send_heartbeats`)
 
 
-def _granted(s: MembershipScope) -> bool:
+def _decide_quorate(s: MembershipScope) -> bool:
     """Return whether the ring is quorate. While the arbiter decides, the former answer stays."""
     quorum = s.quorum
     now = s.pace.last_step
-    if verdict.on_quorum(votes.of(s, now), now) == verdict.ACTS:
+    if verdict.judge_quorum(votes.gather_facts(s, now), now) == verdict.ACTS:
         return True
-    quorum.deciding = not s.replica.overruled and _may_win(s, s.group.ring_nodes)
+    quorum.deciding = not s.replica.overruled and _may_win_arbiter_vote(s, s.group.ring_nodes)
     return quorum.deciding and quorum.quorate
 
 
-def _follow_arbiter(s: MembershipScope) -> None:
-    """Take over the arbiter's decision. Until the end of `weigh`, `matched` says only whether corosync has reported."""
+def _apply_arbiter_decision(s: MembershipScope) -> None:
+    """Take over the arbiter's decision. Until the end of `update_quorum`, `matched` says only whether corosync has reported."""
     left_out = s.arbiter.won if s.arbitrated else None
     s.lease.stirred = s.lease.stirred or left_out != s.quorum.left_out
     s.quorum.left_out, s.quorum.deciding = left_out, False
@@ -146,10 +146,10 @@ class WholesInputs(NamedTuple):
     two_node: bool
 
 
-def _weigh_all(s: MembershipScope) -> Facts:
+def _update_voter_lists(s: MembershipScope) -> Facts:
     """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
     quorum = s.quorum
-    quorum.without = _without(s)
+    quorum.without = _out_of_sync_sets(s)
     inputs = WholesInputs(
         nodes_in_force=s.in_force.nodes,
         local_cluster=s.local_file.cluster,
@@ -168,7 +168,7 @@ def _weigh_all(s: MembershipScope) -> Facts:
     yield VotesChanged()
 
 
-def _without(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
+def _out_of_sync_sets(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
     """Return the nodes that are not in sync, by the newest trusted ledger in the view. An abstaining node may be one."""
     version, without = (Version(), ()) if s.replica.doubt else (s.replica.version, s.replica.without)
     for peer in s.group.peers.values():
@@ -177,25 +177,25 @@ def _without(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
     return without or ((frozenset({s.me}),) if s.replica.abstains else ())
 
 
-def votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
+def on_votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
     s.quorum.needed, s.quorum.device, s.quorum.expected = event.quorum, event.device, event.expected
     s.quorum.votes, s.quorum.two_node, s.quorum.offered = dict(event.votes), event.two_node, event.offered
     s.quorum.own, s.quorum.unserved = event.own, event.unserved
     s.quorum.counted_in = s.quorum.ring
     s.lease.stirred = True
-    yield from _weigh_all(s)
+    yield from _update_voter_lists(s)
     yield VotesChanged()
 
 
-def corosync_lost(s: MembershipScope, now: Instant) -> Facts:
+def on_corosync_lost(s: MembershipScope, now: Instant) -> Facts:
     """End the lease at once, because quorum is unknown without corosync."""
     s.out.note(NoteCode.COROSYNC_LOST)
     yield from end_lease(s, Reason.COROSYNC_LOST)
     yield CorosyncGone()
-    s.group.disconnected()
+    s.group.on_corosync_lost()
     s.quorum.quorate = s.quorum.said = False
     s.standing.primary_joined = False
-    s.lease.new_ring(now)
+    s.lease.on_new_ring(now)
 
 
 def end_lease(s: MembershipScope, reason: Reason) -> Facts:
@@ -213,20 +213,20 @@ def end_lease(s: MembershipScope, reason: Reason) -> Facts:
     s.why_not = reason
 
 
-def recalled(s: MembershipScope) -> None:
+def on_ledger_recalled(s: MembershipScope) -> None:
     """Cap the lease duration at the value in the ledger. Other nodes rely on that value until a new value is committed."""
     known = s.replica.ledger.known.get(s.me)
     if known is not None:
         s.lease.duration_ms = min(s.lease.duration_ms, known.lease_ms)
 
 
-def shorten(s: MembershipScope, lease_ms: int) -> None:
+def shorten_lease(s: MembershipScope, lease_ms: int) -> None:
     """Apply a shorter lease duration at once, even to the current lease. The other nodes will soon rely on the new value.
 
     They learn it in a later view that has this node, and count from a later loss. So the current lease may keep half of the new
     duration, in which the next heartbeats are confirmed.
 
-    A longer duration takes effect only after the ledger contains it (`_belong`).
+    A longer duration takes effect only after the ledger contains it (`_record_quorate_membership`).
     """
     if lease_ms < s.lease.duration_ms:
         if s.lease.ends is not None:
@@ -235,38 +235,38 @@ def shorten(s: MembershipScope, lease_ms: int) -> None:
         s.lease.duration_ms = lease_ms
 
 
-def absent_delivered(s: MembershipScope, message: Absent) -> Facts:
+def on_declared_absent(s: MembershipScope, message: Absent) -> Facts:
     """Remove a node that a member declared absent. If this node was declared absent, end its lease and send a new Hello."""
     if message.ring != s.group.ring:
         return
     s.out.note(NoteCode.ABSENT, node=message.node)
-    if s.group.declared_absent(message.node):
-        yield from tell_lost(s, (message.node,))
+    if s.group.remove_absent_node(message.node):
+        yield from report_lost_nodes(s, (message.node,))
     if message.node == s.me:
         yield from end_lease(s, Reason.LEASE_ENDED)
 
 
-def farewell_delivered(s: MembershipScope, sender: NodeId) -> Facts:
+def on_farewell(s: MembershipScope, sender: NodeId) -> Facts:
     """Remove a node that left gracefully. The node has released everything, so the other nodes need no timeout."""
     s.out.note(NoteCode.FAREWELL, node=sender)
     yield NodeLeft(sender)
-    s.group.lose(sender)
+    s.group.remove_node(sender)
     s.group.gone[sender] = "farewell"
 
 
-def duties_released_delivered(s: MembershipScope, sender: NodeId) -> Facts:
+def on_daemon_stopped_for_good(s: MembershipScope, sender: NodeId) -> Facts:
     """Record that a node's daemon has stopped permanently and holds no duties. Do nothing if the node is in the view."""
     if sender in s.group.peers:
         return
     s.out.note(NoteCode.VACATED, node=sender)
     yield ServiceReleased(sender)
     pending = dict(s.group.pending)
-    if s.group.lose(sender):
-        yield from tell_lost(s, (sender,), pending=pending)
-    s.group.duties_released(sender)
+    if s.group.remove_node(sender):
+        yield from report_lost_nodes(s, (sender,), pending=pending)
+    s.group.on_duties_released(sender)
 
 
-def released_delivered(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
+def on_duties_released(s: MembershipScope, sender: NodeId, message: Released) -> Facts:
     """Record that the sender has released its master duties.
 
     The message is valid only in the view in which it was sent, because the sender can take the duties again in a later view.
@@ -277,7 +277,7 @@ def released_delivered(s: MembershipScope, sender: NodeId, message: Released) ->
         yield ServiceReleased(sender)
 
 
-def verdict_delivered(s: MembershipScope, message: Verdict) -> Facts:
+def on_readmission(s: MembershipScope, message: Verdict) -> Facts:
     peer = s.group.peers.get(message.node)
     if peer is not None and peer.incarnation == message.incarnation and peer.disallowed:
         s.group.peers[message.node] = replace(peer, disallowed=False)
@@ -286,19 +286,19 @@ def verdict_delivered(s: MembershipScope, message: Verdict) -> Facts:
         s.out.note(NoteCode.ADMITTED, node=message.node)
 
 
-def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
+def form_view_if_complete(s: MembershipScope, now: Instant) -> Facts:
     """Form the new view if all expected Hellos have arrived."""
     if not s.group.complete:
         return
     mine = s.group.said.get(s.me)
     before, pending = {*s.group.peers, *s.group.pending}, dict(s.group.pending)
     refused_before = set(s.group.refused)
-    formed = s.group.close_round(now)
-    yield from tell_lost(s, tuple(sorted(before.intersection(s.group.refused))), pending=pending)
+    formed = s.group.close_state_exchange(now)
+    yield from report_lost_nodes(s, tuple(sorted(before.intersection(s.group.refused))), pending=pending)
     old_daemons.forget_logged_members(s)
     expired, database = s.standing.lease_expired, s.config.database
-    if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
-        s.out.hello = _settings_changed(s, mine)
+    if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _is_announcement_current(s):
+        s.out.hello = _have_settings_changed(s, mine)
     if refused_before.intersection(formed.peers):
         s.out.hello = True  # each side has missed what the other sent after its Hello (safety rule 57)
     if mine is not None and mine.disallowed:
@@ -311,35 +311,35 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     yield ViewFormed(formed)
 
 
-def _settings_changed(s: MembershipScope, mine: Hello) -> bool:
+def _have_settings_changed(s: MembershipScope, mine: Hello) -> bool:
     """Return True if this node's settings have changed since it sent this Hello."""
     vms = s.config.vms
     said = mine.capacity, mine.relied_on, mine.fences, mine.agents_by_name
     return said != (vms.capacity, s.config.relied_on, vms.fences, vms.agents_by_name)
 
 
-def _as_announced(s: MembershipScope) -> bool:
+def _is_announcement_current(s: MembershipScope) -> bool:
     """Return True if this node's boot id and timeouts are still the same as the view recorded from its Hello."""
     peer = s.group.peers.get(s.me)
-    return peer is None or peer.known in (None, admission.announced(s))
+    return peer is None or peer.known in (None, admission.own_announcement(s))
 
 
-def keep_up(s: MembershipScope, now: Instant) -> Facts:
+def maintain_membership(s: MembershipScope, now: Instant) -> Facts:
     """Update this node's membership in a quorate view. Send this node's Hello and heartbeat when they are due."""
     if s.quorate and s.group.settled and s.me in s.group.peers:
-        yield from _belong(s)
+        yield from _record_quorate_membership(s)
     old_daemons.log_ignored_nodes(s)
-    yield from _hello(s)
-    beat(s, now)
+    yield from _request_hello_if_due(s)
+    heartbeat_and_renew_lease(s, now)
 
 
-def _belong(s: MembershipScope) -> Facts:
+def _record_quorate_membership(s: MembershipScope) -> Facts:
     """Record that this node is a member of a quorate view.
 
     If two partitions can both be quorate (two_node), the view does not count as primary while an unreachable node could still
     run the service, unless the ledger is committed without that node.
     """
-    if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.committed):
+    if s.lease.duration_ms < s.config.timing.lease_ms and admission.is_admitted(s, s.replica.committed):
         s.lease.duration_ms = s.config.timing.lease_ms
     if not s.out.hello:
         s.standing.lease_expired = False
@@ -348,12 +348,12 @@ def _belong(s: MembershipScope) -> Facts:
     if not s.standing.primary_joined:
         s.standing.primary_joined = True
         yield PrimaryViewJoined()
-    if s.quorum.exclusive or s.replica.committed >= 0 or all(map(s.group.includes, s.holders.possible)):
+    if s.quorum.exclusive or s.replica.committed >= 0 or all(map(s.group.is_member_or_pending, s.holders.possible)):
         s.standing.epoch = s.group.epoch
         s.standing.held_resources = s.standing.held_resources and s.group.peers[s.me].disallowed
 
 
-def _hello(s: MembershipScope) -> Facts:
+def _request_hello_if_due(s: MembershipScope) -> Facts:
     """Yield `HelloDue` if this node must send a Hello.
 
     A Hello is due once in each state exchange. At other times, a Hello is due if this node is not in the view, or if all
@@ -367,39 +367,39 @@ def _hello(s: MembershipScope) -> Facts:
         yield HelloDue()
 
 
-def beat(s: MembershipScope, now: Instant) -> None:
+def heartbeat_and_renew_lease(s: MembershipScope, now: Instant) -> None:
     """Send a heartbeat when it is due, and renew the lease."""
     timing = s.config.timing
-    count = s.lease.send(now, timing.send_ms) if confirms(s) else None
+    count = s.lease.take_due_heartbeat(now, timing.send_ms) if may_send_heartbeats(s) else None
     if count is not None:
         s.out.do(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol, s.duties.report)))
     if s.lease.stirred and s.quorate and s.me in s.group.peers and not s.standing.lease_expired:
         had = s.lease.ends
-        s.lease.confirm(now, s.me, s.quorum, s.lease.duration_ms)
+        s.lease.renew_if_confirmed(now, s.me, s.quorum, s.lease.duration_ms)
         if had is None and s.lease.ends is not None:
             s.lease.ever_held = True
             s.out.note(NoteCode.LEASE_GAINED, lease_ms=s.lease.duration_ms)
 
 
-def confirms(s: MembershipScope) -> bool:
+def may_send_heartbeats(s: MembershipScope) -> bool:
     """Return whether this node may send heartbeats, which confirm the leases of others.
 
     Absent nodes may be a quorum by this node's ledger. A member whose ledger is older must then get no lease (safety rule 42).
     Neither must a member that was removed together with this node, and does not know it.
     """
-    if votes.removed(s):
+    if votes.is_own_node_removed(s):
         return False
     return not s.quorum.without or (s.quorate and s.quorum.holds(s.group.present))
 
 
-def declare_absent(s: MembershipScope, now: Instant) -> None:
+def declare_silent_nodes_absent(s: MembershipScope, now: Instant) -> None:
     """Declare silent nodes absent. Among the members that still respond, only the member with the lowest id does this.
 
     A stalled ring silences healthy members too, and would deliver the declaration when they are heard again.
     """
     timing, group = s.config.timing, s.group
-    lease_ms = timing.lease_ms if s.lease.valid(now) and not s.lease.stalled else None
-    silent = group.silent(now, timing.hello_ms, lease_ms, timing.restart_ms)
+    lease_ms = timing.lease_ms if s.lease.is_valid(now) and not s.lease.stalled else None
+    silent = group.overdue_nodes(now, timing.hello_ms, lease_ms, timing.restart_ms)
     if not silent:
         return
     ignored = old_daemons.ignored_nodes(s)
@@ -412,12 +412,12 @@ def declare_absent(s: MembershipScope, now: Instant) -> None:
             s.out.do(Multicast(Absent(group.ring, node)))
 
 
-def deadline(s: MembershipScope, now: Instant) -> list[Instant]:
+def next_deadlines(s: MembershipScope, now: Instant) -> list[Instant]:
     """Return when a node may be declared absent, or declared absent again."""
     timing, group = s.config.timing, s.group
     at = [*group.declared.values(), *(Instant(since + timing.restart_ms) for since in group.pending.values())]
     if group.open:
-        at += group.hellos_due(timing.hello_ms)
+        at += group.hello_deadlines(timing.hello_ms)
     if s.lease.ends is not None:
-        at += group.silences(timing.lease_ms, now)
+        at += group.silence_deadlines(timing.lease_ms, now)
     return at

@@ -20,20 +20,20 @@ class Waiver(Enum):
     """The ledger has committed that announcement, so the node does not starve the device for its VMs."""
 
 
-def announced(known: Known, waiver: Waiver) -> Known:
+def with_waiver(known: Known, waiver: Waiver) -> Known:
     """Return a node's row with this step."""
     if waiver is Waiver.NONE:
         return known
     return replace(known, watchdog_ms=0, weak=f"{waiver.value} {known.watchdog_ms}")
 
 
-def step_of(known: Known) -> Waiver:
+def waiver_step_of(known: Known) -> Waiver:
     """Return the step in a node's row."""
     word = known.weak.partition(" ")[0]
     return next((each for each in Waiver if each.value == word), Waiver.NONE)
 
 
-def device_ms(known: Known) -> int:
+def watchdog_timeout_ms(known: Known) -> int:
     """Return the timeout of a node's watchdog, even if it is no proof."""
     text = known.weak.partition(" ")[2]
-    return int(text) if step_of(known) is not Waiver.NONE and text.isdecimal() else known.watchdog_ms
+    return int(text) if waiver_step_of(known) is not Waiver.NONE and text.isdecimal() else known.watchdog_ms

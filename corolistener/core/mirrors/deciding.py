@@ -49,7 +49,7 @@ def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
     if row.recovery != s.replica.version.recovery:
         return _without(s, replace(row, recovery=s.replica.version.recovery), sync.nodes_named_in_recovery(s.replica.ledger))
     if s.replica.trusted and not _is_overruled_in_term(s, row):
-        changed = _without(s, row, {node for node in row.hosts if not presence.here(s, node)})
+        changed = _without(s, row, {node for node in row.hosts if not presence.is_present(s, node)})
         return None if changed == row else changed
     return None
 
@@ -67,7 +67,7 @@ def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
     (survivor,) = survivors
     report = knowledge.report_of(s, row, survivor)
     if report is None:
-        return None if presence.here(s, survivor) else row
+        return None if presence.is_present(s, survivor) else row
     state = knowledge.state_of(s, row, survivor)
     if state.serial and state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None:
         return None
@@ -180,7 +180,7 @@ def against_removal(s: MirrorsScope, row: Mirror) -> str:
         return f"the VM {users[0].vm.name} names it; detach the disk, or undefine the VM and run `corolistener vm forget NAME`"
     for node in _listed(s, row):
         if node not in s.group.peers:
-            return f"{presence.called(s, node)} is no member, and a VM there may name it; bring that host back, or remove it"
+            return f"{presence.node_name(s, node)} is no member, and a VM there may name it; bring that host back, or remove it"
     return ""
 
 
@@ -188,7 +188,7 @@ def _not_closed(s: MirrorsScope, row: Mirror) -> str:
     for node in row.hosts:
         report = knowledge.report_of(s, row, node)
         if report is not None and report.failed is MirrorStep.CLOSE:
-            return f"on {presence.called(s, node)}, {report.why}"
+            return f"on {presence.node_name(s, node)}, {report.why}"
     return ""
 
 
@@ -198,7 +198,7 @@ def _listed(s: MirrorsScope, row: Mirror) -> list[NodeId]:
 
 def is_removed(s: MirrorsScope, node: NodeId) -> bool:
     """Return whether a host has left the cluster for good."""
-    return s.entry(node) is None and node not in s.replica.ledger.known
+    return s.nodelist_entry(node) is None and node not in s.replica.ledger.known
 
 
 def _all_have_done(s: MirrorsScope, row: Mirror, step: MirrorStep) -> bool:

@@ -23,7 +23,7 @@ def settles_at(s: MirrorsScope) -> Instant | None:
 
 def is_awaited(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a host has not had the time to report its copy."""
-    if knowledge.report_of(s, row, node) is not None or not presence.here(s, node):
+    if knowledge.report_of(s, row, node) is not None or not presence.is_present(s, node):
         return False
     return node not in s.group.peers or not s.group.settled or settles_at(s) is not None
 
@@ -34,7 +34,7 @@ def will_be_whole(s: MirrorsScope, row: Mirror) -> bool:
         return True
     if row.kept or row.stage is not MirrorStage.READY or all(knowledge.counts(s, row, node) for node in row.hosts):
         return False
-    able = (presence.here(s, node) and knowledge.state_of(s, row, node).disk is not Disk.DISKLESS for node in row.hosts)
+    able = (presence.is_present(s, node) and knowledge.state_of(s, row, node).disk is not Disk.DISKLESS for node in row.hosts)
     return all(able) and (settles_at(s) is not None or any(is_awaited(s, row, node) for node in row.hosts))
 
 
@@ -76,7 +76,7 @@ def danger(s: MirrorsScope, node: NodeId) -> str:
         return ""
     which = vms[0] if len(vms) == 1 else f"{vms[0]} and of {len(vms) - 1} more"
     why = f"it has the only current copy of a disk of {which}"
-    return f"do not switch {presence.called(s, node)} off: {why}; see `corolistener status`"
+    return f"do not switch {presence.node_name(s, node)} off: {why}; see `corolistener status`"
 
 
 def stalled_by(s: MirrorsScope, lost: Collection[NodeId]) -> list[VmName]:

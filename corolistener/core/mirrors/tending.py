@@ -70,7 +70,7 @@ def facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
         claim=claim,
         spent=row.sole == s.me and tending.spent == row.number,
         other=knowledge.report_of(s, row, other),
-        other_here=presence.here(s, other),
+        other_here=presence.is_present(s, other),
         other_owns=other in knowledge.owners(s, row),
         other_apart=knowledge.upkeep_of(s, row).offline == other or tending.breaks.until is not None,
     )
@@ -241,7 +241,7 @@ def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
     upto = replication.committed_index(s)
     user = knowledge.user_of(s, row)
     placed = user is None or replication.is_committed(s, user.vm.name, upto)
-    return placed and admission.may_run_vms(s, now) and admission.admitted(s, upto)
+    return placed and admission.may_run_vms(s, now) and admission.is_admitted(s, upto)
 
 
 def _size(f: Facts) -> Iterator[MirrorStep]:
@@ -305,9 +305,9 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     if step is MirrorStep.ATTACH:
         tending.attached = (row.side(s.me).serial, row.side(s.me).repairs)
     if why:
-        s.tell(f"mirror-{row.name}", NoteCode.MIRROR_FAILED, mirror=row.name, step=step.value, why=why)
+        s.log_if_changed(f"mirror-{row.name}", NoteCode.MIRROR_FAILED, mirror=row.name, step=step.value, why=why)
         return True
-    s.tell(f"mirror-{row.name}", NoteCode.MIRROR_STEP, mirror=row.name, step=step.value)
+    s.log_if_changed(f"mirror-{row.name}", NoteCode.MIRROR_STEP, mirror=row.name, step=step.value)
     if step is MirrorStep.FORBID:
         tending.forbidden = True
     elif step is MirrorStep.READ:

@@ -66,7 +66,7 @@ def _ended(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
 
 def _obstacle(s: MirrorsScope, row: Mirror) -> str:
     """Return why a scrub cannot go on, or ''. It must not wait, because the other mirrors wait for it."""
-    if row.sole or not all(presence.here(s, node) for node in row.hosts):
+    if row.sole or not all(presence.is_present(s, node) for node in row.hosts):
         return "one copy was not current"
     return "the mirror was growing" if knowledge.grows(s, row) else ""
 

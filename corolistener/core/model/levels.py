@@ -1,8 +1,8 @@
 """Protocol levels: numbers that show which data the daemons of different versions understand (ledger.md#levels).
 
 A new version needs the next level if it writes data that the previous release cannot use. That version raises `PROTOCOL`, adds
-a constant `..._SINCE` here, and writes the new data only if no member is older (`Group.has_older`), and there is a view.
-A constant and its tests are deleted when `OLDEST_MEMBER` reaches it.
+a constant `..._SINCE` here, and writes the new data only if no member is older (`Group.has_member_below_level`), and there is a
+view. A constant and its tests are deleted when `OLDEST_MEMBER` reaches it.
 """
 
 FIRST = 1

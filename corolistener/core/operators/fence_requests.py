@@ -20,15 +20,15 @@ def decided(s: OperatorsScope, node: NodeId) -> Rows:
         return EMPTY
     if not held and (node in s.group.peers or node in s.group.ring_nodes):
         hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
-        raise Refusal("member", f"{presence.called(s, node)} is here: only a node that is lost is fenced{hint}")
+        raise Refusal("member", f"{presence.node_name(s, node)} is here: only a node that is lost is fenced{hint}")
     if node not in s.config.vms.agents:
-        mend = f"`corolistener fence agent add {presence.argument(s, node)} PROGRAM` adds one"
-        raise Refusal("no-agent", f"no fence agent is configured for {presence.called(s, node)}: {mend}")
+        mend = f"`corolistener fence agent add {presence.command_argument(s, node)} PROGRAM` adds one"
+        raise Refusal("no-agent", f"no fence agent is configured for {presence.node_name(s, node)}: {mend}")
     if node not in s.replica.ledger.known:
-        raise Refusal("unknown-node", f"{presence.called(s, node)} never was part of this cluster's quorum")
+        raise Refusal("unknown-node", f"{presence.node_name(s, node)} never was part of this cluster's quorum")
     if drill_results.has_failed(s.replica.ledger, node, drill_results.AGENT):
-        mend = f"`corolistener drill {presence.argument(s, node)} --clear` trusts it again"
-        raise Refusal("no-agent", f"the fence agent of {presence.called(s, node)} has failed its drill: {mend}")
+        mend = f"`corolistener drill {presence.command_argument(s, node)} --clear` trusts it again"
+        raise Refusal("no-agent", f"the fence agent of {presence.node_name(s, node)} has failed its drill: {mend}")
     s.fencing.request_fence(node)
     if (attempt := s.fencing.attempts.get(node)) is not None:
         attempt.retry_at = Instant(0)

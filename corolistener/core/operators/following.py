@@ -58,5 +58,7 @@ def watch(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Non
     elif name in each.moving:
         to, why = each.moving.pop(name)
         if row.node == source:
-            lost = next((f"{presence.called(s, node)} is lost" for node in (source, to) if not presence.here(s, node)), "")
+            lost = next(
+                (f"{presence.node_name(s, node)} is lost" for node in (source, to) if not presence.is_present(s, node)), ""
+            )
             each.failures.setdefault(name, []).append(why or lost or "the master's log says why")

@@ -82,12 +82,12 @@ def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
     if ByOperator.kind not in s.config.vms.proofs:
         return "a confirmation is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if node in held_nodes(s):
-        mend = f"repair its daemon, or `corolistener fence {presence.argument(s, node)}` gives them up"
-        return f"{presence.called(s, node)} is held, and its VMs run: {mend}"
-    if presence.here(s, node) or node in s.group.ring_nodes:
-        return f"{presence.called(s, node)} is here: only a node that is gone can be confirmed"
+        mend = f"repair its daemon, or `corolistener fence {presence.command_argument(s, node)}` gives them up"
+        return f"{presence.node_name(s, node)} is held, and its VMs run: {mend}"
+    if presence.is_present(s, node) or node in s.group.ring_nodes:
+        return f"{presence.node_name(s, node)} is here: only a node that is gone can be confirmed"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
-        return f"{presence.called(s, node)} never was part of this cluster's quorum"
+        return f"{presence.node_name(s, node)} never was part of this cluster's quorum"
     return alone.why_half_is_barred(s)
 
 

@@ -81,18 +81,18 @@ def _unready(s: OperatorsScope) -> str:
         return "corosync is not connected: start it on this node"
     if not s.group.settled or s.me not in s.group.peers or not s.quorum.needed:
         return "the members are just forming a view: try again in a moment"
-    return cluster_identity.foreign(s)
+    return cluster_identity.describe_mismatch(s)
 
 
 def _misnamed(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> str:
     """Return why one of the nodes must not be named; '' if none shows a sign of life."""
     for node in sorted(nodes):
-        name = presence.called(s, node)
+        name = presence.node_name(s, node)
         if node == s.me:
             return f"{name} is this node: name the nodes that are gone"
         if node not in _every(s):
-            return f"there is no node {node}; there are {presence.listed(s, _every(s))}"
-        if presence.here(s, node):
+            return f"there is no node {node}; there are {presence.format_node_names(s, _every(s))}"
+        if presence.is_present(s, node):
             return f"{name} is a member: name only the nodes that are gone"
         if node in held_nodes(s):
             return f"{name} is not off: it is held, and its VMs run; repair the daemon, do not reboot"
@@ -146,8 +146,8 @@ def _has_unconfirmed_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> bool:
 def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
     """Return why a recovery would not help this mirror, and what does."""
     survivor = row.other(gone)
-    copy = f"the copy of {row.name} on {presence.called(s, survivor)}"
-    back = f"bring {presence.called(s, gone)} back"
+    copy = f"the copy of {row.name} on {presence.node_name(s, survivor)}"
+    back = f"bring {presence.node_name(s, gone)} back"
     report = knowledge.report_of(s, row, survivor)
     if report is None or (report.state.serial and report.state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None):
         return f"{copy} is not attached yet: try again in a moment; if that lasts, run `corolistener check` there"
@@ -156,7 +156,7 @@ def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
     if report.state.disk not in WHOLE or report.state.failing:
         mend = f"mend that disk, run `corolistener mirror repair {row.name}`, and repeat this command"
         return f"no recovery can help, because {copy} has failed or is missing: {back}, or {mend}"
-    word = presence.argument(s, gone)
+    word = presence.command_argument(s, gone)
     discard = f"`corolistener mirror discard {row.name} --on {word}`"
     if s.replica.ledger.proven(gone) is None:
         discard = f"`corolistener fence --confirm {word}` and then {discard}"
@@ -167,10 +167,10 @@ def _unnamed(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     """Return why the absent nodes that are not named forbid the recovery. They could go on with a named node's votes."""
     absent = _every(s) - set(s.group.present)
     if silent := absent.intersection(s.group.ring_nodes):
-        return f"corosync runs on {presence.listed(s, silent)}, but no daemon answers there: start it first"
+        return f"corosync runs on {presence.format_node_names(s, silent)}, but no daemon answers there: start it first"
     if missing := absent.difference(nodes):
-        every = presence.argument(s, *sorted(absent))
-        return f"also absent: {presence.listed(s, missing)}; start these nodes, or name all: --without {every}"
+        every = presence.command_argument(s, *sorted(absent))
+        return f"also absent: {presence.format_node_names(s, missing)}; start these nodes, or name all: --without {every}"
     return ""
 
 

@@ -20,7 +20,7 @@ from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
 def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: Admission) -> Rows:
     """Return the change that begins or ends the maintenance of a node. Raises Refusal."""
     node, peer = request.node, s.group.peers.get(request.node)
-    if s.entry(node) is None and node not in s.replica.ledger.maintenance:
+    if s.nodelist_entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
     if request.leaving and peer is None:
         return EMPTY  # the node has left. If its daemon is only restarting, maintenance that started now would never end
@@ -36,7 +36,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
         return EMPTY
     admission.maintenance(request)
     if held := holds_endangered_by_loss(s, {node}):
-        danger = f"a shutdown of {presence.called(s, node)} would reset the held {presence.listed(s, held)}"
+        danger = f"a shutdown of {presence.node_name(s, node)} would reset the held {presence.format_node_names(s, held)}"
         admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
     admission.warn(dependence.danger(s, node))
     for name in s.replica.ledger.at.get(node, ()):
@@ -61,5 +61,5 @@ def _readmitted(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
     if node in s.replica.ledger.maintenance:
         s.out.note(NoteCode.READMITTED, node=node, by=by)
     elif not staying:
-        raise Refusal("not-in-maintenance", f"{presence.called(s, node)} is not in maintenance")
+        raise Refusal("not-in-maintenance", f"{presence.node_name(s, node)} is not in maintenance")
     return Rows(placed=staying, recalled=(node,))

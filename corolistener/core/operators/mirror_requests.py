@@ -20,7 +20,7 @@ from corolistener.ids import NodeId
 def refusal(s: OperatorsScope, request: MirrorRequest) -> str:
     """Return why the request would be refused now, or ''. Any member can tell, and nothing is logged."""
     answer = open_requests.unreachable(0, s.quorate, s.elected.master)
-    if answer is None and s.group.has_older(request.level):
+    if answer is None and s.group.has_member_below_level(request.level):
         answer = open_requests.unknown_to_some(0)
     if answer is not None:
         return dict(answer.fields)["why"]
@@ -58,7 +58,7 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
 def _awaited_by_removal(s: OperatorsScope, row: Mirror) -> str:
     for node in row.hosts:
         if node not in s.group.peers and not deciding.is_removed(s, node):
-            return f", which waits for {presence.called(s, node)}; bring that host back, remove it, or use another name"
+            return f", which waits for {presence.node_name(s, node)}; bring that host back, remove it, or use another name"
     return ""
 
 
@@ -105,7 +105,7 @@ def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
 
 def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
     first, second = hosts.values()
-    one, other = (presence.called(s, node) for node in hosts)
+    one, other = (presence.node_name(s, node) for node in hosts)
     if first.shares_group(second):
         raise Refusal("refused", mirrors.one_group(first.group, f"{one} and {other}"))
     if first.sector != second.sector:
@@ -118,13 +118,13 @@ def _is_down(s: OperatorsScope, node: NodeId) -> bool:
     host = knowledge.offers(s).get(node)
     if host is not None:
         return bool(host.why)
-    return s.entry(node) is not None and node not in s.group.present
+    return s.nodelist_entry(node) is not None and node not in s.group.present
 
 
 def _last_address(s: OperatorsScope, node: NodeId) -> str:
     """The master corrects the row when that host reports."""
     known = (row.side(node).address for row in s.mirrors.rows.values() if node in row.hosts)
-    entry = s.entry(node)
+    entry = s.nodelist_entry(node)
     return next(known, "" if entry is None else entry.address)
 
 
@@ -137,13 +137,13 @@ def _only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
         remedy = "start or join the other host; if it is down, --degraded begins with one copy"
         raise Refusal("refused", f"a mirror needs a second member with [vms] mirror_group; {remedy}")
     if len(others) > 1:
-        raise Refusal("refused", f"{presence.listed(s, others)} could have the second copy; choose one with --with")
+        raise Refusal("refused", f"{presence.format_node_names(s, others)} could have the second copy; choose one with --with")
     return others[0]
 
 
 def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
     """Return what a member offers, if it has room for `size` more bytes."""
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     host = knowledge.offers(s).get(node)
     if host is None:
         raise Refusal("refused", f"{name} is no member, or has no [vms] mirror_group; run `corolistener check` there")
@@ -169,7 +169,7 @@ def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     free = _is_off(s, row.home) if report is None else not report.used
     if request.node != row.home and not free:
         raise Refusal(
-            "refused", f"{row.name} exists, and may be in use on {presence.called(s, row.home)}{_or_confirm(s, row.home)}"
+            "refused", f"{row.name} exists, and may be in use on {presence.node_name(s, row.home)}{_or_confirm(s, row.home)}"
         )
     row = replace(row, home=request.node)
     other = row.other(request.node)
@@ -194,14 +194,14 @@ def _is_off(s: OperatorsScope, node: NodeId) -> bool:
 def _or_confirm(s: OperatorsScope, node: NodeId) -> str:
     if node in s.group.peers:
         return ""
-    return f"; if it is off, run `corolistener fence --confirm {presence.argument(s, node)}` first"
+    return f"; if it is off, run `corolistener fence --confirm {presence.command_argument(s, node)}` first"
 
 
 def _filled(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     if row.stage is MirrorStage.CREATING:
         raise Refusal("refused", f"{row.name} is still being made")
     if row.home != node:
-        raise Refusal("refused", f"a command on {presence.called(s, row.home)} has taken {row.name} over")
+        raise Refusal("refused", f"a command on {presence.node_name(s, row.home)} has taken {row.name} over")
     return replace(row, stage=MirrorStage.READY)
 
 
@@ -229,14 +229,14 @@ def _require_owner(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """A device grows alone only on its primary, and while no guest works through the link."""
     if knowledge.owners(s, row) == (node,):
         return
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     user = knowledge.user_of(s, row)
     if user is None:
         remedy = f"run `corolistener mirror create {row.name} {row.size >> 20}M` on {name}, which writes nothing"
     elif user.on:
         remedy = f"let {user.vm.name} move or fail over to {name}"
     else:
-        remedy = f"run `corolistener vm start --on {presence.argument(s, node)} {user.vm.name}`"
+        remedy = f"run `corolistener vm start --on {presence.command_argument(s, node)} {user.vm.name}`"
     raise Refusal("refused", f"{row.name} can grow only on {name}, which has its only current copy; first {remedy}")
 
 
@@ -268,13 +268,15 @@ def _blanked(row: Mirror, node: NodeId) -> Mirror:
 
 
 def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
     other = row.other(node)
     staying = knowledge.last_resort(s, row, other) or knowledge.state_of(s, row, other)
     if staying.disk not in WHOLE or staying.failing:
-        raise Refusal("refused", f"{presence.called(s, other)} has no usable copy of {row.name} now, so nothing would be left")
+        raise Refusal(
+            "refused", f"{presence.node_name(s, other)} has no usable copy of {row.name} now, so nothing would be left"
+        )
     if knowledge.catches_up(s, row) and row.excludes(node):
         return row
     if staying.peer_good:
@@ -286,7 +288,7 @@ def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
 
 def _refuse_if_used(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """A guest must not find older data on its disk. A guest that works through the peer's disk would not."""
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     report = knowledge.report_of(s, row, node)
     if report is None and not _is_off(s, node):
         raise Refusal("refused", f"{name} may still write to {row.name}: wait for it{_or_confirm(s, node)}")

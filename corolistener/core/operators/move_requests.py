@@ -33,7 +33,7 @@ def moved(
         stopped = () if live else inputs.with_instance(s, [row])
         if why := inputs.all_fit(s, vms, to, stopped=stopped):
             what = f"{name} with its group" if others else name
-            raise Refusal("no-room", f"{what} does not fit on {presence.called(s, to)}: {why}")
+            raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}")
         admission.move(row, to, others)
     else:
         planned = migration.choose_other_node(s, row, live, others)
@@ -79,7 +79,7 @@ def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
     report = member_reports.instance_report(s, row.vm.name, row.node)
     instead = f"use `{commands.about_vm('migrate', row.vm.name)}`"
     if report is None or report.job is None or report.job.id != job or to == row.node:
-        return f"{presence.called(s, row.node)} reports no such migration; try again"
+        return f"{presence.node_name(s, row.node)} reports no such migration; try again"
     if not row.on or not migration.can_migrate(report) or report.pause == Pause.ASLEEP.value:
         return "it is not running; resume it first"
     if storage.hangs(s, row):

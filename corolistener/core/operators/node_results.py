@@ -45,7 +45,7 @@ def balanced(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Resu
 
 def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
     """A maintenance is done when the ledger has it, and a drain when the VMs have left too."""
-    node, name = request.node, presence.called(s, request.node)
+    node, name = request.node, presence.node_name(s, request.node)
     found = s.replica.ledger.maintenance.get(node)
     if not stored(s, each):
         return None
@@ -53,7 +53,7 @@ def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) 
         return f"the maintenance of {name} was changed by another request, or {UNSTORED}"
     if not request.drain:
         return Done(node)
-    cancel = f"`corolistener maintenance {presence.argument(s, node)} off`"
+    cancel = f"`corolistener maintenance {presence.command_argument(s, node)} off`"
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
             return _drained(s, each, node)
@@ -79,7 +79,7 @@ def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
         return None
     if not left:
         danger = dependence.danger(s, node)
-        return f"no VM runs on {presence.called(s, node)}, but {danger}" if danger else Done(node)
+        return f"no VM runs on {presence.node_name(s, node)}, but {danger}" if danger else Done(node)
     if any(row.to and not row.frozen and not hung(s, row) for row in left):
         return None
     stay = _staying(s, each, left, node)
@@ -87,7 +87,7 @@ def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
         return None
     reasons = "; ".join(f"{name}: {why}" for name, why in sorted(stay.items())[:NAMED_MOST])
     count = "1 VM is" if len(left) == 1 else f"{len(left)} VMs are"
-    return f"{count} left on {presence.called(s, node)}; {reasons}; the cluster will retry"
+    return f"{count} left on {presence.node_name(s, node)}; {reasons}; the cluster will retry"
 
 
 def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId) -> dict[VmName, str]:

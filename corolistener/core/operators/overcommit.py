@@ -50,7 +50,7 @@ class Admission:
         """Check the start of a maintenance, unless the node shuts down or a storage of its VMs has failed."""
         if not request.leaving and not storage.stranded(self._s, request.node):
             closed = Maintenance(request.node, request.drain, "", "")
-            self._check(Rows(maintenance=(closed,)), f"{presence.called(self._s, request.node)} is not put into maintenance")
+            self._check(Rows(maintenance=(closed,)), f"{presence.node_name(self._s, request.node)} is not put into maintenance")
 
     def warn(self, why: str) -> None:
         """Add a warning to the grant."""

@@ -176,7 +176,7 @@ def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
         gone = all(member_reports.instance_report(s, name, node) is None for node in s.group.present)
         return Done(row.node) if gone and _is_known_off(s, row) else None
     if (row.node, row.generation) != (before.node, before.generation):
-        return f"{name} was not stopped: it was placed on {presence.called(s, row.node)} meanwhile"
+        return f"{name} was not stopped: it was placed on {presence.node_name(s, row.node)} meanwhile"
     if wishes.goal_of(s, row) is not Goal.STOP:
         return f"{name} was not stopped: {REPLACED}"
     return None
@@ -199,7 +199,7 @@ def _is_known_off(s: OperatorsScope, row: Placed) -> bool:
 def _restarted(s: OperatorsScope, row: Placed, before: Placed) -> Result:
     if row.generation != before.generation:
         return Done(row.node) if _runs_on(s, row) else _hopeless(s, row)
-    if wishes.goal_of(s, row) is Goal.RESTART or row.to or not presence.here(s, row.node):
+    if wishes.goal_of(s, row) is Goal.RESTART or row.to or not presence.is_present(s, row.node):
         return _hopeless(s, row)
     return f"{row.vm.name} was not restarted: {REPLACED}"
 
@@ -208,16 +208,16 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
     name = row.vm.name
     watch(s, each, row, source)
     if row.to:
-        return f"{name} was not moved from {presence.called(s, source)}: {why}" if (why := hung(s, row)) else None
-    if row.on and row.node == source and (presence.here(s, source) or not each.stranded):
-        return f"{name} was not moved from {presence.called(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
+        return f"{name} was not moved from {presence.node_name(s, source)}: {why}" if (why := hung(s, row)) else None
+    if row.on and row.node == source and (presence.is_present(s, source) or not each.stranded):
+        return f"{name} was not moved from {presence.node_name(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
     if _lost_on_the_way(s, each, row, source):
-        why = "it has ended on the way" if presence.here(s, source) else f"{presence.called(s, source)} is lost"
-        return f"{name} was not migrated: {why}, so it boots on {presence.called(s, row.node)}"
+        why = "it has ended on the way" if presence.is_present(s, source) else f"{presence.node_name(s, source)} is lost"
+        return f"{name} was not migrated: {why}, so it boots on {presence.node_name(s, row.node)}"
     if not _lives(s, row):
         return _hopeless(s, row)
     if row.node != each.where and not each.stranded:
-        return f"{name} runs on {presence.called(s, row.node)}, not on {presence.called(s, each.where)}"
+        return f"{name} runs on {presence.node_name(s, row.node)}, not on {presence.node_name(s, each.where)}"
     return None if copies.is_restore_pending(s, row) else _followed(s, row, source)
 
 
@@ -225,7 +225,7 @@ def _lost_on_the_way(s: OperatorsScope, each: Followed, row: Placed, source: Nod
     """Return whether a live migration has lost the VM's memory."""
     live = isinstance(each.request, MoveRequest) and each.request.live and not each.stranded
     boots = row.on and each.before is not None and row.generation != each.before.generation
-    return live and boots and (each.ran or not presence.here(s, source))
+    return live and boots and (each.ran or not presence.is_present(s, source))
 
 
 def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
@@ -254,20 +254,20 @@ def _cancelled(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     if row.to:
         return f"the migration of {name} has not ended: {why}" if (why := hung(s, row)) else None
     if row.node != source:
-        return f"the migration of {name} was not cancelled in time: {name} is on {presence.called(s, row.node)}"
+        return f"the migration of {name} was not cancelled in time: {name} is on {presence.node_name(s, row.node)}"
     return Done(source) if _lives(s, row) else _hopeless(s, row)
 
 
 def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
     """Return why a VM is not going to run, or None. The planner is asked what the master asks it (core/recovery)."""
-    name, where = row.vm.name, presence.called(s, row.node)
+    name, where = row.vm.name, presence.node_name(s, row.node)
     if not row.on:
         return f"{name} was shut down meanwhile"
     if wishes.goal_of(s, row) is Goal.STOP:
         return f"a later command stops {name}"
     if row.to:
         return None
-    if not presence.here(s, row.node):
+    if not presence.is_present(s, row.node):
         owed = inputs.choose(s, [row]).owed if s.replica.ledger.proven(row.node) is not None else ()
         return (
             f"{name} does not run: {where} is lost, and no node can take it: {inputs.shown(owed[0].refusals)}" if owed else None
@@ -279,12 +279,12 @@ def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
 
 def _given_up(s: OperatorsScope, row: Placed) -> str | None:
     """Return the reason if the VM's node has given up, and no untried node can take the VM."""
-    peer, where = s.group.peers.get(row.node), presence.called(s, row.node)
+    peer, where = s.group.peers.get(row.node), presence.node_name(s, row.node)
     for trouble in peer.inventory.troubles if peer is not None else ():
         if trouble.name != row.vm.name or row.generation not in (trouble.given_up, trouble.elsewhere):
             continue
         if inputs.choose(s, [row], (*row.tried, row.node)).owed:
-            tried = ", ".join(presence.called(s, node) for node in row.tried)
+            tried = ", ".join(presence.node_name(s, node) for node in row.tried)
             more = (tried and f"failed to run on {tried}", holds.advice(row.vm, where), "the cluster will retry")
             why = f"{trouble.name} does not run: {where}: {trouble.why or 'it does not stay running'}, given up"
             return "; ".join(filter(None, (why, *more)))

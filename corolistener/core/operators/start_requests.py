@@ -62,27 +62,29 @@ def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
 
 def _stays_tied(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM has changed during a hold, and may change again. `--force` cannot accept that in advance."""
-    return needs.has_drifted(row.vm) and not presence.here(s, row.node) and node_state_of(s, row.node) is not NodeState.OFF
+    return (
+        needs.has_drifted(row.vm) and not presence.is_present(s, row.node) and node_state_of(s, row.node) is not NodeState.OFF
+    )
 
 
 def _unforced(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
     """Return a warning if `--force` has no effect."""
     if not request.force or not _stays_tied(s, row):
         return ""
-    where = presence.called(s, row.node)
+    where = presence.node_name(s, row.node)
     return f"{row.vm.name} still waits for {where}, where it may change again: fence that node, then repeat this command"
 
 
 def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
     """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
-    away = request.node not in (NodeId(0), row.node) or not presence.here(s, row.node)
+    away = request.node not in (NodeId(0), row.node) or not presence.is_present(s, row.node)
     blank = holds.blank_state(row.vm) if away and request.force and not request.blank_state else ""
     return blank and f"{row.vm.name} starts {blank}"
 
 
 def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
-    name, where, here = row.vm.name, presence.called(s, row.node), presence.here(s, row.node)
+    name, where, here = row.vm.name, presence.node_name(s, row.node), presence.is_present(s, row.node)
     if here and member_reports.instance_report(s, name, row.node) is not None:
         return row
     away = request.node not in (NodeId(0), row.node)
@@ -104,7 +106,7 @@ def _forced(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if _stays_tied(s, row):
         return row
     if row.node in s.group.present and has_undefined_disks(s, row):
-        raise Refusal("busy", f"{presence.called(s, row.node)} is still recording its hold; ask again in a moment")
+        raise Refusal("busy", f"{presence.node_name(s, row.node)} is still recording its hold; ask again in a moment")
     return replace(row, vm=holds.overruled(row.vm, request.blank_state))
 
 
@@ -112,7 +114,7 @@ def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
     """Return whether the VM would have to boot without data that only its node has. `away`: another node is asked for."""
     if away:
         return bool(needs.own(row.vm))
-    return needs.has_drifted(row.vm) and not presence.here(s, row.node) and not _may_run_unseen(s, row)
+    return needs.has_drifted(row.vm) and not presence.is_present(s, row.node) and not _may_run_unseen(s, row)
 
 
 def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
@@ -120,20 +122,20 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if node in (NodeId(0), row.node) and _may_run_unseen(s, row):
         return replace(row, tried=())  # the node would destroy an instance of an older generation
-    if not presence.here(s, row.node):
+    if not presence.is_present(s, row.node):
         return _started_elsewhere(s, anew, node)
     if node in (NodeId(0), row.node):
         return replace(row, on=True) if instance is not None else anew
     if instance is not None and instance.unmanaged:
         raise unmanaged(s, name, row.node, instance)
     if wishes.goal_of(s, row) is Goal.STOP:
-        raise Refusal("runs", f"{name} is still shutting down on {presence.called(s, row.node)}: ask again when it is off")
+        raise Refusal("runs", f"{name} is still shutting down on {presence.node_name(s, row.node)}: ask again when it is off")
     if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
         raise Refusal(
-            "runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
+            "runs", f"{name} is on {presence.node_name(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
         )
     if why := inputs.fits(s, row.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}")
     return replace(anew, node=node)
 
 
@@ -148,7 +150,7 @@ def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
     """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
-    name, lost = anew.vm.name, presence.called(s, anew.node)
+    name, lost = anew.vm.name, presence.node_name(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
             mend = commands.about_vm("start --on NODE", name)
@@ -159,19 +161,19 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
         raise Refusal("no-proof", why)
     for other in s.group.present:
         if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
-            raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: destroy that instance first")
+            raise Refusal("runs", f"{name} is on {presence.node_name(s, other)} as well: destroy that instance first")
     if why := inputs.fits(s, anew.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}")
     return replace(anew, node=node, frozen="")
 
 
 def _note_start(s: OperatorsScope, before: Placed, row: Placed) -> None:
     if row.node != before.node:
-        if not presence.here(s, before.node):
+        if not presence.is_present(s, before.node):
             s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
         choices.chosen(s.out, Placement(row.vm, row.node), "ordered")
 
 
 def unmanaged(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
     """Return the refusal for a VM that runs, but is not managed."""
-    return Refusal("unmanaged", f"{name} is not managed; runs on {presence.called(s, node)}: {report.unmanaged}")
+    return Refusal("unmanaged", f"{name} is not managed; runs on {presence.node_name(s, node)}: {report.unmanaged}")

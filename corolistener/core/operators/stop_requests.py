@@ -35,7 +35,7 @@ def cancelled(s: OperatorsScope, row: Placed) -> Placed:
         raise Refusal("nothing-to-do", f"{name} is not being stopped")
     unknown = row.node in s.group.present and not member_reports.is_inventory_complete(s, row.node)
     if unknown and not wish.force:  # a forced stop would cut the power as soon as the hypervisor answers
-        why = f"the hypervisor of {presence.called(s, row.node)} does not answer, so {name} may be off already"
+        why = f"the hypervisor of {presence.node_name(s, row.node)} does not answer, so {name} may be off already"
         raise Refusal("busy", f"{why}; its power is not cut meanwhile; ask again")
     return wishes.without_wish(row)
 
@@ -56,7 +56,7 @@ def _may_run(s: OperatorsScope, row: Placed) -> bool:
 def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission: Admission) -> Placed:
     """Return the row that restarts the VM. Raises Refusal if it is known that the VM would stay down."""
     name = row.vm.name
-    node = presence.called(s, row.node)
+    node = presence.node_name(s, row.node)
     if not _may_run(s, row):
         return start_requests.decided(s, row, StartRequest(name), admission)
     if disks := needs.own(row.vm, needs.LAST_DISKS):

@@ -30,14 +30,14 @@ def changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
 
 
 def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upkeep:
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
     if row.stage is not MirrorStage.READY:
         raise Refusal("refused", f"{row.name} is unfinished; repeat the command that creates it")
     if found.offline == node:
         return found
-    other = presence.called(s, row.other(node))
+    other = presence.node_name(s, row.other(node))
     if found.offline or not knowledge.counts(s, row, row.other(node)):
         raise Refusal("refused", f"{other} has no current copy of {row.name} to go on with; see `corolistener status`")
     if node in knowledge.owners(s, row):

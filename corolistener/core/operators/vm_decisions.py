@@ -81,7 +81,7 @@ def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
     for node in s.group.present:
         report = s.group.peers[node].inventory.instance_of(row.vm)
         if report is not None and not report.unmanaged:
-            why = f"{row.vm.name} is on {presence.called(s, node)}, and would be adopted again"
+            why = f"{row.vm.name} is on {presence.node_name(s, node)}, and would be adopted again"
             raise Refusal("runs", f"{why}: `{commands.about_vm('set --manage no', row.vm.name)}` lets it go")
     s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=f"asked for by {by}" if by else "asked for")
     return Rows(forgotten=(row.vm.name,))
@@ -103,14 +103,14 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
         mend = commands.about_vm("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:
-        raise Refusal("there-already", f"{name} is on {presence.called(s, to)} already")
+        raise Refusal("there-already", f"{name} is on {presence.node_name(s, to)} already")
     return move_requests.moved(s, row, to, live, admission)
 
 
 def _cancelled(s: OperatorsScope, row: Placed, by: str) -> Placed:
     name = row.vm.name
     if not row.to:
-        raise Refusal("not-moving", f"{name} is not migrating: it is on {presence.called(s, row.node)}")
+        raise Refusal("not-moving", f"{name} is not migrating: it is on {presence.node_name(s, row.node)}")
     if not row.live:
         raise Refusal("not-live", f"{name} is being shut down for a restart elsewhere; only a live migration can be cancelled")
     if not s.config.vms.migration.watched:

@@ -36,7 +36,7 @@ def refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | Non
     if row.frozen and not _works_while_frozen(s, request, row):
         return Refusal("frozen", f"{name} is frozen: it {row.frozen}")
     if row.to and not (isinstance(request, MoveRequest) and request.job and moves.yields_to_user(row, request.to)):
-        way = f"from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
+        way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
     return _by_mark(s, request, row) or _by_node(s, request, row)
 
@@ -62,7 +62,7 @@ def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> b
         case ForgetRequest() | CancelRequest():
             return True
         case StartRequest():
-            return not presence.here(s, row.node) or wishes.wants_instance_ended(s, row)
+            return not presence.is_present(s, row.node) or wishes.wants_instance_ended(s, row)
         case StopRequest():
             return row.node in s.group.present and not _has_second_instance(s, row)  # it would stop only the original
         case PolicyRequest():
@@ -79,7 +79,7 @@ def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
 
 
 def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
-    where = f"{row.vm.name} is on {presence.called(s, row.node)}"
+    where = f"{row.vm.name} is on {presence.node_name(s, row.node)}"
     state = node_state_of(s, row.node)
     match state:
         case NodeState.MEMBER:
@@ -89,7 +89,7 @@ def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | No
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             return _on_held(s, request, row, where)
         case NodeState.LOST if isinstance(request, ForgetRequest) and may_vm_be_on(s, row):
-            confirm = f"corolistener fence --confirm {presence.argument(s, row.node)}"
+            confirm = f"corolistener fence --confirm {presence.command_argument(s, row.node)}"
             return Refusal("no-proof", f"{where}, which is lost, and may still run it: if that node is off, run `{confirm}`")
         case NodeState.LOST | NodeState.OFF:
             outlook = ": it is started elsewhere after a proof" if row.on else ""
@@ -105,7 +105,7 @@ def _on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -
 
 
 def _on_held(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
-    fence = f"corolistener fence {presence.argument(s, row.node)}"
+    fence = f"corolistener fence {presence.command_argument(s, row.node)}"
     why = f"{where}, whose VMs may run on without a daemon: repair that daemon, or give the node up with `{fence}`"
     if may_vm_be_on(s, row) and isinstance(request, ForgetRequest):
         return Refusal("no-proof", why)

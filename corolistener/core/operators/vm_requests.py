@@ -52,7 +52,7 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
-    if s.group.has_older(event.body.level):
+    if s.group.has_member_below_level(event.body.level):
         s.out.do(unknown_to_some(event.request))
         return
     grants.expect(s, event)
@@ -133,7 +133,7 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
         s.out.do(Multicast(Granted(*found, s.me)))
     else:
         why = outcome.why or outcome.result.value
-        s.out.do(Multicast(Refused(*found, "failed", why if found[0] == s.me else f"{presence.called(s, s.me)}: {why}")))
+        s.out.do(Multicast(Refused(*found, "failed", why if found[0] == s.me else f"{presence.node_name(s, s.me)}: {why}")))
     return True
 
 
@@ -211,7 +211,7 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
             raise Refusal("refused", "there is no loss to accept: no promotion is waiting for an operator")
         return EMPTY, s.me
     if isinstance(request, DrillRequest):
-        if s.entry(request.node) is None:
+        if s.nodelist_entry(request.node) is None:
             raise Refusal("unknown-node", f"no node of the nodelist has the id {request.node}")
         return Rows(extras=drill_results.rows_for_request(s.replica.ledger, request)), request.node
     if isinstance(request, ServiceRequest):

@@ -26,7 +26,7 @@ def objection(s: LedgerScope, request: PolicyRequest, also: Collection[VmName] =
     after = _changed(before, request)
     nodes, names = (
         [entry.id for entry in s.in_force.nodes],
-        {entry.id: presence.called(s, entry.id) for entry in s.in_force.nodes},
+        {entry.id: presence.node_name(s, entry.id) for entry in s.in_force.nodes},
     )
     changed = {name: _changed(vms[name], request) for name in (request.name, *also) if name in vms}
     if all(vm == vms[name] for name, vm in changed.items()):

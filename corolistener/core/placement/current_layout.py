@@ -24,13 +24,13 @@ def layout_of(s: MirrorsScope, change: Rows = EMPTY) -> Layout:
 
 def _settled(s: MirrorsScope, rows: list[Placed], takers: list[Capacity], drained: list[NodeId]) -> Layout:
     """Return the layout in which each moving VM has arrived, unless its target is lost."""
-    vms = tuple((row.vm, row.to if row.to and presence.here(s, row.to) else row.node) for row in rows)
+    vms = tuple((row.vm, row.to if row.to and presence.is_present(s, row.to) else row.node) for row in rows)
     holders = {node for _, node in vms}
     return Layout(
         hosts=tuple(capacity for node in s.group.present if (capacity := s.group.peers[node].capacity) is not None),
         takers=tuple(takers),
         vms=vms,
         frozen=frozenset(row.vm.name for row in rows if row.frozen),
-        absent=frozenset(node for node in holders if not presence.here(s, node)),
+        absent=frozenset(node for node in holders if not presence.is_present(s, node)),
         leaving=frozenset(node for node in holders if node in drained or inputs.leaves(s, node)),
     )

@@ -87,7 +87,9 @@ def leaves(s: MirrorsScope, node: NodeId) -> bool:
 
     The planner ignores such a node for `together` (affinity) groups, so that a group can move to another node."""
     maintenance = s.replica.ledger.maintenance.get(node)
-    return (maintenance is not None and maintenance.drained) or not presence.here(s, node) or bool(storage.stranded(s, node))
+    return (
+        (maintenance is not None and maintenance.drained) or not presence.is_present(s, node) or bool(storage.stranded(s, node))
+    )
 
 
 def choose(
@@ -138,7 +140,7 @@ def _stopped(s: MirrorsScope, rows: Iterable[Placed], live: bool) -> set[VmName]
 
 def with_instance(s: MirrorsScope, rows: Iterable[Placed]) -> set[VmName]:
     """Return the VMs whose node is a member, and reports an instance of them."""
-    present = (row for row in rows if presence.here(s, row.node))
+    present = (row for row in rows if presence.is_present(s, row.node))
     return {row.vm.name for row in present if member_reports.instance_report(s, row.vm.name, row.node) is not None}
 
 
@@ -193,7 +195,7 @@ def all_fit(s: MirrorsScope, vms: Collection[Vm], node: NodeId, there: bool = Fa
     """As `fits`, for VMs that go to the node at the same time. A failed trial start counts only for those in `stopped`."""
     able = [_despite_trials(each, stopped) for each in takers(s, maintained=there) if each.node == node]
     if not able:
-        return f"{presence.called(s, node)} takes no VMs now"
+        return f"{presence.node_name(s, node)} takes no VMs now"
     owed = planner.plan(able, occupied(s, {vm.name for vm in vms}), vms).owed
     return shown(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
 

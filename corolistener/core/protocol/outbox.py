@@ -49,7 +49,7 @@ class Out:
     hello: bool = False
     """True if this node must send a new Hello, so that all members learn of a change at the same time."""
     told: dict[str, str] = field(default_factory=dict)
-    """The last log entry for each key, so that `MembershipScope.tell` does not repeat an entry."""
+    """The last log entry for each key, so that `MembershipScope.log_if_changed` does not repeat an entry."""
     tickets: int = 0
     owners: dict[Ticket, Owner] = field(default_factory=dict)
     """For each action in flight, the part of the core that receives the outcome."""

@@ -198,7 +198,7 @@ def _on_brought_instance(draft: Draft, row: Placed, node: NodeId, report: Report
         if (vm := _vm_as_found(row, report)) != row.vm:
             draft.put_row(replace(row, vm=vm))
     elif not row.frozen:
-        draft.put_row(replace(row, frozen=f"was found on {presence.called(draft.s, node)}"))
+        draft.put_row(replace(row, frozen=f"was found on {presence.node_name(draft.s, node)}"))
 
 
 def _apply_edited_definition(draft: Draft, node: NodeId, report: Report) -> None:
@@ -261,7 +261,7 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
         nodes.append(node)
-        twice = f"runs on {presence.listed(s, nodes)}" if len(nodes) > 1 else ""
+        twice = f"runs on {presence.format_node_names(s, nodes)}" if len(nodes) > 1 else ""
         s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
         draft.put_row(replace(row, frozen=twice) if row is not None else adopted.with_adoption_mark(s, new))
@@ -275,7 +275,7 @@ def _resolve_name_conflict(draft: Draft, node: NodeId, report: Report, other: Pl
     elif other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
         return  # the node will report again after the ledger has recorded the old VM's stop
     elif not other.frozen:
-        why = f"has the name of another VM, {report.vm.uuid}, which runs on {presence.called(s, node)}"
+        why = f"has the name of another VM, {report.vm.uuid}, which runs on {presence.node_name(s, node)}"
         _put_row_and_log_freeze(draft, other, replace(other, frozen=why))
 
 
@@ -293,7 +293,7 @@ def _on_vm_renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> N
         vm = replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
         draft.put_row(replace(row, vm=vm, on=row.on or report.state is VmState.RUNNING))
     elif node not in row.holders and report.state is VmState.RUNNING:
-        _put_row_and_log_freeze(draft, row, replace(row, frozen=f"runs as {name} on {presence.called(s, node)}"))
+        _put_row_and_log_freeze(draft, row, replace(row, frozen=f"runs as {name} on {presence.node_name(s, node)}"))
 
 
 def _row_updated_from_report(
@@ -398,7 +398,7 @@ def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) 
     instance. So the master first asks for new reports, as it does at the end of any move.
     """
     s = draft.s
-    lost = {each for each in row.holders if s.replica.ledger.proven(each) is not None and not presence.here(s, each)}
+    lost = {each for each in row.holders if s.replica.ledger.proven(each) is not None and not presence.is_present(s, each)}
     free = all(member_reports.has_released_or_is_off(s, row, each, lost) for each in row.holders if each != node)
     if not free or not (report.brought or _may_boot(s, row, node)):
         return

@@ -87,9 +87,9 @@ def why_not_calm(s: RecoveryScope) -> str:
         return "the members are changing"
     for node in group.present:
         if node in ledger.maintenance and ledger.maintenance[node].incarnation:
-            return f"{presence.called(s, node)} is shutting down"
+            return f"{presence.node_name(s, node)} is shutting down"
         if storage.stranded(s, node):
-            return f"a storage has failed on {presence.called(s, node)}"
+            return f"a storage has failed on {presence.node_name(s, node)}"
     if ledger.moving:
         return f"{min(ledger.moving)} is moving"
     return _describe_awaited_vm(s)
@@ -99,7 +99,7 @@ def _describe_awaited_vm(s: RecoveryScope) -> str:
     ledger = s.replica.ledger
     down = min((name for name, row in ledger.placements.items() if row.on and _is_start_awaited(s, row)), default=None)
     if down is not None and (node := ledger.placements[down].node) in held_nodes(s):
-        return f"{presence.called(s, node)} has no working daemon"
+        return f"{presence.node_name(s, node)} has no working daemon"
     return f"{down} should run, and does not" if down is not None else ""
 
 

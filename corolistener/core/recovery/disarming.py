@@ -43,7 +43,7 @@ def _advance_stand_down(s: RecoveryScope, token: str) -> None:
     mine, dog = s.arming, s.watchdog
     if mine.stage is not ArmingStage.DOWN:
         _announce_notice(s, Notice(arming.ASKED, token))
-        if not admission.known(s, replication.committed_index(s)) or s.disk.promise.since is not None:
+        if not admission.is_announcement_committed(s, replication.committed_index(s)) or s.disk.promise.since is not None:
             mine.stage = ArmingStage.BOOTED if mine.stage is ArmingStage.BOOTED else ArmingStage.ASKING
             return
         mine.stage = ArmingStage.DOWN
@@ -58,7 +58,7 @@ def _advance_rearming(s: RecoveryScope, now: Instant) -> None:
     """Protect the VMs again after `arm`. Wait for the lease and the admission first, because this node would otherwise suspend
     its VMs at once."""
     upto, index = replication.committed_index(s), s.replica.version.index
-    if upto >= index and replication.is_stored(s, index) and s.lease.valid(now) and admission.admitted(s, upto):
+    if upto >= index and replication.is_stored(s, index) and s.lease.is_valid(now) and admission.is_admitted(s, upto):
         s.arming.stage = ArmingStage.WAKING
     if s.arming.stage is ArmingStage.WAKING and device.may_announce_watchdog(s):
         s.arming.stage = ArmingStage.ARMED

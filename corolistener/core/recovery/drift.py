@@ -21,7 +21,7 @@ from corolistener.ids import Instant, NodeId
 def next_tie_changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return the change that ties or frees VMs. It must precede every decision that starts a VM."""
     ledger = s.replica.ledger
-    drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.here(s, node)}
+    drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.is_present(s, node)}
     heard = {node for node in drifts if holds.is_held(s, node, now)}
     names = {name for node in drifts if node in heard or drifts[node] != NO_DRIFT for name in ledger.at[node]}
     names.update(name for node, drift in s.hold.report.drifts if drift.astray for name in ledger.at.get(node, ()))
@@ -54,7 +54,7 @@ def _with_ties(row: Placed, ties: Collection[Tie]) -> Placed:
 
 def _row_after_forced_start(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row without the mark of `vm start --force`; None while the VM waits to leave a node that is off."""
-    if presence.here(s, row.node):
+    if presence.is_present(s, row.node):
         return _with_ties(row, ())
     if row.on and s.replica.ledger.proven(row.node) is not None:
         return None
@@ -84,10 +84,10 @@ def _has_nothing_newer(s: RecoveryScope, row: Placed) -> bool:
 
 def _absent_data_holders(s: RecoveryScope, row: Placed) -> list[NodeId]:
     """Return the absent nodes that may have the VM's newest data. The target of a move gets it only by a live migration."""
-    if presence.here(s, row.node) and member_reports.instance_report(s, row.vm.name, row.node) is not None:
+    if presence.is_present(s, row.node) and member_reports.instance_report(s, row.vm.name, row.node) is not None:
         return []
     nodes = row.holders if row.live else (row.node,)
-    return [node for node in nodes if not presence.here(s, node)]
+    return [node for node in nodes if not presence.is_present(s, node)]
 
 
 def _tie_for_drift(row: Placed, node: NodeId, drift: Drift) -> Tie | None:

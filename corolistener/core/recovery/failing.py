@@ -42,7 +42,7 @@ def _move_after_failed_resumes(s: RecoveryScope, row: Placed, why: str, now: Ins
     planned = inputs.choose(s, [row], tried)
     if planned.placements:
         return replace(begin_move(s, row, choices.chosen(s.out, planned.placements[0], "given-up"), live=False), tried=tried)
-    s.tell(
+    s.log_if_changed(
         f"vm-{row.vm.name}",
         NoteCode.VM_NOT_MOVED,
         vm=row.vm.name,
@@ -60,7 +60,7 @@ def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Inst
         to = choices.chosen(s.out, planned.placements[0], "given-up")
         s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
         return replace(row, node=to, generation=generation, tried=tried)
-    s.tell(
+    s.log_if_changed(
         f"vm-{row.vm.name}",
         NoteCode.VM_NO_ROOM,
         vm=row.vm.name,

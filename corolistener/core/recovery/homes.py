@@ -59,6 +59,6 @@ def rows_clearing_stale_homes(s: RecoveryScope) -> tuple[Placed, ...]:
         row = s.replica.ledger.placements[name]
         home, held, failures = row.later.marks
         better = not held and preferences.score(row.vm, row.node) > preferences.score(row.vm, home)
-        if home and not row.to and (home == row.node or better or s.entry(home) is None):
+        if home and not row.to and (home == row.node or better or s.nodelist_entry(home) is None):
             found.append(with_marks(row, Marks(held=held and home == row.node, failures=failures)))
     return tuple(found)

@@ -107,7 +107,7 @@ def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId],
 
 def _record_failed_move(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost: set[NodeId], now: Instant) -> Placed:
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
-    why = moves.cancelled(row) or here.stuck or f"{presence.called(s, row.to)} is lost"
+    why = moves.cancelled(row) or here.stuck or f"{presence.node_name(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.live and ending is Ending.BOOT:
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
@@ -167,7 +167,7 @@ def _is_paused_by_later_job(s: RecoveryScope, row: Placed, there: Report) -> boo
 
 def _abandon_move(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
-    target = presence.called(s, row.to)
+    target = presence.node_name(s, row.to)
     why = f"{target} must destroy its suspended instance"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     return moves.abandon(row)
@@ -183,7 +183,7 @@ def _place_vanished_vm(s: RecoveryScope, row: Placed, lost: set[NodeId], now: In
     if row.to in lost:
         node = row.to if restarts.has_source_deleted_tpm_state(s, row) or needs.has_drifted(row.vm) else row.node
         return replace(_with_move_ended_on(row, node), generation=row.generation + 1)
-    why = f"its newest data has not reached {presence.called(s, row.to)}"
+    why = f"its newest data has not reached {presence.node_name(s, row.to)}"
     return _restart_on_target(s, row) or _record_failed_move(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now)
 
 
@@ -272,9 +272,9 @@ def _begin_moves_off_node(s: RecoveryScope, node: NodeId, now: Instant) -> dict[
     room = free_move_slots(s, [row for row in rows if row.to and row.node == node and not _does_source_kill_instance(s, row)])
     waiting = [row for row in rows if row.relocatable and _is_back_off_over(s, row, now) and _check_ready_to_drain(s, row, now)]
     if (lost := _lost_node_to_wait_for(s, node, now)) is not None:
-        why = f"the VMs of {presence.called(s, lost)} await a proof, and are placed first"
+        why = f"the VMs of {presence.node_name(s, lost)} await a proof, and are placed first"
         for row in waiting:
-            s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
+            s.log_if_changed(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
         return {}
     return _plan_drain_moves(s, waiting, room, now) if room > 0 and waiting else {}
 
@@ -345,7 +345,7 @@ def _check_ready_to_drain(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 def _log_drain_obstacle(s: RecoveryScope, row: Placed, why: str, now: Instant) -> None:
     """Log that the VM's state holds up a drain. The first such report may be older than the request, so that log line waits."""
     if _is_drain_urgent(s, row.node) or now >= s.planning.hindered_since.setdefault(row.vm.name, now) + REPORT_LAG_MS:
-        s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
+        s.log_if_changed(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
 
 
 def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
@@ -413,7 +413,7 @@ def _begin_planned_moves(
         if inputs.immovable(s, row):
             _log_drain_obstacle(s, row, why, now)
             continue
-        s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
+        s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
         # Neither does a VM that no node has refused: a node that takes VMs may be booting. A mirror may be catching up.
         if each.refusals and all(why.obstacle is not Obstacle.MIRROR for why in each.refusals):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)

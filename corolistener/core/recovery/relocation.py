@@ -71,7 +71,7 @@ def _dismiss_unlisted_node(s: RecoveryScope) -> Rows:
     ledger = s.replica.ledger
     out = sync.nodes_in_state(ledger, sync.OUT)
     for node in sorted({*ledger.known, *out} - listed):
-        if presence.here(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
+        if presence.is_present(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
             continue
         if node in ledger.known:
             s.out.note(NoteCode.DISMISSED, node=node)
@@ -96,7 +96,7 @@ def _retired_node_cleanup(s: RecoveryScope, listed: set[NodeId]) -> Rows:
     """
     ledger = s.replica.ledger
     for node in sorted(s.changes.retired - listed):
-        if presence.here(s, node) or (node in ledger.known and ledger.proven(node) is None):
+        if presence.is_present(s, node) or (node in ledger.known and ledger.proven(node) is None):
             continue
         recalled = (node,) if node in ledger.maintenance else ()
         if rows := Rows(recalled=recalled, extras=drill_results.rows_to_remove_node(ledger, node)):
@@ -156,7 +156,7 @@ def _move_most_urgent_vms(s: RecoveryScope, lost: set[NodeId], now: Instant) -> 
 def _proven_lost_nodes(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:
     """Return the lost nodes that run nothing, according to a proof in the ledger or a new proof in `proven`."""
     old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
-    return {node for node in old | {each.node for each in proven} if not presence.here(s, node)}
+    return {node for node in old | {each.node for each in proven} if not presence.is_present(s, node)}
 
 
 # -- placements
@@ -192,7 +192,7 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
     if planned.placements:
         s.planning.roomless.clear()
     for each in planned.owed:
-        s.tell(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.shown(each.refusals))
+        s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.shown(each.refusals))
     found = {}
     for placement in planned.placements:
         row = owed_vms[placement.vm.name]

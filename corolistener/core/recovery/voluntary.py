@@ -103,7 +103,7 @@ def _plan_or_begin_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Ins
     if chain and not keeps(rows_after_moves(s, chain)):
         for name, _ in chain[-1].vms:
             s.planning.pacing.back_off[name] = Instant(now + REST * s.config.vms.voluntary.hold_off_ms)
-            s.tell(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, to=chain[-1].to, why=OVERCOMMITS)
+            s.log_if_changed(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, to=chain[-1].to, why=OVERCOMMITS)
         return EMPTY
     return Rows(extras=(Agenda(chain).to_row(),)) if chain else EMPTY
 

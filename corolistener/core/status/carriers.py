@@ -89,4 +89,4 @@ def _closed(s: StatusScope, node: NodeId) -> str:
 
 def _by(s: StatusScope, row: Maintenance) -> str:
     """Return who asked for a maintenance. A node's own request is stored with its id, by which every release recognises it."""
-    return row.by.replace(f"node {row.node}", presence.called(s, row.node)) if row.incarnation else row.by
+    return row.by.replace(f"node {row.node}", presence.node_name(s, row.node)) if row.incarnation else row.by

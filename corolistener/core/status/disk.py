@@ -30,7 +30,7 @@ def _on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
     cell = disk.cells.get(node)
     if cell is None or not beats.is_node_beating(s, node, now):
         return "unknown" if disk.sequence <= beats.LATE_BEATS else "still"
-    if s.group.includes(node) and (node != s.me or cell.leased):
+    if s.group.is_member_or_pending(node) and (node != s.me or cell.leased):
         return "moves"
     return "released" if cell.answered else "moves" if cell.running == 0 else "runs-vms"
 

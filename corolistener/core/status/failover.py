@@ -241,13 +241,15 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
         complete=not half or (sync.can_half_be_quorate(s) and replication.intersects_every_quorum(s, rest)),
         current=not half or not _behind(s, rest),
     )
-    return verdict.of(votes, members, _absences(s, absent, _heir(s, rest), half), s.pace.last_step)
+    return verdict.judge_side(votes, members, _absences(s, absent, _heir(s, rest), half), s.pace.last_step)
 
 
 def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half: bool) -> list[Absence]:
     """Return the facts about those nodes that have no proof. A half with a dead public link needs the disk's vote."""
     peer = s.group.peers[heir] if heir is not None else None
-    spared = half and not s.arbitrated and peer is not None and uplink.is_dead(s, peer.health.uplinks, peer.networks)
+    spared = (
+        half and not s.arbitrated and peer is not None and uplink.is_public_link_dead(s, peer.health.uplinks, peer.networks)
+    )
     unproven = (node for node in nodes if s.replica.ledger.proven(node) is None)
     return [replace(side.absence_facts(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
 
@@ -363,12 +365,12 @@ def _fit(s: StatusScope) -> frozenset[NodeId]:
 
 def _provable(s: StatusScope, node: NodeId) -> bool:
     """Return whether a proof about the node would come without an agent or an operator."""
-    return not isinstance(verdict.on_proofs(_absences(s, (node,), None, half=False)), NeedsOperator)
+    return not isinstance(verdict.judge_proofs(_absences(s, (node,), None, half=False)), NeedsOperator)
 
 
 def _with_replica(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that could run the cluster's database."""
-    entries = ((node, s.entry(node)) for node in s.group.present if database_hosts.has_server(s, node))
+    entries = ((node, s.nodelist_entry(node)) for node in s.group.present if database_hosts.has_server(s, node))
     return frozenset(node for node, entry in entries if entry is not None and entry.replicated)
 
 

@@ -79,9 +79,9 @@ def _undrainable(s: StatusScope, node: NodeId) -> str:
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
             return ""
         case NodeState.HELD | NodeState.PERHAPS_HELD:
-            return f"{presence.called(s, node)} has no working daemon"
+            return f"{presence.node_name(s, node)} has no working daemon"
         case NodeState.LOST:
-            return f"{presence.called(s, node)} is lost"
+            return f"{presence.node_name(s, node)} is lost"
         case _:
             assert_never(state)
 
@@ -98,7 +98,7 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     if holds.may_run_unprotected_vms(s, node):
         return "it may have unmanaged VMs"
     if held := holds_endangered_by_loss(s, lost):
-        return f"the hold of {presence.listed(s, held)} would end too"
+        return f"the hold of {presence.format_node_names(s, held)} would end too"
     if frozen := [row.vm.name for row in rows if row.frozen]:
         return f"{frozen[0]} is frozen"
     names = {row.vm.name for row in rows}
@@ -111,7 +111,7 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     targets = {each.node for each in plan.placements}
     gaps = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, lost, vms)
     if gaps or not failover.keeps_quorum(s, lost):
-        return f"its VMs might not start: see `corolistener plan --lose {presence.argument(s, node)}`"
+        return f"its VMs might not start: see `corolistener plan --lose {presence.command_argument(s, node)}`"
     return ""
 
 

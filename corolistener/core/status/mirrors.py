@@ -156,7 +156,7 @@ def _problem(s: StatusScope, placed: Placed) -> str:
         if row.stage in (MirrorStage.CREATING, MirrorStage.FILLING):
             return f"the mirror {row.name} is not finished"
         if row.sole:
-            return f"it depends on {presence.called(s, row.sole)}, which has the only current copy of the mirror {row.name}"
+            return f"it depends on {presence.node_name(s, row.sole)}, which has the only current copy of the mirror {row.name}"
     return ""
 
 

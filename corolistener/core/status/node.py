@@ -17,7 +17,7 @@ from corolistener.core.hold import shown
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, old_daemons, waiver
-from corolistener.core.membership.links import broken_pairs
+from corolistener.core.membership.links import find_broken_pairs
 from corolistener.core.membership.verdict import Acts, Waits
 from corolistener.core.model import arming
 from corolistener.core.model.config import NodeEntry, ProofKind
@@ -79,11 +79,11 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "alone": side_text.why_cannot_go_on_alone(s, now) or None,
         "verdict": _verdict(s, now),
         "watchdog": watchdog_status(s, now),
-        "foreign": cluster_identity.foreign(s) or None,
+        "foreign": cluster_identity.describe_mismatch(s) or None,
         "unusable": None,
         "hook": None,
         "differences": differences.find_setting_differences(s),
-        "missing_links": [{"node": a, "other": b, "heard_by": by} for a, b, by in broken_pairs(s.connectivity.links)],
+        "missing_links": [{"node": a, "other": b, "heard_by": by} for a, b, by in find_broken_pairs(s.connectivity.links)],
         "corosync_stopped": s.connectivity.out,
         "rolled_back": _rolled_back(s, now),
         "panic": _panic(s),
@@ -104,7 +104,7 @@ def master_of(s: StatusScope) -> NodeId | None:
 
 
 def _own(s: StatusScope) -> OwnNode:
-    entry = s.entry(s.me)
+    entry = s.nodelist_entry(s.me)
     return {"id": s.me, "name": entry.name if entry else "", "address": entry.address if entry else ""}
 
 
@@ -189,7 +189,7 @@ def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
         return s.watchdog.timeout_ms
     peer = s.group.peers.get(node)
     known = peer.known if peer is not None else s.replica.ledger.known.get(node)
-    return None if known is None or arming.notice_of(known) else waiver.device_ms(known)
+    return None if known is None or arming.notice_of(known) else waiver.watchdog_timeout_ms(known)
 
 
 def _drills(s: StatusScope) -> list[DrillResult]:

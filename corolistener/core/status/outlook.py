@@ -35,7 +35,7 @@ def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
     members = tuple(sorted({*group.peers, *group.pending}.difference(disallowed)))
     # A daemon that stalled for longer than its lease may have been quarantined without a ring change. The daemon learns that
     # only after its next Hello. Until then, `settled` is False.
-    stale = quorate and (s.standing.lease_expired or (s.lease.ends is not None and not s.lease.valid(now)))
+    stale = quorate and (s.standing.lease_expired or (s.lease.ends is not None and not s.lease.is_valid(now)))
     master = s.elected.master if quorate else None
     return Outlook(
         True, not stale, group.ring.seq, quorate, members, disallowed, master, s.in_force.file.version, group.present

@@ -34,12 +34,14 @@ def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
 def broken(s: StatusScope) -> dict[VmName, list[Breach]]:
     """Return the VMs that run against a rule. A moving VM counts as arrived, and the VMs of lost nodes do not count."""
     rows = (row for row in s.replica.ledger.placements.values() if breaches.ruled(row.vm))
-    return breaches.breaches((row.vm, row.to or row.node) for row in rows if row.on and s.group.includes(row.node))
+    return breaches.breaches((row.vm, row.to or row.node) for row in rows if row.on and s.group.is_member_or_pending(row.node))
 
 
 def _there(s: StatusScope, to: dict[VmName, NodeId]) -> list[tuple[Vm, NodeId]]:
     rows = s.replica.ledger.placements.items()
-    return [(row.vm, to.get(name, row.to or row.node)) for name, row in rows if row.on and s.group.includes(row.node)]
+    return [
+        (row.vm, to.get(name, row.to or row.node)) for name, row in rows if row.on and s.group.is_member_or_pending(row.node)
+    ]
 
 
 def preview(s: StatusScope, most: int) -> Balance:

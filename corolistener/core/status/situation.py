@@ -71,7 +71,7 @@ class Situation:
 
 def situation_of(s: StatusScope, now: Instant) -> Situation:
     """Return the current situation."""
-    peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.valid(now), health.watched_duties(s)
+    peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.is_valid(now), health.watched_duties(s)
     duties = _duties(s)
     unchecked = any(each.condition is Condition.UNWATCHED for each in s.duties.report)
     return Situation(

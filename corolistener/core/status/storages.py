@@ -49,7 +49,7 @@ def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
 
 def problem_of(s: StatusScope, row: Placed) -> str:
     """Return which storages and devices of a VM have failed on its node, and what happens next; '' if they work."""
-    lost, where = storage.lost(s, row.vm, row.node), presence.called(s, row.node)
+    lost, where = storage.lost(s, row.vm, row.node), presence.node_name(s, row.node)
     failed = [(f"storage {each.storage}", each.why) for each in lost if not each.vm]
     failed += [(each.storage, each.why) for each in storage.failures(s, row.node) if each.vm == row.vm.name]
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
@@ -87,7 +87,7 @@ def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
     node = image_locks.lost_lock_holder(s, row)
     if node is None or (trouble is not None and not trouble.locked):
         return ""
-    name = presence.called(s, node)
+    name = presence.node_name(s, node)
     if _is_being_ended(s, row, node):
         return "" if trouble is None else f"{name}'s lock has delayed its start, and the cluster ends that lock"
     if trouble is None and not _may_hang(s, row, node):

@@ -78,5 +78,5 @@ def _fits(layout: Layout, wanted: int, work: int) -> bool:
 
 def _settled(s: StatusScope, row: Placed) -> Placed:
     """Return the row of a VM that is switched on at a lost node, with the node that the master will choose for it."""
-    chosen = () if presence.here(s, row.node) else inputs.choose(s, [row]).placements
+    chosen = () if presence.is_present(s, row.node) else inputs.choose(s, [row]).placements
     return replace(row, node=chosen[0].node) if chosen else row

@@ -220,7 +220,7 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
 
 def _state_without_node(s: StatusScope, row: Placed) -> str:
     """Return the state of a VM whose node is absent. If the VM is moving, both of its nodes are absent."""
-    if not s.quorate or any(presence.here(s, node) for node in row.holders):
+    if not s.quorate or any(presence.is_present(s, node) for node in row.holders):
         return IN_DOUBT
     return "lost" if row.on else "none"
 
@@ -237,7 +237,7 @@ def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], 
     waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS) or _without_storage(s, row)
     if not row.on or not s.quorate or waits:
         return "none"
-    unproven = not presence.here(s, row.node) and s.replica.ledger.proven(row.node) is None  # the source of a move
+    unproven = not presence.is_present(s, row.node) and s.replica.ledger.proven(row.node) is None  # the source of a move
     return "lost" if unproven else "starting"
 
 
@@ -294,7 +294,7 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     All VMs of lost nodes are planned together, so that they compete for capacity as they do in the master's plan.
     """
     ledger = s.replica.ledger
-    lost = {node for node in ledger.holders() if not presence.here(s, node) and ledger.proven(node) is not None}
+    lost = {node for node in ledger.holders() if not presence.is_present(s, node) and ledger.proven(node) is not None}
     rows = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and set(row.holders) <= lost]
     return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
 

@@ -104,7 +104,7 @@ def _notable(s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach
 
 
 def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach], known: networks.Meanings) -> Vm:
-    vm, state, entry = row.vm, state_of(s, row, members), s.entry(row.node)
+    vm, state, entry = row.vm, state_of(s, row, members), s.nodelist_entry(row.node)
     why, refusals = why_down(s, row, state, members)
     lock, troubles = _troubles(s, row, state, members)
     reports, lacks = members.reports[vm.name], lacks_of(row, members)
@@ -199,16 +199,16 @@ def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
 def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
     if (mark := outside.mark_of(row.vm)) is not None:
         return _outside(row, mark, state)
-    if state == IN_DOUBT and not row.to and not presence.here(s, row.node) and has_keeper_seen_vm_stop(s, row):
-        stopped = f"it has stopped or paused on {presence.called(s, row.node)}, which has no working daemon"
+    if state == IN_DOUBT and not row.to and not presence.is_present(s, row.node) and has_keeper_seen_vm_stop(s, row):
+        stopped = f"it has stopped or paused on {presence.node_name(s, row.node)}, which has no working daemon"
         return "; ".join(filter(None, (stopped, _advice(s, row, why))))
     return _advice(s, row, why) or _blocked(s, row, state) or _disks(s, why, state)
 
 
 def _advice(s: StatusScope, row: Placed, why: str) -> str:
     """Return the advice for a VM that waits for its data, or that would wait at its next start."""
-    waits = why == "given-up" or not presence.here(s, row.node) or own(row.vm, LAST_DISKS) or own(row.vm, SAVED)
-    return holds.advice(row.vm, presence.called(s, row.node)) if waits else ""
+    waits = why == "given-up" or not presence.is_present(s, row.node) or own(row.vm, LAST_DISKS) or own(row.vm, SAVED)
+    return holds.advice(row.vm, presence.node_name(s, row.node)) if waits else ""
 
 
 def _blocked(s: StatusScope, row: Placed, state: str) -> str:

@@ -90,7 +90,7 @@ def _means_of_proof(s: VmsScope) -> endurance.Means:
         if s.arming.unwatched
         else drill_results.trusted_proof_kinds(s.replica.ledger, s.me, kinds.valid_proof_kinds(vms, vms.weak))
     )
-    return endurance.Means(s.config.timing, admission.limits(s), accepted, exclusive, _can_all_others_fence_me(s))
+    return endurance.Means(s.config.timing, admission.armed_announcement(s), accepted, exclusive, _can_all_others_fence_me(s))
 
 
 def mark_outdated_after_recovery(s: VmsScope, now: Instant) -> None:

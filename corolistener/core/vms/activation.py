@@ -53,14 +53,14 @@ def blocking_nodes(s: VmsScope, row: Placed) -> Iterator[Blocker]:
     """Yield the nodes that keep a VM from starting on its node, or from arriving on the target of its move."""
     volumes, reports = volumes_of(row.vm), s.volumes.reports
     for node in sorted({*reports, *s.group.peers} - {*row.holders}) if volumes and _are_reports_exchanged(s) else ():
-        name, report = presence.called(s, node), reports.get(node, VolumeReport())
+        name, report = presence.node_name(s, node), reports.get(node, VolumeReport())
         held = min(volumes.intersection((*report.active, *report.coming)), default="")
         if node in s.group.peers and SETTING in s.group.peers[node].relied_on and node not in s.volumes.current:
             yield Blocker(node, f"{name} has not reported its volumes", False)
-        elif held and presence.here(s, node):
+        elif held and presence.is_present(s, node):
             why = dict(report.failed).get(held)
             yield Blocker(node, f"{held} is still active on {name}" + f": {why}" * bool(why), bool(why))
-        elif held and s.replica.ledger.proven(node) is None and s.entry(node) is not None:
+        elif held and s.replica.ledger.proven(node) is None and s.nodelist_entry(node) is not None:
             yield Blocker(node, f"{held} may still be active on {name}, which is not proven to be off", True)
 
 
@@ -105,7 +105,7 @@ def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operat
         s.volumes.failed = {volume: said for volume, said in s.volumes.failed.items() if volume not in failed}
         s.instances.turn += 1
     elif is_start_stalled(s, row):
-        s.tell(f"volumes-{row.vm.name}", NoteCode.VOLUME_AWAITED, vm=row.vm.name, why=why)
+        s.log_if_changed(f"volumes-{row.vm.name}", NoteCode.VOLUME_AWAITED, vm=row.vm.name, why=why)
     if not why:
         s.out.told.pop(f"volumes-{row.vm.name}", None)
     return not why
@@ -118,7 +118,7 @@ def _await_target_volumes(s: VmsScope, instance: Instance, row: Placed, now: Ins
     if not missing or not _are_reports_exchanged(s) or peer is None or SETTING not in peer.relied_on:
         s.volumes.moves.pop(row.vm.name, None)
         return True
-    until, target = s.volumes.moves.setdefault(row.vm.name, Instant(now + MOVE_MS)), presence.called(s, row.to)
+    until, target = s.volumes.moves.setdefault(row.vm.name, Instant(now + MOVE_MS)), presence.node_name(s, row.to)
     whys = [f"{volume} cannot be activated on {target}: {why}" for volume, why in report.failed if volume in missing]
     whys += [each.why for each in blocking_nodes(s, row) if each.lasting or now >= until]
     if whys or now >= until:
@@ -184,7 +184,7 @@ def _prepare_next_action(s: VmsScope, rows: list[Placed], leased: bool, now: Ins
 def _volumes_to_activate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the inactive volumes that these VMs need, and that this node may activate now."""
     upto = replication.committed_index(s)
-    if s.instances.unadmitted or not admission.admitted(s, upto):
+    if s.instances.unadmitted or not admission.is_admitted(s, upto):
         return set()
     missing = (row for row in rows if not volumes_of(row.vm) <= active and replication.is_committed(s, row.vm.name, upto))
     return {each for row in missing if not any(blocking_nodes(s, row)) for each in volumes_of(row.vm)} - active
@@ -211,7 +211,7 @@ def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: 
         failed = (set(asked.activate) - volumes.active) | volumes.active.intersection(asked.deactivate)
         s.out.told.pop("volumes", None)
     else:
-        s.tell("volumes", NoteCode.VOLUME_FAILED, operation="status", why=outcome.why)
+        s.log_if_changed("volumes", NoteCode.VOLUME_FAILED, operation="status", why=outcome.why)
     volumes.failed = {each: (errors.get(each) or outcome.why or "the hook had no effect")[:WHY_MOST] for each in sorted(failed)}
     _log_volume_changes(s, "activate", asked.activate)
     _log_volume_changes(s, "deactivate", asked.deactivate)
@@ -223,7 +223,7 @@ def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: 
 def _log_volume_changes(s: VmsScope, operation: str, volumes: tuple[str, ...]) -> None:
     for volume in volumes:
         if why := s.volumes.failed.get(volume):
-            s.tell(f"volume-{volume}", NoteCode.VOLUME_FAILED, operation=operation, volume=volume, why=why)
+            s.log_if_changed(f"volume-{volume}", NoteCode.VOLUME_FAILED, operation=operation, volume=volume, why=why)
         else:
             s.out.told.pop(f"volume-{volume}", None)
             s.out.note(NoteCode.VOLUME_SET, operation=operation, volume=volume)
@@ -242,7 +242,7 @@ def _send_report_if_changed(s: VmsScope, rows: list[Placed]) -> None:
     if volumes.active is None or not _are_reports_exchanged(s) or not s.group.settled or s.me not in s.group.peers:
         return
     waiting = (row for row in rows if not row.to and not _has_instance(s, row.vm.name))
-    lost = {each.node for row in waiting for each in blocking_nodes(s, row) if not presence.here(s, each.node)}
+    lost = {each.node for row in waiting for each in blocking_nodes(s, row) if not presence.is_present(s, each.node)}
     sets = tuple(sorted(volumes.active)), tuple(sorted(volumes.coming))
     report = VolumeReport(*sets, tuple(volumes.failed.items()), tuple(sorted(lost)))
     if report != volumes.told:
@@ -257,7 +257,7 @@ def _demand_proofs(s: VmsScope) -> None:
         for node in s.volumes.reports[member].awaits:
             if holds.may_still_renew(s, node) and holds.may_run_unprotected_vms(s, node):
                 continue  # no other node would start those VMs
-            if not presence.here(s, node) and ledger.proven(node) is None and not any(row.on for row in ledger.on(node)):
+            if not presence.is_present(s, node) and ledger.proven(node) is None and not any(row.on for row in ledger.on(node)):
                 s.fencing.request_fence(node)
 
 

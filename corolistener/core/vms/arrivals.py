@@ -34,7 +34,7 @@ def may_lag_behind_source(s: VmsScope, now: Instant) -> bool:
 def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return when to look whether this node has caught up. A confirmed heartbeat causes no pass."""
     now = s.pace.last_step
-    return [Instant(now + CAUGHT_UP_MS)] if s.lease.valid(now) and may_lag_behind_source(s, now) else []
+    return [Instant(now + CAUGHT_UP_MS)] if s.lease.is_valid(now) and may_lag_behind_source(s, now) else []
 
 
 def forget_stale_move_state(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:

@@ -57,7 +57,7 @@ def _enter_leaving_mode(s: VmsScope, now: Instant) -> None:
 
 def _runs_by_hold_alone(s: VmsScope, now: Instant) -> bool:
     """Return whether the VMs run by the hold alone, because this daemon has just started, or other nodes have none."""
-    if not s.hold.covers(now) or s.lease.valid(now):
+    if not s.hold.covers(now) or s.lease.is_valid(now):
         return False
     return not s.group.formed_once or not all(node in s.group.peers for node in s.group.reached)
 

@@ -175,7 +175,7 @@ def _why_target_unavailable(s: VmsScope, row: Placed) -> str:
     peer = s.group.peers.get(row.to)
     able = peer is not None and not peer.disallowed and row.to in s.group.present and row.to not in s.replica.ledger.maintenance
     if not able:
-        return f"{presence.called(s, row.to)} takes no VMs now"
+        return f"{presence.node_name(s, row.to)} takes no VMs now"
     if begin.migration_address(s, row) is None:
-        return f"{presence.called(s, row.to)} has no address in {s.config.vms.migration.network} ([vms] migrate_network)"
+        return f"{presence.node_name(s, row.to)} has no address in {s.config.vms.migration.network} ([vms] migrate_network)"
     return ""

@@ -105,7 +105,7 @@ def track_and_free_lost_locks(s: VmsScope, now: Instant) -> None:
 def _track_lock_holders(s: VmsScope, now: Instant) -> None:
     locks, ledger = s.locks, s.replica.ledger
     for node in ledger.holders():
-        if not presence.here(s, node):
+        if not presence.is_present(s, node):
             locks.holders.update((row.vm.name, node) for row in ledger.on(node) if row.on)
     locks.holders = {
         name: node for name, node in locks.holders.items() if name in ledger.placements and _is_lost_without_farewell(s, node)
@@ -119,7 +119,7 @@ def _track_lock_holders(s: VmsScope, now: Instant) -> None:
 def _is_lost_without_farewell(s: VmsScope, node: NodeId) -> bool:
     """A node that has said farewell has ended its instances, and may still use the storage."""
     proof = s.replica.ledger.proven(node)
-    return not presence.here(s, node) and (proof is None or proof.kind is not ProofKind.FAREWELL)
+    return not presence.is_present(s, node) and (proof is None or proof.kind is not ProofKind.FAREWELL)
 
 
 def _runs_on_its_node(s: VmsScope, row: Placed) -> bool:
@@ -133,7 +133,7 @@ def _request_lock_release(s: VmsScope, now: Instant) -> None:
     free = admission.may_run_vms(s, now) and s.replica.ledger.panic is None
     due = frozenset((name, node) for name, node in locks.holders.items() if free and may_release_lock(s, rows[name], node))
     if due - locks.asked or (locks.ticket is not None and locks.asked - due):
-        held = tuple((entry, rows[name].vm) for name, node in sorted(due) if (entry := s.entry(node)) is not None)
+        held = tuple((entry, rows[name].vm) for name, node in sorted(due) if (entry := s.nodelist_entry(node)) is not None)
         locks.ticket = s.out.ticket(Owner.LOCKS)
         s.out.do(FreeDisks(locks.ticket, Until(s.group.ring, s.lease.ends or now), held))
     locks.asked = due

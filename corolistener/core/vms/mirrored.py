@@ -80,14 +80,14 @@ def why_mirror_unusable(s: VmsScope, row: Mirror, placed: Placed) -> str:
     """Return a lasting reason why the VM's node, or the target of its move, cannot use the mirror; else ''."""
     node = placed.to or placed.node
     if not knowledge.serves(s, row, node):
-        return f"{presence.called(s, node)} has no current copy of the mirror {row.name}"
+        return f"{presence.node_name(s, node)} has no current copy of the mirror {row.name}"
     user = knowledge.user_of(s, row)
     if user is not None and node not in user.holders:
-        return f"the mirror {row.name} is also a disk of {user.vm.name} on {presence.called(s, user.node)}"
+        return f"the mirror {row.name} is also a disk of {user.vm.name} on {presence.node_name(s, user.node)}"
     for host in row.hosts:
         report = knowledge.report_of(s, row, host)
         if report is not None and report.failed in (MirrorStep.PROMOTE, MirrorStep.FORCE, MirrorStep.DEMOTE):
-            return f"{presence.called(s, host)} cannot {report.failed.value} the mirror {row.name}: {report.why}"
+            return f"{presence.node_name(s, host)} cannot {report.failed.value} the mirror {row.name}: {report.why}"
     return ""
 
 
@@ -108,7 +108,7 @@ def check_operation_may_begin(
     if not missing:
         s.volumes.promotions.pop(placed.vm.name, None)
     elif now >= s.volumes.promotions.setdefault(placed.vm.name, Instant(now + MOVE_MS)):
-        late = f"{presence.called(s, placed.to)} has not promoted the mirror {missing[0].name}"
+        late = f"{presence.node_name(s, placed.to)} has not promoted the mirror {missing[0].name}"
         instance.move.record_refusal(placed, why_stalled(s, placed) or late)
         s.instances.turn += 1
     return not missing
@@ -130,7 +130,7 @@ def why_target_lost_mirror(s: VmsScope, placed: Placed) -> str:
     """Return why the target of a live migration could not use one of the VM's mirrors, or ''."""
     for row in knowledge.of_vm(s, placed.vm) if s.mirrors.host is not None else ():
         if row.excludes(placed.to) or not tending.copy_of(s, row).connected:
-            return f"{presence.called(s, placed.to)} has lost its current copy of the mirror {row.name}"
+            return f"{presence.node_name(s, placed.to)} has lost its current copy of the mirror {row.name}"
     return ""
 
 
@@ -140,7 +140,7 @@ def storage_failures(s: VmsScope) -> Iterator[StorageFailure]:
         copy = tending.copy_of(s, row)
         user = knowledge.user_of(s, row)
         if row.excludes(s.me) and not copy.writable and user is not None and user.on and user.node == s.me:
-            why = f"only the copy on {presence.called(s, row.sole)} is current"
+            why = f"only the copy on {presence.node_name(s, row.sole)} is current"
             yield StorageFailure(mirrors.path_of(row.name), why, copy.frozen, user.vm.name, mirrors.DIRECTORY)
 
 

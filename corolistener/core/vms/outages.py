@@ -78,9 +78,9 @@ def track_storage_failures(s: VmsScope, now: Instant) -> None:
     if failed or old:
         s.storages.reached = {
             key: {other: old.get(key, {}).get(other, now) for other in storage.refuges(s, key[0], failed[key])}
-            for key in (failed if s.lease.valid(now) else ())
+            for key in (failed if s.lease.is_valid(now) else ())
         }
-    if s.lease.valid(now):
+    if s.lease.is_valid(now):
         s.storages.alone = frozenset(name for (node, name), others in s.storages.reached.items() if node == s.me and others)
 
 

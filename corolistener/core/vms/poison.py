@@ -18,22 +18,22 @@ def obey_request(s: VmsScope, now: Instant) -> None:
     """Give the promise if the master asks for it, and end it when this node is admitted again."""
     if s.config.disk is None and not s.disk.promise.token:
         return
-    promise, leased = s.disk.promise, s.lease.valid(now)
-    promise.update_standing(leased, leased and admission.admitted(s, replication.committed_index(s)), s.quorate, now)
+    promise, leased = s.disk.promise, s.lease.is_valid(now)
+    promise.update_standing(leased, leased and admission.is_admitted(s, replication.committed_index(s)), s.quorate, now)
     mail = s.disk.mail.get(s.me)
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return
     spared = s.arming.spares or s.guard.patience_ms  # to obey would reset a host of xapi before xapi's timeout
     if is_left_behind(s, now) and is_request_current(s, mail, now) and not spared:
         s.out.note(NoteCode.POISONED, by=mail.by)
-        s.lease.void(now)
+        s.lease.void_sent_heartbeats(now)
         promise.give(mail.token, now)
         beats.speed_up_beats(s, now)
 
 
 def is_left_behind(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has neither a lease nor a hold, and is not about to get a lease."""
-    return not s.lease.valid(now) and not s.hold.covers(now) and all(now >= at for at in _rejoin_deadlines(s))
+    return not s.lease.is_valid(now) and not s.hold.covers(now) and all(now >= at for at in _rejoin_deadlines(s))
 
 
 def _rejoin_deadlines(s: VmsScope) -> list[Instant]:

@@ -70,7 +70,7 @@ def is_awaiting_first_quorum(s: VmsScope, now: Instant) -> bool:
 
 def on_lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
     """Keep all VMs on this node suspended until the node is admitted to a primary view again."""
-    s.standing.hold(unlisted.may_have_managed_instance(s))
+    s.standing.record_held_resources(unlisted.may_have_managed_instance(s))
     s.instances.unadmitted = s.instances.unadmitted or s.lease.ever_held
     brought.on_lease_expired(s)
 
@@ -122,7 +122,7 @@ def on_hypervisor_event(
         rogues.classify_instances(s, False)
         s.instances.swept.clear()
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
-        s.standing.hold(unlisted.may_have_managed_instance(s))
+        s.standing.record_held_resources(unlisted.may_have_managed_instance(s))
 
 
 def _on_instances_listed(s: VmsScope, event: Listed, coming: set[VmName], steady: bool, now: Instant) -> None:
@@ -215,14 +215,14 @@ def reconcile_instances(s: VmsScope, now: Instant) -> None:
         return
     may_run, upto = admission.may_run_vms(s, now), replication.committed_index(s)
     _renew_quarantine(s, upto)
-    ready = admission.admitted(s, upto)
+    ready = admission.is_admitted(s, upto)
     abandonment.mark_outdated_after_recovery(s, now)
     _track_lease_lapse(s, may_run, now)
     if not may_run:
         instances.unadmitted = True
     elif ready:
         instances.unadmitted, s.instances.taken_in = False, True
-        s.standing.note_admission()
+        s.standing.record_admission()
     ready = ready and not device.must_hold_work_back(s)
     common = _common_inputs(s, may_run, upto, ready, now)
     inputs = ReconcileInputs(
@@ -288,8 +288,8 @@ def _renew_quarantine(s: VmsScope, upto: int) -> None:
     quarantine may end for lack of a master. The master does not ask: its restart must not move the service.
     """
     reportable = s.instances.known and not device.must_hide_instances(s)
-    if not s.standing.compared and reportable and admission.admitted(s, upto):
-        s.standing.note_comparison(s.elected.master != s.me and _seems_quarantined(s))
+    if not s.standing.compared and reportable and admission.is_admitted(s, upto):
+        s.standing.record_comparison(s.elected.master != s.me and _seems_quarantined(s))
     if s.standing.asks_quarantine:
         s.instances.unadmitted = True
         s.out.hello = True  # again in each pass, because a view may form from an earlier Hello

@@ -38,7 +38,7 @@ def advance_self_fence(s: VmsScope, now: Instant) -> None:
     stuck = [name for name, at in _fence_times_of_stuck_vms(s).items() if now >= at]
     why = why_cannot_self_fence(s, s.me) if stuck else ""
     if why:
-        s.tell("stuck", NoteCode.STORAGE_STUCK, vms=",".join(stuck), why=why)
+        s.log_if_changed("stuck", NoteCode.STORAGE_STUCK, vms=",".join(stuck), why=why)
     if not stuck or why or now < mine.retry_at:
         mine.fencing_since = None
     elif mine.fencing_since is None:
@@ -93,7 +93,7 @@ def _request_or_end_drain(s: VmsScope, now: Instant) -> None:
     by, wanted = f"node {s.me} (storage failure)", s.storages.fencing_since is not None
     found = s.replica.ledger.maintenance.get(s.me)
     asks = (found is None or not found.drained) if wanted else (found is not None and found.by == by)
-    if not asks or not s.lease.valid(now) or s.departure.emptying is not None:
+    if not asks or not s.lease.is_valid(now) or s.departure.emptying is not None:
         s.storages.ask_at = None
     elif now >= (s.storages.ask_at or now):
         s.storages.ask_at = Instant(now + s.config.timing.hello_ms)
@@ -121,7 +121,7 @@ def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:
     """Stay out of the view until the node is reset. Rejoin if that is no longer needed, or cannot happen."""
     mine, others = s.storages, {*s.group.present, *s.group.pending} - {s.me}
     needed = any(each.killed_at is not None for each in s.instances.vms.values())
-    s.standing.step_aside(needed and _would_have_quorum(s, others) and now < since + ASIDE_MS)
+    s.standing.set_out_of_view(needed and _would_have_quorum(s, others) and now < since + ASIDE_MS)
     if not s.standing.aside:
         mine.aside_since = mine.fencing_since = None
         mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))

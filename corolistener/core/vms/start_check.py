@@ -76,10 +76,10 @@ def _why_shared_disk_forbids(s: VmsScope, row: Placed | None, sharing: Iterable[
 def _advice_to_free_name(s: VmsScope, row: Placed) -> str:
     """Return how to free the name of a managed VM."""
     if row.on:
-        return f"it belongs on {presence.called(s, row.node)}; undefine or rename the VM that you tried to start"
+        return f"it belongs on {presence.node_name(s, row.node)}; undefine or rename the VM that you tried to start"
     forget = f"`{commands.about_vm('forget', row.vm.name)}` frees the name"
     nodes = member_reports.nodes_with_dormant_vm(s, row)
-    return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget
+    return f"it is still defined on {presence.format_node_names(s, nodes)}; {forget}" if nodes else forget
 
 
 def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None, followed: bool) -> str:
@@ -100,7 +100,7 @@ def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None,
     if row.node == s.me:
         return ""
     instead = commands.about_vm("migrate --to NODE" if row.on else "start --on NODE", name)
-    return f"{name} belongs on {presence.called(s, row.node)}; `{instead}` moves it"
+    return f"{name} belongs on {presence.node_name(s, row.node)}; `{instead}` moves it"
 
 
 def _why_move_forbids_start(s: VmsScope, row: Placed, followed: bool) -> str:
@@ -108,7 +108,7 @@ def _why_move_forbids_start(s: VmsScope, row: Placed, followed: bool) -> str:
         return user_moves.why_must_not_arrive(s, row)
     if row.to == s.me and row.live and not moves.job_of(row):
         return ""
-    return f"{row.vm.name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
+    return f"{row.vm.name} is on its way from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
 
 
 def _why_disks_are_taken(s: VmsScope, row: Placed) -> str:

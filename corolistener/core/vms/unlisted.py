@@ -34,7 +34,7 @@ def is_exemption_over(s: VmsScope, now: Instant) -> bool:
 
     The exemption ends when this process loses a lease, or when the node leaves after it has reported its VMs.
     """
-    return (s.lease.ever_held and not s.lease.valid(now)) or (s.mode is Mode.LEAVING and are_new_vms_reported(s))
+    return (s.lease.ever_held and not s.lease.is_valid(now)) or (s.mode is Mode.LEAVING and are_new_vms_reported(s))
 
 
 def are_new_vms_reported(s: VmsScope) -> bool:

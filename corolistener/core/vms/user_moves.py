@@ -71,7 +71,7 @@ def why_must_not_arrive(s: VmsScope, row: Placed) -> str:
     if source is not None and source.stuck:
         return f"its migration has failed: {source.stuck}"
     if row.asked or source is None or source.consent != moves.job_of(row):
-        return f"{presence.called(s, row.node)} has not confirmed this migration; try again"
+        return f"{presence.node_name(s, row.node)} has not confirmed this migration; try again"
     if row.vm.uuid in s.belongings.clearing.values():
         return "this node is still removing what the VM has left here; try again"
     return "the watchdog of this node is not armed yet" if device.must_hold_work_back(s) else ""
@@ -151,7 +151,7 @@ class Incoming:
         instance = s.instances.vms.get(self.name)
         if (row.to and not moves.yields_to_user(row, s.me)) or (instance is not None and instance.may_exist):
             return "its last move has not ended"
-        return "" if self.job else f"it belongs on {presence.called(s, row.node)}, which reports no migration"
+        return "" if self.job else f"it belongs on {presence.node_name(s, row.node)}, which reports no migration"
 
     def source_has_no_instance(self) -> bool:
         """Return whether the VM does not move, and its node reports that it has no instance. No job will be reported then."""

@@ -54,7 +54,7 @@ def spared(s: XapiScope) -> bool:
 
 def announced(s: XapiScope) -> bool:
     """Return whether the committed ledger has this node's announcement, and no other is on its way."""
-    return not s.out.hello and admission.known(s, replication.committed_index(s))
+    return not s.out.hello and admission.is_announcement_committed(s, replication.committed_index(s))
 
 
 def settled(s: XapiScope) -> bool:
@@ -67,7 +67,7 @@ def proceed(s: XapiScope, joins: bool, now: Instant) -> None:
     stack, stage = s.xapi, s.xapi.own.stage
     online = stage is HostStage.ONLINE and not leaving(s)
     stack.wish = (joins and not leaving(s)) or (online and not spared(s))
-    if stack.wish and s.lease.valid(now) and rows.committed(s):
+    if stack.wish and s.lease.is_valid(now) and rows.committed(s):
         stack.change(bound=True)
     elif not stack.wish and stage is not HostStage.FENCING and _released(s, online):
         stack.change(bound=False)
@@ -115,7 +115,7 @@ def fence(s: XapiScope, why: str, now: Instant) -> None:
     """Fence this host. Setting a timeout also feeds the watchdog, so that happens only if it does not delay the reset."""
     s.xapi.change(stage=HostStage.FENCING)
     s.out.note(NoteCode.XAPI_FENCING, why=why)
-    fed_until = now if s.lease.valid(now) else s.lease.ended_at
+    fed_until = now if s.lease.is_valid(now) else s.lease.ended_at
     if fed_until is not None and now + SHORT_MS < fed_until + s.watchdog.timeout_ms:
         s.xapi.shortening = s.out.ticket(Owner.XAPI)
         s.out.do(ShortenWatchdog(s.xapi.shortening, SHORT_MS))
@@ -124,7 +124,7 @@ def fence(s: XapiScope, why: str, now: Instant) -> None:
 def _doomed(s: XapiScope) -> None:
     """Leave the view, so that the others seek their proof. The reset is certain when the next process would not feed either."""
     stack = s.xapi
-    s.standing.step_aside(True)
+    s.standing.set_out_of_view(True)
     if s.me in s.group.peers and stack.declared.changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
     if stack.stored == stack.own and stack.shortening is None and not s.watchdog.resting:

@@ -27,7 +27,7 @@ class HostReportKey(NamedTuple):
 def report(s: XapiScope, now: Instant) -> None:
     """Send this host's report in each view, and after each change."""
     stack = s.xapi
-    stack.reports = {node: each for node, each in stack.reports.items() if presence.here(s, node)}
+    stack.reports = {node: each for node, each in stack.reports.items() if presence.is_present(s, node)}
     heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
     if heard and stack.stored == stack.own and not _new(s, now, reports=False):
         told = _own_report(s, now)

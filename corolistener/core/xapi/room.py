@@ -122,6 +122,6 @@ def finished(s: XapiScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bo
             stack.stored = stack.storing[1]
             s.out.told.pop("xapi", None)
         else:
-            s.tell("xapi", NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)
+            s.log_if_changed("xapi", NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)
         stack.storing = None
     return True

@@ -95,7 +95,7 @@ def proof(s: XapiScope, node: NodeId, row: HostRow) -> str:
     known, proven = s.replica.ledger.known.get(node), s.replica.ledger.proven(node)
     if known is not None and row.boot not in ("", known.boot):
         return REBOOT
-    counts = proven is not None and proven.kind is not ProofKind.SUSPEND and not presence.here(s, node)
+    counts = proven is not None and proven.kind is not ProofKind.SUSPEND and not presence.is_present(s, node)
     return str(proven.kind.value) if proven is not None and counts else ""
 
 

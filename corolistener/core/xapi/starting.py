@@ -69,7 +69,7 @@ def done(s: XapiScope, now: Instant) -> bool:
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
     armed = stack.own.bound and guard.settled(s) and not retiming.needs_new_timeout(s)
-    return stack.file.written and armed and s.lease.valid(now) and shown(s, True)
+    return stack.file.written and armed and s.lease.is_valid(now) and shown(s, True)
 
 
 def shown(s: XapiScope, live: bool) -> bool:

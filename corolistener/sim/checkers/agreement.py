@@ -69,5 +69,5 @@ def _digest(s: State) -> dict[str, Any]:
         "nodes": s.in_force.nodes,
         "database": s.elected.database,
         "met": sorted(s.fencing.met),
-        "claims": sorted(filter(group.includes, s.holders.possible)),
+        "claims": sorted(filter(group.is_member_or_pending, s.holders.possible)),
     }

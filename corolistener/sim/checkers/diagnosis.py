@@ -64,7 +64,8 @@ class DiagnosisChecker(Rule):
         late = [each for each, at in self.since.items() if now >= max(at, watched) + (NOTICED_MS if each.cause else SLOW_MS)]
         shown = self._problems(node) if late else []
         for down in late:
-            listed = daemon.pump.core.state.entry(NodeId(down.node)) is not None  # a removed node is no problem any more
+            # a removed node is no problem any more
+            listed = daemon.pump.core.state.nodelist_entry(NodeId(down.node)) is not None
             if not _explained(down if listed else down._replace(cause=""), shown):
                 codes = sorted({each["code"] for each in shown})
                 return f"{down.what} is down ({down.cause or 'for long'}), and node {node} shows only {codes}"

@@ -60,7 +60,7 @@ class DiskChecker(VmRule):
         self.seen[node] = promise.token if promise.since is not None else "", term
         if promise.since is not None and promise.token != token and self.asked[node, promise.token] < min(before, term):
             return f"node {node} gives its VMs up for a request of an earlier absence"
-        if promise.since is not None and s.lease.valid(self.world.clock(node)):
+        if promise.since is not None and s.lease.is_valid(self.world.clock(node)):
             return f"node {node} gives its VMs up although it has a lease"
         return None
 

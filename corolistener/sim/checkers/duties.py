@@ -122,7 +122,7 @@ class DutyChecker(Rule):
             return None
         s, now = master.pump.core.state, self.world.heap.now
         for node, daemon in self.health.members.items():
-            peer, entry = s.group.peers.get(node), s.entry(node)
+            peer, entry = s.group.peers.get(node), s.nodelist_entry(node)
             fit = node not in self.failed and now > self.ailing.get(node, -FIT_MS) + FIT_MS and daemon.responsive
             eligible = peer is not None and not peer.disallowed and peer.file == s.in_force.file and s.group.settled
             if daemon is not master and fit and eligible and entry is not None and entry.replication is not False:

@@ -19,7 +19,7 @@ RENEWED_MS = 1500
 
 def _counts_as_lost(s: State, node: NodeId) -> bool:
     """Return whether this member lets the timeouts about a node run. It does not while an old daemon may have a lease."""
-    return not s.group.includes(node) and not old_daemons.may_have_lease(s, node)
+    return not s.group.is_member_or_pending(node) and not old_daemons.may_have_lease(s, node)
 
 
 class LeaseChecker(Rule):

@@ -56,7 +56,7 @@ def _errs(world: World, daemon: Daemon) -> bool:
     assert world.vm_world is not None
     machine, hypervisor = daemon.machine, world.vm_world.nodes[daemon.machine.id].hypervisor
     busy = hypervisor.jobs or any(instance.arriving for instance in hypervisor.instances.values())
-    leased = machine.suspended or daemon.pump.core.state.lease.valid(daemon.now())
+    leased = machine.suspended or daemon.pump.core.state.lease.is_valid(daemon.now())
     if not daemon.alive or not daemon.paused or machine.service or machine.primary or busy or leased:
         return False
     world.vm_world.executions.misjudge(machine.id)

@@ -239,7 +239,7 @@ def view_records(world: Nodes, node: NodeId) -> bool:
         if daemon is None or not daemon.responsive or cannot_store(world, member) or not world.totem.hears(node, member):
             return False
         s = daemon.pump.core.state
-        if not s.lease.valid(world.clock(member)) or not s.replica.open:
+        if not s.lease.is_valid(world.clock(member)) or not s.replica.open:
             return False
         master = master or s.role.acting
     return master and durable(world, members, node)

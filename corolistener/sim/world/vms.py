@@ -366,7 +366,9 @@ class VmWorld:
         if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen or hypervisor.jobs:
             return False
         s, now = daemon.pump.core.state, self.world.clock(node)
-        leased = s.lease.valid(now) and s.mode is Mode.RUNNING and s.departure.emptying is None and not s.instances.unadmitted
+        leased = (
+            s.lease.is_valid(now) and s.mode is Mode.RUNNING and s.departure.emptying is None and not s.instances.unadmitted
+        )
         return leased and now >= s.instances.young_until and hypervisor.life_at + NOTICED_MS < self.world.heap.now
 
     def stop_hypervisor(self, node: NodeId) -> None:

@@ -39,13 +39,13 @@ def test_a_heartbeat_from_before_the_promise_gives_no_lease():
             return True
 
     lease = Lease(5000)
-    count = lease.send(1000, 500)
-    lease.void(1100)
-    lease.came_back(count)
-    lease.confirm(1200, 1, Always(), 5000)
+    count = lease.take_due_heartbeat(1000, 500)
+    lease.void_sent_heartbeats(1100)
+    lease.on_own_heartbeat(count)
+    lease.renew_if_confirmed(1200, 1, Always(), 5000)
     assert lease.ends is None
-    lease.came_back(lease.send(1500, 500))
-    lease.confirm(1510, 1, Always(), 5000)
+    lease.on_own_heartbeat(lease.take_due_heartbeat(1500, 500))
+    lease.renew_if_confirmed(1510, 1, Always(), 5000)
     assert lease.ends == 6500
 
 

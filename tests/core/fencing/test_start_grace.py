@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.fencing import start_grace
-from corolistener.core.membership.formation import form
+from corolistener.core.membership.formation import form_view
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.actions import Fence
@@ -95,5 +95,5 @@ def test_every_member_learns_the_same_of_who_was_met() -> None:
     def hello(*met: NodeId) -> Hello:
         return Hello(ring, (N1, N2), "boot", "run", Epoch(), ConfigId(1), ConfigId(1), (), met=met)
 
-    assert form({N1: hello(), N2: hello()}, ring).met == {N1, N2}
-    assert form({N1: hello(), N2: hello(N3)}, ring).met == {N1, N2, N3}
+    assert form_view({N1: hello(), N2: hello()}, ring).met == {N1, N2}
+    assert form_view({N1: hello(), N2: hello(N3)}, ring).met == {N1, N2, N3}

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.ledger import replication, witnesses
-from corolistener.core.membership.formation import Peer, form
-from corolistener.core.membership.stale_replicas import doubted, strangers
+from corolistener.core.membership.formation import Peer, form_view
+from corolistener.core.membership.stale_replicas import find_foreign_ledgers, find_untrusted_ledgers
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Epoch, RingId
@@ -43,8 +43,8 @@ def hello(ledger: Version, *heard: tuple[Version, NodeId], doubted: bool = False
 )
 def test_who_is_doubted(hellos: dict[NodeId, Hello], nodes: set[NodeId]) -> None:
     """A node without a ledger is not a witness anyway, so it is not reported as outdated."""
-    assert set(doubted(hellos)) == nodes
-    assert {node for node, peer in form(hellos, RING).peers.items() if peer.doubt} == nodes
+    assert set(find_untrusted_ledgers(hellos)) == nodes
+    assert {node for node, peer in form_view(hellos, RING).peers.items() if peer.doubt} == nodes
 
 
 @pytest.mark.parametrize(
@@ -62,9 +62,9 @@ def test_who_is_doubted(hellos: dict[NodeId, Hello], nodes: set[NodeId]) -> None
 def test_who_is_a_stranger(owners: tuple[str, ...], aliens: tuple[NodeId, ...]) -> None:
     """A ledger from another cluster is never a witness, even if it is newer. If two cluster ids are tied, neither counts."""
     nodes = (N1, N2, N3)
-    assert tuple(strangers(dict(zip(nodes, owners, strict=True)), owned=True)) == aliens
+    assert tuple(find_foreign_ledgers(dict(zip(nodes, owners, strict=True)), owned=True)) == aliens
     hellos = {node: replace(hello(NEW), owner=owner, owned=bool(owner)) for node, owner in zip(nodes, owners, strict=True)}
-    assert tuple(sorted(doubted(hellos))) == aliens
+    assert tuple(sorted(find_untrusted_ledgers(hellos))) == aliens
 
 
 def test_nobody_is_a_stranger_before_a_ledger_has_had_a_change() -> None:
@@ -73,14 +73,16 @@ def test_nobody_is_a_stranger_before_a_ledger_has_had_a_change() -> None:
     Before that, different ids are normal: a first term that reached only a few nodes may be lost and opened again.
     """
     owners = {N1: "a", N2: "b", N3: "b"}
-    assert strangers(owners, owned=False) == {}
-    assert strangers(owners, owned=True) == {N1: "a"}
+    assert find_foreign_ledgers(owners, owned=False) == {}
+    assert find_foreign_ledgers(owners, owned=True) == {N1: "a"}
 
 
 def test_what_a_stranger_remembers_of_the_others_says_nothing() -> None:
     hellos = {N1: hello(OLD), N2: hello(OLD), N3: hello(NEW, (NEW, N1), (NEW, N2))}
     owners = {N1: "a", N2: "a", N3: "b"}
-    assert set(doubted({node: replace(each, owner=owners[node], owned=True) for node, each in hellos.items()})) == {N3}
+    assert set(
+        find_untrusted_ledgers({node: replace(each, owner=owners[node], owned=True) for node, each in hellos.items()})
+    ) == {N3}
 
 
 def test_an_operators_order_makes_no_stranger_a_witness() -> None:
@@ -203,4 +205,4 @@ def test_a_first_term_that_reached_few_disks_needs_no_majority_where_every_node_
 )
 def test_a_hello_that_a_heartbeat_overtook_is_no_rollback(view: tuple[NodeId, ...], seq: int, nodes: set[NodeId]) -> None:
     newer = replace(NEW, seq=seq)
-    assert set(doubted({N1: replace(hello(OLD), view=view), N2: hello(newer, (newer, N1))})) == nodes
+    assert set(find_untrusted_ledgers({N1: replace(hello(OLD), view=view), N2: hello(newer, (newer, N1))})) == nodes

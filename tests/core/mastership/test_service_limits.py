@@ -80,7 +80,7 @@ def hello(epoch: Epoch = NOWHERE) -> Hello:
 
 def group() -> Group:
     ring = Group(N1, RingId(4, N1), ring_nodes=(N1, N2, N3), members=(N1, N2), joined=True)
-    ring.open_round(Instant(0))
+    ring.open_state_exchange(Instant(0))
     return ring
 
 
@@ -89,8 +89,8 @@ def test_at_a_start_every_node_of_the_ring_is_waited_for() -> None:
     starting.said = {N1: hello(), N2: hello()}
     assert not starting.complete
     assert starting.awaited == {N3}
-    assert starting.silent(Instant(2000), 2000, None, 5000) == (N3,)
-    starting.lose(N3)
+    assert starting.overdue_nodes(Instant(2000), 2000, None, 5000) == (N3,)
+    starting.remove_node(N3)
     assert starting.complete
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.core.machine import Core
-from corolistener.core.membership.cluster_identity import foreign
+from corolistener.core.membership.cluster_identity import describe_mismatch
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
 from corolistener.core.protocol.events import CorosyncConfigVersion
 from corolistener.ids import Instant, NodeId
@@ -41,9 +41,9 @@ MEND = ": systemctl restart corosync"
 )
 def test_what_runs_is_what_the_file_says(runs: CorosyncConfigVersion, why: str) -> None:
     core = Core(Config(ME, "boot", "process", CLUSTER))
-    assert foreign(core.state) == "", "corosync has not reported its configuration yet"
+    assert describe_mismatch(core.state) == "", "corosync has not reported its configuration yet"
     core.step(runs, Instant(1))
-    assert foreign(core.state) == why
+    assert describe_mismatch(core.state) == why
     assert core.status(Instant(1))["foreign"] == (why or None)
 
 
@@ -51,7 +51,7 @@ def test_the_address_may_change_in_a_file_that_skips_versions() -> None:
     core = Core(Config(ME, "boot", "process", CLUSTER))
     core.step(CorosyncConfigVersion(7, "VMmanager", ME, ("10.0.0.3",)), Instant(1))
     core.state.local_file.accept_external_change(Cluster(ConfigId(20, "b"), "VMmanager", (NodeEntry(ME, address="10.0.0.9"),)))
-    assert foreign(core.state) == ""
+    assert describe_mismatch(core.state) == ""
 
 
 def test_it_is_told_once_and_ends() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.core.membership import connectivity
-from corolistener.core.membership.links import broken_pairs, lasting_ring
+from corolistener.core.membership.links import find_broken_pairs, find_stable_ring
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import Whole
@@ -34,24 +34,24 @@ def links(*pairs: str) -> dict[NodeId, tuple[NodeId, ...]]:
     ],
 )
 def test_the_ring_that_can_last(pairs: tuple[str, ...], ring: tuple[int, ...]) -> None:
-    assert lasting_ring(links(*pairs), [NodeId(node) for node in range(1, 6)]) == ring
+    assert find_stable_ring(links(*pairs), [NodeId(node) for node in range(1, 6)]) == ring
 
 
 def test_all_nodes_compute_the_same_ring_although_two_of_them_get_no_answer_from_each_other() -> None:
     whole = links("13", "23")
     for away in (1, 2):
         seen = {node: heard for node, heard in whole.items() if node != away}
-        assert lasting_ring(seen, [NodeId(1), NodeId(2), NodeId(3)]) == (1, 3)
+        assert find_stable_ring(seen, [NodeId(1), NodeId(2), NodeId(3)]) == (1, 3)
 
 
 def test_a_pair_is_named_only_if_a_third_node_hears_both() -> None:
-    assert broken_pairs(links("13", "23")) == [(1, 2, 3)]
-    assert broken_pairs(links("12", "34")) == []
+    assert find_broken_pairs(links("13", "23")) == [(1, 2, 3)]
+    assert find_broken_pairs(links("12", "34")) == []
 
 
 def test_a_node_that_was_just_cut_off_blames_no_other_link() -> None:
     """A node was just isolated: no peer answers the link survey, but knet still reports the links as connected."""
-    assert broken_pairs({NodeId(3): (NodeId(1), NodeId(2))}) == []
+    assert find_broken_pairs({NodeId(3): (NodeId(1), NodeId(2))}) == []
 
 
 class Node:
@@ -66,8 +66,8 @@ class Node:
 
     def actions(self, now: int, seen: dict[NodeId, tuple[NodeId, ...]] | None = None) -> list[StopCorosync | StartCorosync]:
         if seen is not None:
-            connectivity.surveyed(self.s, LinksSurveyed(tuple(seen.items())), Instant(now))
-        connectivity.reconcile(self.s, Instant(now))
+            connectivity.on_links_surveyed(self.s, LinksSurveyed(tuple(seen.items())), Instant(now))
+        connectivity.stop_or_restart_corosync(self.s, Instant(now))
         taken = self.s.out.take()
         self.logged += [each.code for each in taken if isinstance(each, Note)]
         return [each for each in taken if isinstance(each, StopCorosync | StartCorosync)]
@@ -77,7 +77,7 @@ class Node:
         assert self.actions(now - connectivity.PATIENCE_MS, links("13", "23")) == []
         [stop] = self.actions(now)
         assert isinstance(stop, StopCorosync)
-        assert connectivity.finished(self.s, stop.ticket, DONE, Instant(now))
+        assert connectivity.on_action_finished(self.s, stop.ticket, DONE, Instant(now))
 
 
 @pytest.mark.parametrize("me", [1, 3])
@@ -108,7 +108,7 @@ def test_a_link_that_stays_missing_is_logged_once(me: int) -> None:
     due = 1000 + connectivity.CONNECT_MS
     node.actions(1000, links("13", "23"))
     node.actions(due - 1, links("13", "23"))
-    assert due in connectivity.deadline(node.s)
+    assert due in connectivity.next_deadlines(node.s)
     assert node.logged == []
     node.actions(due)
     assert node.logged[0] is NoteCode.LINK_MISSING
@@ -147,7 +147,7 @@ def test_a_lease_in_between_does_not_restart_the_wait(repaired: bool) -> None:
     assert node.actions(1000, links("13", "23")) == []
     node.s.lease.ends = Instant(7000)
     assert node.actions(3000, links("12", "13", "23") if repaired else None) == []
-    assert connectivity.wanted(node.s) is not repaired
+    assert connectivity.needs_link_survey(node.s) is not repaired
     node.s.lease.ends = None
     assert [type(each) for each in node.actions(7000)] == ([] if repaired else [StopCorosync])
 
@@ -157,10 +157,10 @@ def test_it_returns_when_it_hears_all_but_not_at_once() -> None:
     node.stopped(10_000)
     assert node.actions(15_000) == []
     assert node.actions(10_000 + connectivity.RETURN_MS - 1, links("12", "13", "23")) == []
-    assert connectivity.deadline(node.s)[-1] == 10_000 + connectivity.RETURN_MS
+    assert connectivity.next_deadlines(node.s)[-1] == 10_000 + connectivity.RETURN_MS
     [start] = node.actions(10_000 + connectivity.RETURN_MS)
     assert isinstance(start, StartCorosync)
-    assert connectivity.finished(node.s, start.ticket, DONE, Instant(21_000))
+    assert connectivity.on_action_finished(node.s, start.ticket, DONE, Instant(21_000))
     node.stopped(40_000)  # only corosync's own port is blocked
     assert node.actions(40_000 + 2 * connectivity.RETURN_MS - 1, links("12", "13", "23")) == []
     assert len(node.actions(40_000 + 2 * connectivity.RETURN_MS)) == 1
@@ -178,7 +178,7 @@ def test_a_stop_that_fails_is_tried_again_later() -> None:
     assert node.actions(1000, links("13", "23")) == []
     [stop] = node.actions(6000)
     assert node.actions(6001) == []
-    assert connectivity.finished(node.s, stop.ticket, Outcome(Result.FAILED, "no systemctl"), Instant(7000))
+    assert connectivity.on_action_finished(node.s, stop.ticket, Outcome(Result.FAILED, "no systemctl"), Instant(7000))
     assert node.actions(7001) == []
-    assert node.s.connectivity.retry_at in connectivity.deadline(node.s)
+    assert node.s.connectivity.retry_at in connectivity.next_deadlines(node.s)
     assert len(node.actions(node.s.connectivity.retry_at)) == 1

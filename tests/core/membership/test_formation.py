@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from ring_messages import MESSAGES
 
-from corolistener.core.membership.formation import form
+from corolistener.core.membership.formation import form_view
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.levels import PROTOCOL
@@ -42,11 +42,11 @@ def nodes(*numbers: int) -> frozenset[NodeId]:
 
 
 def disallowed(said: dict[NodeId, Hello]) -> frozenset[NodeId]:
-    return frozenset(node for node, peer in form(said, RING).peers.items() if peer.disallowed)
+    return frozenset(node for node, peer in form_view(said, RING).peers.items() if peer.disallowed)
 
 
 def test_together_all_the_time() -> None:
-    formed = form(hellos(), RING)
+    formed = form_view(hellos(), RING)
     assert set(formed.peers) == nodes(1, 2, 3)
     assert (formed.agreed, formed.nodes, formed.master) == (OLD, TABLE, 1)
     assert not formed.left_behind
@@ -55,7 +55,7 @@ def test_together_all_the_time() -> None:
 
 @pytest.mark.parametrize("step", [0, 3])
 def test_the_step_rises_within_a_ring(step: int) -> None:
-    assert form(hellos(n2=replace(BASE, epoch=Epoch(16, step))), RING).epoch == Epoch(16, step + 1)
+    assert form_view(hellos(n2=replace(BASE, epoch=Epoch(16, step))), RING).epoch == Epoch(16, step + 1)
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_the_step_rises_within_a_ring(step: int) -> None:
 def test_a_start_goes_on_until_one_of_a_line_says_that_it_is_over(others: tuple[Hello, ...], starting: bool) -> None:
     """A restarted daemon cannot know whether cluster startup is finished. Only a daemon that was already in a view knows."""
     anew = replace(BASE, epoch=Epoch(), starting=False)
-    assert form({NodeId(n): each for n, each in enumerate((anew, *others), 1)}, RING).starting == starting
+    assert form_view({NodeId(n): each for n, each in enumerate((anew, *others), 1)}, RING).starting == starting
 
 
 BEHIND = replace(BASE, epoch=Epoch(8, 0))
@@ -99,8 +99,8 @@ def test_whose_daemon_was_restarted_was_not_left_behind() -> None:
     waiting = replace(BASE, pending=(NodeId(3),))
     said = hellos(n1=waiting, n2=waiting, n3=replace(BASE, epoch=Epoch(), holding=True))
     assert disallowed(said) == nodes()
-    assert form(said, RING).holders == nodes(3)
-    assert form(said, RING).pending == nodes()
+    assert form_view(said, RING).holders == nodes(3)
+    assert form_view(said, RING).pending == nodes()
 
 
 @pytest.mark.parametrize(
@@ -142,31 +142,33 @@ def test_where_all_would_be_disallowed_the_newest_are_not() -> None:
 
 def test_the_file_of_the_newest_counts_and_among_them_the_highest_version() -> None:
     newer = replace(BASE, agreed=NEW, nodes=())
-    assert form(hellos(n2=newer), RING).agreed == NEW
-    assert form(hellos(n2=newer), RING).nodes == ()
-    assert form(hellos(n2=replace(newer, epoch=Epoch(8, 0))), RING).agreed == OLD
+    assert form_view(hellos(n2=newer), RING).agreed == NEW
+    assert form_view(hellos(n2=newer), RING).nodes == ()
+    assert form_view(hellos(n2=replace(newer, epoch=Epoch(8, 0))), RING).agreed == OLD
 
 
 def test_of_two_files_with_one_version_the_lowest_nodes_counts() -> None:
     other = ConfigId(1, "other")
-    assert form(hellos(n1=replace(BASE, agreed=other)), RING).agreed == other
-    assert form(hellos(n2=replace(BASE, agreed=other)), RING).agreed == OLD
+    assert form_view(hellos(n1=replace(BASE, agreed=other)), RING).agreed == other
+    assert form_view(hellos(n2=replace(BASE, agreed=other)), RING).agreed == OLD
 
 
 def test_what_was_committed_while_they_spoke_counts() -> None:
-    formed = form(hellos(), RING, Committed(NEW, OLD, ()))
+    formed = form_view(hellos(), RING, Committed(NEW, OLD, ()))
     assert (formed.agreed, formed.nodes) == (NEW, ())
-    assert form(hellos(n1=replace(BASE, agreed=ConfigId(3, "c"))), RING, Committed(NEW, OLD, ())).agreed == ConfigId(3, "c")
+    assert form_view(hellos(n1=replace(BASE, agreed=ConfigId(3, "c"))), RING, Committed(NEW, OLD, ())).agreed == ConfigId(
+        3, "c"
+    )
 
 
 def test_possible_holders_include_absent_nodes() -> None:
     said = hellos(n1=replace(BASE, holding=True, claims=nodes_of(2, 7)), n2=replace(BASE, claims=nodes_of(8)))
-    assert form(said, RING).holders == nodes(1, 7, 8)
+    assert form_view(said, RING).holders == nodes(1, 7, 8)
 
 
 def test_one_member_tells_all_that_a_former_master_needs_a_proof() -> None:
     """The other members may have restarted, and know neither the former master nor its database."""
-    formed = form(hellos(n2=replace(BASE, claims=nodes_of(7, 8), unattended=nodes_of(7))), RING)
+    formed = form_view(hellos(n2=replace(BASE, claims=nodes_of(7, 8), unattended=nodes_of(7))), RING)
     assert (formed.holders, formed.unattended) == (nodes(7, 8), nodes(7))
 
 
@@ -176,23 +178,23 @@ def nodes_of(*numbers: int) -> tuple[NodeId, ...]:
 
 def test_a_service_that_a_hook_reports_is_no_memory() -> None:
     fresh = replace(BASE, epoch=Epoch())
-    assert form(hellos(n1=fresh, n2=fresh, n3=fresh), RING).remembering == nodes()
-    assert form(hellos(n1=replace(fresh, holding=True), n2=fresh), RING).remembering == nodes(3)
+    assert form_view(hellos(n1=fresh, n2=fresh, n3=fresh), RING).remembering == nodes()
+    assert form_view(hellos(n1=replace(fresh, holding=True), n2=fresh), RING).remembering == nodes(3)
 
 
 def test_a_database_that_one_knows_of_is_everybodys() -> None:
-    assert not form(hellos(), RING).database
-    assert form(hellos(n3=replace(BASE, database=True)), RING).database
-    assert not form(hellos(n3=replace(BEHIND, database=True)), RING).database
+    assert not form_view(hellos(), RING).database
+    assert form_view(hellos(n3=replace(BASE, database=True)), RING).database
+    assert not form_view(hellos(n3=replace(BEHIND, database=True)), RING).database
 
 
 @settings(max_examples=examples(100), deadline=None)
 @given(st.lists(MESSAGES[Hello], min_size=1, max_size=4))
 def test_the_order_of_speaking_does_not_matter_and_somebody_is_allowed_or_awaited(said: list[Hello]) -> None:
     by_node = {NodeId(n): hello for n, hello in enumerate(said, 1)}
-    formed = form(by_node, RING)
+    formed = form_view(by_node, RING)
     for order in permutations(by_node):
-        assert form({node: by_node[node] for node in order}, RING) == formed
+        assert form_view({node: by_node[node] for node in order}, RING) == formed
     assert formed.pending or not all(peer.disallowed for peer in formed.peers.values())
     assert not formed.pending & set(by_node)
 
@@ -200,12 +202,12 @@ def test_the_order_of_speaking_does_not_matter_and_somebody_is_allowed_or_awaite
 def test_the_newest_file_that_came_into_force_while_hellos_are_said_counts() -> None:
     group = Group(NodeId(1))
     for config in (NEW, ConfigId(4, "d"), ConfigId(3, "c")):
-        group.came_into_force(Committed(config, OLD, TABLE, False))
+        group.record_committed_config(Committed(config, OLD, TABLE, False))
     assert group.committed is not None
     assert group.committed.config == ConfigId(4, "d")
-    group.withdrawn(NEW)
+    group.forget_withdrawn_config(NEW)
     assert group.committed is not None
-    group.withdrawn(ConfigId(4, "d"))
+    group.forget_withdrawn_config(ConfigId(4, "d"))
     assert group.committed is None
 
 
@@ -213,12 +215,12 @@ def seen_by_two() -> tuple[Group, Group]:
     """Return the `Group` of two nodes just after their ring lost a node, before any Hello. Only node 1 still has a view."""
     seen = Group(NodeId(1)), Group(NodeId(2))
     for group in seen:
-        group.group_changed(GroupChanged(BASE.members, BASE.members), NOW)
-        group.ring_changed(RingChanged(RingId(12, NodeId(1)), (*BASE.members, NodeId(4))), NOW)
+        group.apply_group_change(GroupChanged(BASE.members, BASE.members), NOW)
+        group.apply_ring_change(RingChanged(RingId(12, NodeId(1)), (*BASE.members, NodeId(4))), NOW)
     seen[0].said = {NodeId(n): BASE for n in (1, 3)}
-    seen[0].close_round(NOW)
+    seen[0].close_state_exchange(NOW)
     for group in seen:
-        group.ring_changed(RingChanged(RING, BASE.members), NOW)
+        group.apply_ring_change(RingChanged(RING, BASE.members), NOW)
     assert [group.open for group in seen] == [False, True]
     return seen
 
@@ -230,11 +232,11 @@ def test_what_was_committed_before_the_first_hello_counts_for_all_of_them() -> N
     """
     found = []
     for group in seen_by_two():
-        group.came_into_force(Committed(NEW, OLD, TABLE))
+        group.record_committed_config(Committed(NEW, OLD, TABLE))
         for node in BASE.members:
-            group.hello(node, BASE, NOW)
+            group.record_hello(node, BASE, NOW)
         assert group.complete
-        found.append(group.close_round(NOW))
+        found.append(group.close_state_exchange(NOW))
     assert found[0] == found[1]
     assert found[0].agreed == NEW
 
@@ -242,12 +244,12 @@ def test_what_was_committed_before_the_first_hello_counts_for_all_of_them() -> N
 def test_who_was_absent_before_the_first_hello_is_not_waited_for_by_any_of_them() -> None:
     found = []
     for group in seen_by_two():
-        group.lose(NodeId(3))
+        group.remove_node(NodeId(3))
         for node in (1, 2):
-            group.hello(NodeId(node), BASE, NOW)
+            group.record_hello(NodeId(node), BASE, NOW)
         assert group.complete
-        found.append(group.close_round(NOW))
-        group.hello(NodeId(3), BASE, NOW)
+        found.append(group.close_state_exchange(NOW))
+        group.record_hello(NodeId(3), BASE, NOW)
         assert not group.complete, "the Hello starts a new state exchange, which waits for all members"
     assert found[0] == found[1]
     assert set(found[0].peers) == nodes(1, 2)
@@ -256,11 +258,11 @@ def test_who_was_absent_before_the_first_hello_is_not_waited_for_by_any_of_them(
 def test_another_group_or_ring_begins_anew() -> None:
     for group in seen_by_two():
         for change in (
-            lambda group=group: group.group_changed(GroupChanged(BASE.members, (), ()), NOW),
-            lambda group=group: group.ring_changed(RingChanged(RingId(20, NodeId(1)), BASE.members), NOW),
+            lambda group=group: group.apply_group_change(GroupChanged(BASE.members, (), ()), NOW),
+            lambda group=group: group.apply_ring_change(RingChanged(RingId(20, NodeId(1)), BASE.members), NOW),
         ):
-            group.lose(NodeId(3))
-            group.came_into_force(Committed(NEW, OLD, TABLE))
+            group.remove_node(NodeId(3))
+            group.record_committed_config(Committed(NEW, OLD, TABLE))
             change()
             assert (group.unawaited, group.committed) == (set(), None)
 
@@ -271,13 +273,13 @@ def test_what_a_member_has_changes_nothing_else_that_is_known_of_it() -> None:
         group.peers[NodeId(3)], boot="b", incarnation="i", running=7, holding=True, capacity=Capacity(NodeId(3), 1, 1)
     )
     group.peers[NodeId(3)] = before
-    group.inventoried(NodeId(3), said)
+    group.record_inventory(NodeId(3), said)
     assert group.peers[NodeId(3)] == replace(before, inventory=said)
 
 
 def test_a_recovery_wins_over_a_majority_with_a_later_epoch_ledger_and_file() -> None:
     recovered = replace(BASE, protocol=4, epoch=Epoch(8, 0), ledger=Version(RINGS + 8), master=NodeId(3), view=(NodeId(3),))
     named = replace(BASE, protocol=4, epoch=Epoch(400, 0), ledger=Version(400), agreed=ConfigId(10**10, "x"))
-    formed = form(hellos(n1=named, n2=named, n3=recovered), BASE.ring)
+    formed = form_view(hellos(n1=named, n2=named, n3=recovered), BASE.ring)
     assert {node for node, peer in formed.peers.items() if peer.disallowed} == formed.left_behind == nodes(1, 2)
     assert (formed.master, formed.agreed) == (3, BASE.agreed)

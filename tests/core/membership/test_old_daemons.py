@@ -28,12 +28,12 @@ OTHERS = (Absent(RING, ME), Committed(FILE, FILE, ()), Farewell(), DutiesRelease
 def joined(*pids: int) -> Processes:
     processes = Processes(ME, OWN_PID)
     there = ((ME, OWN_PID), *((OTHER, pid) for pid in pids))
-    processes.sift(GroupChanged((ME, OTHER), (ME, OTHER), (), there), Out())
+    processes.to_node_events(GroupChanged((ME, OTHER), (ME, OTHER), (), there), Out())
     return processes
 
 
 def passed_on(processes: Processes, messages, pid: int = PID) -> list:
-    return [each.message for message in messages for each in processes.sift(Delivered(OTHER, message, pid), Out())]
+    return [each.message for message in messages for each in processes.to_node_events(Delivered(OTHER, message, pid), Out())]
 
 
 def played(*commands: str) -> Teller:
@@ -75,7 +75,7 @@ def test_the_upgraded_daemon_is_heard_before_the_old_one_has_left():
 def test_an_old_daemon_is_forgotten_when_it_leaves():
     processes = joined(PID)
     passed_on(processes, [replace(HELLO, protocol=FIRST)])
-    processes.sift(GroupChanged((ME,), (), ((OTHER, Departure.PROCDOWN),), ((ME, OWN_PID),)), Out())
+    processes.to_node_events(GroupChanged((ME,), (), ((OTHER, Departure.PROCDOWN),), ((ME, OWN_PID),)), Out())
     assert processes.old_levels == {}
 
 

@@ -42,10 +42,10 @@ class Group:
 
     def _changed(self, **what: Any) -> tuple[Event, ...]:
         nodes = tuple(sorted({node for node, _ in self.there}))
-        return self.processes.sift(GroupChanged(nodes, processes=tuple(sorted(self.there)), **what), self.out)
+        return self.processes.to_node_events(GroupChanged(nodes, processes=tuple(sorted(self.there)), **what), self.out)
 
     def says(self, node: NodeId, pid: int, message: Message) -> list[Event]:
-        return list(self.processes.sift(Delivered(node, message, pid), self.out))
+        return list(self.processes.to_node_events(Delivered(node, message, pid), self.out))
 
     def heard(self, node: NodeId, pid: int) -> bool:
         return bool(self.says(node, pid, Heartbeat(RING, 1, protocol=PROTOCOL)))
@@ -81,7 +81,7 @@ def test_what_another_process_says_is_not_heard(group: Group) -> None:
         for message in (Heartbeat(RING, 1, protocol=PROTOCOL), Farewell(), hello(DAEMON), hello(OWN)):
             assert group.says(node, STRANGER, message) == []
     for event in (BadMessage(OTHER, "noise", STRANGER), Speaking(OTHER, STRANGER), BadMessage(ME, "noise", STRANGER)):
-        assert group.processes.sift(event, group.out) == ()
+        assert group.processes.to_node_events(event, group.out) == ()
     assert group.heard(OTHER, DAEMON)
     assert group.heard(ME, OWN)
 
@@ -154,8 +154,8 @@ def test_a_process_that_has_said_no_hello_is_not_heard_but_known_to_speak(group:
     new = NodeId(3)
     group.joins((new, 30))
     assert group.says(new, 30, Heartbeat(RING, 1, protocol=PROTOCOL)) == group.says(new, 30, Farewell()) == []
-    assert group.processes.sift(Speaking(new, 30), group.out) == (Speaking(new, 30),)
-    assert group.processes.sift(BadMessage(new, "another version", 30), group.out) != ()
+    assert group.processes.to_node_events(Speaking(new, 30), group.out) == (Speaking(new, 30),)
+    assert group.processes.to_node_events(BadMessage(new, "another version", 30), group.out) != ()
     assert group.says(new, 30, DutiesReleased(30)) != []
     assert group.says(new, 30, DutiesReleased(31)) == []
 
@@ -179,11 +179,11 @@ def test_events_without_processes_pass_as_they_are() -> None:
     processes, out = Processes(ME), Out()
     events = GroupChanged((ME, OTHER), (OTHER,)), Delivered(OTHER, Farewell()), BadMessage(OTHER, "noise"), Speaking(OTHER)
     for event in events:
-        assert processes.sift(event, out) == (event,)
+        assert processes.to_node_events(event, out) == (event,)
 
 
 def test_without_corosync_nothing_is_known(group: Group) -> None:
-    assert group.processes.sift(CorosyncLost(), group.out) == (CorosyncLost(),)
+    assert group.processes.to_node_events(CorosyncLost(), group.out) == (CorosyncLost(),)
     assert group.processes == Processes(ME, OWN)
 
 

@@ -37,7 +37,7 @@ def test_what_is_too_much(needed: int, own: int, here: tuple[NodeId, ...], devic
     The votes present include the quorum device. If the local corosync's expected votes are unknown (0), the result is False.
     """
     quorum = Quorum(RING, needed=needed, own=own, device=device, votes=dict.fromkeys(ALL, 1))
-    assert recount.asks_too_much(quorum, here) == wrong
+    assert recount.is_threshold_too_high(quorum, here) == wrong
 
 
 def stuck() -> State:
@@ -49,12 +49,12 @@ def stuck() -> State:
 
 
 def told(s: State, now: int) -> list[Action]:
-    recount.reconcile(s, Instant(now))
+    recount.correct_expected_votes(s, Instant(now))
     return [each for each in s.out.take() if isinstance(each, TellExpected)]
 
 
 def heard(s: State, quorate: bool, now: int, ring: RingId = RING) -> None:
-    recount.heard(s, QuorumChanged(ring, quorate), Instant(now))
+    recount.on_quorum_changed(s, QuorumChanged(ring, quorate), Instant(now))
 
 
 def test_it_is_told_when_announcements_have_had_their_time_and_again_if_that_did_not_help() -> None:
@@ -63,14 +63,14 @@ def test_it_is_told_when_announcements_have_had_their_time_and_again_if_that_did
     assert told(s, 0) == []
     heard(s, False, 100)
     assert told(s, 100) == []
-    (due,) = recount.deadline(s)
+    (due,) = recount.next_deadlines(s)
     assert due == 100 + recount.ARRIVES_MS
     assert [each.votes for each in told(s, due) if isinstance(each, TellExpected)] == [3]
     assert told(s, due + recount.ARRIVES_MS - 1) == []
     heard(s, False, due)  # a repeated event that changes nothing
     assert len(told(s, due + recount.ARRIVES_MS)) == 1
     assert told(s, 100 + recount.WATCHED_MS) == []
-    assert not recount.deadline(s)
+    assert not recount.next_deadlines(s)
 
 
 def test_what_comes_by_itself_is_left_alone() -> None:
@@ -80,7 +80,7 @@ def test_what_comes_by_itself_is_left_alone() -> None:
     told(s, 100)
     s.quorum.needed = 2
     assert told(s, 100 + recount.ARRIVES_MS) == []
-    assert not recount.deadline(s)
+    assert not recount.next_deadlines(s)
 
 
 @pytest.mark.parametrize("how", ["lost with a node", "never had", "another ring since", "had again"])

@@ -38,7 +38,7 @@ PAIR = "nodes 2 device=1 disk arbiter lease_ms=7130 no-cloud"
     ],
 )
 def test_the_quorum(facts, expected):
-    assert verdict.of(replace(VOTES, **facts), HALF, [], NOW) == expected
+    assert verdict.judge_side(replace(VOTES, **facts), HALF, [], NOW) == expected
 
 
 @pytest.mark.parametrize(
@@ -52,15 +52,15 @@ def test_the_quorum(facts, expected):
     ],
 )
 def test_a_half_needs_every_fact(lacking, why):
-    assert verdict.of(VOTES, replace(HALF, **{lacking: False}), [], NOW) == NeedsOperator(why, (2,))
+    assert verdict.judge_side(VOTES, replace(HALF, **{lacking: False}), [], NOW) == NeedsOperator(why, (2,))
 
 
 def test_the_first_proof_about_each_node_counts():
     by_agent = Absence(2, spared=False, proof_at=9000, agent_at=2000)
     by_timeout = Absence(3, spared=False, proof_at=5000, agent_at=None)
-    assert verdict.on_proofs([by_agent, by_timeout]) == Waits(Wait.PROOF, 5000, (2, 3))
-    assert verdict.on_proofs([by_agent, replace(by_timeout, proof_at=None)]) == NeedsOperator(Need.NO_PROOF, (3,))
-    assert verdict.on_proofs([replace(by_agent, spared=True)]) == NeedsOperator(Need.LINK_DEAD, (2,))
+    assert verdict.judge_proofs([by_agent, by_timeout]) == Waits(Wait.PROOF, 5000, (2, 3))
+    assert verdict.judge_proofs([by_agent, replace(by_timeout, proof_at=None)]) == NeedsOperator(Need.NO_PROOF, (3,))
+    assert verdict.judge_proofs([replace(by_agent, spared=True)]) == NeedsOperator(Need.LINK_DEAD, (2,))
 
 
 def test_the_manual_has_every_reason():

@@ -29,7 +29,7 @@ COLOUR_SINCE = 10
 
 def row(s: State) -> tuple[str, ...]:
     """Return an example row as a master would write it. Its colour field requires protocol level 10."""
-    return ("web", "green") if not s.group.has_older(COLOUR_SINCE) else ("web",)
+    return ("web", "green") if not s.group.has_member_below_level(COLOUR_SINCE) else ("web",)
 
 
 def state(levels: dict[str, int]) -> State:
@@ -57,7 +57,7 @@ def test_the_master_writes_what_every_member_knows(
 
 def test_without_a_view_there_is_no_level() -> None:
     s = state({"n1": 10, "n2": 10})
-    s.group.disconnected()
+    s.group.on_corosync_lost()
     assert (s.group.has_view, s.group.level, s.group.held_back_by) == (False, None, ())
 
 
@@ -97,7 +97,7 @@ def test_a_request_is_refused_beside_a_member_below_its_level(monkeypatch, event
 def without_owner(node):
     """Return the state of the first node before a term. Level 1 has written the ledger of `node`, which so has no owner."""
     s = state({"n1": 10, "n2": 10, "n3": 10})
-    s.group.ledger_opened(s.replica.version, "ours", True)
+    s.group.on_ledger_opened(s.replica.version, "ours", True)
     s.group.peers[node] = replace(s.group.peers[node], owner="", owned=False)
     s.replica.ledger.cluster, s.replica.ledger.owned = s.group.peers[MASTER].owner, s.group.peers[MASTER].owned
     s.replica.close()

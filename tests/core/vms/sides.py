@@ -62,7 +62,7 @@ class Side:
         s.lease.ever_held = True
         s.replica.version = Version(8, 0, 0, "run-1")
         s.replica.open = True
-        s.replica.ledger.take(Rows(known=(admission.announced(s),)))
+        s.replica.ledger.take(Rows(known=(admission.own_announcement(s),)))
         self.now = 0
         self.wait(1000)
         self.records(row)

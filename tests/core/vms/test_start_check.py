@@ -48,7 +48,7 @@ def test_what_nobody_placed_is_not_ours_to_judge_even_without_a_quorum() -> None
 
 def test_a_node_that_was_without_a_lease_waits_until_it_is_admitted() -> None:
     teller = cluster("vm create a on n1", "settle", "cut n1 | n2 n3", "advance 20s", "heal")
-    until(teller, lambda: core(teller, 1).state.lease.valid(Instant(teller.w.clock(NodeId(1)))))
+    until(teller, lambda: core(teller, 1).state.lease.is_valid(Instant(teller.w.clock(NodeId(1)))))
     assert "has not been readmitted yet" in refusal(teller, 1)
     teller.play(["settle"])
     assert refusal(teller, 1) == ""

@@ -37,7 +37,7 @@ def start_due_copies_and_restores(s: VmsScope, now: Instant) -> None:
     """Begin the next action for each VM of this node that has belongings."""
     _refresh_custodies(s)
     upto = replication.committed_index(s)
-    leased = admission.may_run_vms(s, now) and admission.admitted(s, upto)
+    leased = admission.may_run_vms(s, now) and admission.is_admitted(s, upto)
     for name, custody in s.belongings.custodies.items():
         row = s.replica.ledger.placements[name]
         instance = s.instances.vms.get(name) or Instance(row.vm)
@@ -105,7 +105,7 @@ def _why_copy_not_safe(s: VmsScope, custody: Custody, row: Placed) -> str:
     lacking = [node for node in s.group.present if copy.sha256 in s.group.peers[node].inventory.belongings.lacking]
     hosts = {node for node in s.group.present if s.group.peers[node].hypervisor}
     if lacking and not copies.is_safe_on(s, hosts.difference(lacking)):
-        return f"{presence.listed(s, lacking)} cannot fetch the copy"
+        return f"{presence.format_node_names(s, lacking)} cannot fetch the copy"
     return "" if copy == copy_of(row.vm) else "too few nodes have stored the copy"
 
 

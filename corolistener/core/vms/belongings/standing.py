@@ -145,7 +145,7 @@ def refresh_copies_report(s: VmsScope) -> None:
         s.instances.turn += 1
         for name, why in ties.items():
             if why:
-                s.tell(f"copy-{name}", NoteCode.NOT_COPIED, vm=name, why=why)
+                s.log_if_changed(f"copy-{name}", NoteCode.NOT_COPIED, vm=name, why=why)
             else:
                 s.out.told.pop(f"copy-{name}", None)
     if (report := _build_copies_report(s)) != mine.report:

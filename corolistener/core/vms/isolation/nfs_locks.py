@@ -48,7 +48,7 @@ def _ping_lost_node(s: VmsScope, node: NodeId) -> None:
     """Ping all addresses of a lost node. A node that has booted without corosync has no heartbeat, but may hold new locks under
     its old name."""
     addresses = offers.list_field(s.replica.ledger.known[node], offers.ADDRESSES)
-    if (entry := s.entry(node)) is not None:
+    if (entry := s.nodelist_entry(node)) is not None:
         addresses.append(entry.address)
     ticket = s.out.ticket(Owner.NFS_LOCKS)
     s.locks.pings[ticket] = node
@@ -134,7 +134,7 @@ def on_ping_or_report_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, no
 def _schedule_retry(s: VmsScope, node: NodeId, outcome: Outcome, now: Instant) -> None:
     s.locks.report_at = Instant(now + RETRY_MS)
     if outcome.result is not Result.SUPERSEDED:
-        s.tell(f"nfs-{node}", NoteCode.NFS_LOCKS_STAY, node=node, why=outcome.why)
+        s.log_if_changed(f"nfs-{node}", NoteCode.NFS_LOCKS_STAY, node=node, why=outcome.why)
 
 
 def next_deadlines(s: VmsScope) -> list[Instant | None]:

@@ -158,7 +158,9 @@ def _why_may_have_run_elsewhere(s: VmsScope, vms: IsolatedVms) -> str:
 def _send_isolate_or_end(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
     mine = s.isolation
     may_end = (
-        not mine.resets and _has_lease_and_committed_rows(s, vms, now) and admission.admitted(s, replication.committed_index(s))
+        not mine.resets
+        and _has_lease_and_committed_rows(s, vms, now)
+        and admission.is_admitted(s, replication.committed_index(s))
     )
     if may_end and (mine.confirmed or now >= mine.ask_at):
         mine.stage = IsolationStage.UNCONFIRMED
@@ -178,13 +180,13 @@ def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Insta
     if outcome.result is not Result.DONE:
         mine.stage = IsolationStage.UNCONFIRMED
         if outcome.result is not Result.SUPERSEDED:
-            s.tell("isolation", NoteCode.ISOLATION_FAILED, why=outcome.why)
+            s.log_if_changed("isolation", NoteCode.ISOLATION_FAILED, why=outcome.why)
     elif isinstance(asked, Isolate):
         mine.stage = IsolationStage.CONFIRMED
-        s.tell("isolation", NoteCode.ISOLATED, vms=len(asked.vms.generations))
+        s.log_if_changed("isolation", NoteCode.ISOLATED, vms=len(asked.vms.generations))
     else:
         s.isolation = Isolation(listed=mine.listed)
-        s.tell("isolation", NoteCode.ISOLATION_ENDED)
+        s.log_if_changed("isolation", NoteCode.ISOLATION_ENDED)
     return True
 
 

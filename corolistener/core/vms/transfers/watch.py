@@ -71,8 +71,8 @@ def _why_must_abort(s: VmsScope, instance: Instance, row: Placed | None, now: In
         return "its node leaves, and the guest needs the remaining time to shut down"
     if row is None:
         return ""
-    if moves.job_of(row) and not presence.here(s, row.to):
-        return f"the daemon of {presence.called(s, row.to)} is away"
+    if moves.job_of(row) and not presence.is_present(s, row.to):
+        return f"the daemon of {presence.node_name(s, row.to)} is away"
     return mirrored.why_target_lost_mirror(s, row)
 
 
@@ -99,7 +99,7 @@ def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, no
     if instance.state is None or transfer.lag == moves.HUNG:
         return
     if transfer.ending_at is not None and now >= transfer.ending_at + HUNG_MS:
-        waits = f"the move ends when the hypervisors of {presence.called(s, s.me)} and {presence.called(s, to)} answer"
+        waits = f"the move ends when the hypervisors of {presence.node_name(s, s.me)} and {presence.node_name(s, to)} answer"
         transfer.lag, transfer.note = moves.HUNG, f"{transfer.why or instance.move.stuck}; {waits}"
     elif not transfer.lag and instance.sending and (progress.diverges or progress.stalls(now)):
         why = "the guest changes its memory as fast as it is sent" if progress.diverges else "the transfer has stood still"

@@ -34,7 +34,7 @@ def disarm_before_farewell(s: VmsScope) -> bool:
     if not s.watchdog.declared_off:
         s.watchdog.closing = Closing.ANNOUNCED
         s.out.hello = True
-    elif admission.known(s, replication.committed_index(s)):
+    elif admission.is_announcement_committed(s, replication.committed_index(s)):
         _close_device(s)
         return True
     return not s.quorate or replication.is_quorate_but_cannot_commit(s)

@@ -29,7 +29,7 @@ def may_service_outrun_lease(s: VmsScope, now: Instant) -> bool:
     wait for that time too.
     """
     stopping = not s.config.serving.killable and s.role.kill_at is not None and now < s.role.kill_at
-    return not s.lease.valid(now) and not s.duties.service_stopped and not stopping
+    return not s.lease.is_valid(now) and not s.duties.service_stopped and not stopping
 
 
 def are_vms_harmless(s: VmsScope, now: Instant) -> bool:

@@ -30,7 +30,7 @@ def stop_or_arm_as_needed(s: VmsScope) -> None:
     """
     dog = s.watchdog
     if not dog.timeout_ms:
-        if dog.resting and admission.known(s, replication.committed_index(s)):
+        if dog.resting and admission.is_announcement_committed(s, replication.committed_index(s)):
             dog.device = DeviceState.ABSENT
         return
     if dog.switching is not None or dog.closed:

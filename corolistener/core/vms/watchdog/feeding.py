@@ -75,7 +75,7 @@ def _record_starving(s: VmsScope, now: Instant) -> None:
     if dog.starving is None:
         dog.starving = now
     if now >= dog.starving + silent_starving_ms(s):
-        s.tell("starving", NoteCode.STARVING, timeout_ms=dog.timeout_ms)
+        s.log_if_changed("starving", NoteCode.STARVING, timeout_ms=dog.timeout_ms)
 
 
 def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -109,5 +109,5 @@ def silent_starving_ms(s: VmsScope) -> int:
 
 def _expects_isolation(s: VmsScope) -> bool:
     """Return True if an isolation will probably end the starving."""
-    awaited = s.isolation.needed_since is not None and offers.isolates_its_vms(admission.limits(s))
+    awaited = s.isolation.needed_since is not None and offers.isolates_its_vms(admission.armed_announcement(s))
     return (awaited or s.isolation.active) and not s.isolation.resets

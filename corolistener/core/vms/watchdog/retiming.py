@@ -33,7 +33,12 @@ def timeout_to_set_ms(s: VmsScope, leased: bool) -> int:
     """
     if s.isolation.confirmed and s.duties.service_stopped and s.watchdog.coming_ms:
         return _wanted_timeout_ms(s)
-    known = leased and s.watchdog.coming_ms and not s.out.hello and admission.known(s, replication.committed_index(s))
+    known = (
+        leased
+        and s.watchdog.coming_ms
+        and not s.out.hello
+        and admission.is_announcement_committed(s, replication.committed_index(s))
+    )
     return _wanted_timeout_ms(s) if known else 0
 
 

@@ -17,11 +17,11 @@ def advance_waiver(s: VmsScope) -> None:
     dog = s.watchdog
     vms = s.config.vms
     accepted = drill_results.trusted_proof_kinds(s.replica.ledger, s.me, kinds.valid_proof_kinds(vms, vms.weak))
-    timeout = endurance.proof_timeout_ms(endurance.Means(s.config.timing, admission.limits(s), accepted))
+    timeout = endurance.proof_timeout_ms(endurance.Means(s.config.timing, admission.armed_announcement(s), accepted))
     goal = Waiver.GRANTED if timeout is None and dog.timeout_ms and s.config.xapi is None else Waiver.NONE
     if dog.waiver is goal or s.mode is not Mode.RUNNING or dog.declared_off:
         return
-    if admission.known(s, replication.committed_index(s)) and replication.is_stored(s, 0):
+    if admission.is_announcement_committed(s, replication.committed_index(s)) and replication.is_stored(s, 0):
         dog.waiver = goal if dog.waiver is Waiver.PENDING else Waiver.PENDING
         s.out.hello = True
 
@@ -30,4 +30,4 @@ def restore_waiver_step(s: VmsScope) -> None:
     """Continue at the step of the waiver that the former process has stored."""
     row = s.replica.ledger.known.get(s.me)
     if row is not None and not s.replica.doubt and s.config.xapi is None:
-        s.watchdog.waiver = waiver.step_of(row)
+        s.watchdog.waiver = waiver.waiver_step_of(row)

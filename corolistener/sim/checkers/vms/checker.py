@@ -282,7 +282,7 @@ class VmChecker(VmRule):
         """Return whether the timeout of this node's watchdog can be a proof: not with two_node, nor if its row has none."""
         s = self.world.daemons[node].pump.core.state
         row = s.replica.ledger.known.get(node)
-        return s.quorum.exclusive and (row is None or waiver.step_of(row) is waiver.Waiver.NONE)
+        return s.quorum.exclusive and (row is None or waiver.waiver_step_of(row) is waiver.Waiver.NONE)
 
     def _known_by_label_since(self, each: Interval) -> int:
         """Return when the label was written, if nothing else tells the node's daemon that the VM is managed; otherwise 0."""
@@ -406,7 +406,7 @@ class VmChecker(VmRule):
         if runs is not None and not runs.rogue and not self.vm_world.executions.overtaken(runs, self.world.heap.now, lag_ms):
             self.found(f"{name} is moved from node {node} to {row.node} while it runs there")
         daemon = self.world.daemons.get(node)
-        leased = daemon is not None and daemon.pump.core.state.lease.valid(self.world.clock(node))
+        leased = daemon is not None and daemon.pump.core.state.lease.is_valid(self.world.clock(node))
         leaving = daemon is not None and daemon.pump.core.state.mode in (Mode.LEAVING, Mode.LEFT)
         if same and leased and not leaving:
             self.found(f"{name} is moved from node {node}, which has a lease, by proof {proof}")

@@ -18,7 +18,7 @@ def vote_needed(world: World, node: NodeId) -> str | None:
     if vm_world is None or corosync is None or len(daemon.asked) != 1 or world.heap.now > daemon.asked[0] + STAYS_MS:
         return None
     s, others = daemon.pump.core.state, corosync.group - {node}
-    if not world.totem.quorate(node) or not s.lease.valid(daemon.now()) or s.replica.ledger.panic is not None:
+    if not world.totem.quorate(node) or not s.lease.is_valid(daemon.now()) or s.replica.ledger.panic is not None:
         return None
     if accounts.two_node(world) or world.options.quorum.device or accounts.kept(world, others):
         return None
