@@ -180,7 +180,7 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case DrillOrder() | DrillEcho():
             drill_orders.on_message_delivered(s, sender, message, now)
         case MirrorReport():
-            knowledge.delivered(s, sender, message)
+            knowledge.on_report_delivered(s, sender, message)
         case VolumeReport():
             activation.on_report_delivered(s, sender, message)
         case _:

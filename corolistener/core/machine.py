@@ -240,7 +240,7 @@ class Core(Questions):
             case BelongingsChanged():
                 custody.on_belongings_changed(s, event)
             case MirrorsSeen():
-                tending.seen(s, event)
+                tending.on_mirrors_seen(s, event)
 
     def _on_stored_state_read(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
         """Handle what the daemon has found in its files."""

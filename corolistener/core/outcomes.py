@@ -49,7 +49,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.BELONGINGS: custody.on_action_finished,
     Owner.COPIES: fetching.on_fetch_finished,
     Owner.VOLUMES: activation.on_set_volumes_finished,
-    Owner.MIRRORS: tending.finished,
+    Owner.MIRRORS: tending.on_step_finished,
     Owner.LOCKS: image_locks.on_free_disks_finished,
     Owner.ISOLATION: stages.on_action_finished,
     Owner.NFS_LOCKS: nfs_locks.on_ping_or_report_finished,

@@ -68,7 +68,7 @@ Deadlines = Iterable[Instant | None]
 
 def _read_mirror_rows(s: State, now: Instant) -> Deadlines:
     """Read the rows of the mirrors. This step decides nothing, and all others need its result."""
-    knowledge.follow(s)
+    knowledge.refresh_from_ledger(s)
     return ()
 
 
@@ -266,7 +266,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
 
     def next_requested_rows() -> Rows:
         judge = partial(tolerance.objection, s)
-        rows = resignation.next_sync_change(s) or deciding.next_rows(s) or recovered.rows_for_returning_nodes(s)
+        rows = resignation.next_sync_change(s) or deciding.next_mirror_changes(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_lineage_rows(s) or database_hosts.next_host_list_rows(s)
         rows = (
@@ -275,7 +275,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
             or shared_settings.rows_for_accepted_offer(s)
             or drill_orders.clean_up_after_drill(s, now)
         )
-        return rows or upkeeping.next_rows(s)
+        return rows or upkeeping.next_upkeep_changes(s)
 
     relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.kept, s))
     resignation.propose_as_leaving_master(s)

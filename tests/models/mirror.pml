@@ -364,7 +364,7 @@ inline demote() {
 #define SAID_ROLE (my.said_primary == IS_PRIMARY && my.said_frozen == FROZEN_GOOD)
 #define SAID_DISK (my.said_attached == ATTACHED(my) && my.said_good == (my.disk == GOOD))
 
-/* `trust.is_paired`. A listing sets the mark before the core sees it. */
+/* `trust.may_rely_on_peer`. A listing sets the mark before the core sees it. */
 #define PAIRED (PEER_GOOD(my) && (ATTACHED(my) || my.primary) && (my.paired || !my.permit))
 
 inline report() {
@@ -381,7 +381,7 @@ inline forget(h) { h.said = 0; h.said_primary = 0; h.said_attached = 0; h.said_g
 inline form_view() { forget(my); forget(its) }
 inline name(n) { sole = n; spent = 0; my.said_stand = 0; its.said_stand = 0 }
 
-/* `knowledge.counts`, and the reasons for a failover: a proof, rule 31, or a VM that cannot start.
+/* `knowledge.is_copy_current`, and the reasons for a failover: a proof, rule 31, or a VM that cannot start.
  * A member's release of the VM is delivered after its earlier reports.
  */
 #define COUNTS (my.said_good && !EXCLUDED)

@@ -17,11 +17,11 @@ from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
 from corolistener.ids import NodeId
 
 
-def next_rows(s: MirrorsScope) -> Rows:
+def next_mirror_changes(s: MirrorsScope) -> Rows:
     """Return the next change of each mirror. They share one commit, because guests may be waiting for all of them."""
     changes = []
     for row in s.mirrors.rows.values():
-        if row.stage is MirrorStage.REMOVING and _all_have_done(s, row, MirrorStep.DELETE):
+        if row.stage is MirrorStage.REMOVING and _have_all_hosts_done(s, row, MirrorStep.DELETE):
             changes.append(Extra(mirrors.KIND, row.name))
         elif changed := _next_row(s, row):
             changes.append(mirrors.stored(changed))
@@ -29,11 +29,11 @@ def next_rows(s: MirrorsScope) -> Rows:
 
 
 def _next_row(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    restored = _with_serials(s, row) or _recovered(s, row) or _with_lost_growth(s, row)
-    return restored or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row)
+    restored = _with_reported_serials(s, row) or _apply_recovery(s, row) or _with_lost_growth(s, row)
+    return restored or _grant_take_or_return(s, row) or _row_in_next_stage(s, row) or _with_host_changes(s, row)
 
 
-def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -> Mirror:
+def name_sole_copy(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -> Mirror:
     """Return and log the row in which only this host's copy counts. With NO_NODE, both copies count."""
     if accepted:
         s.out.note(NoteCode.MIRROR_OVERRULED, mirror=row.name, node=sole)
@@ -44,12 +44,14 @@ def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -
     return replace(row, sole=sole, number=f"{s.replica.version} {s.replica.version.opener}", accepted=accepted)
 
 
-def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
+def _apply_recovery(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row after `recover --without` or `recover --ledger`. The ledger may have lost an exclusion."""
     if row.recovery != s.replica.version.recovery:
-        return _without(s, replace(row, recovery=s.replica.version.recovery), sync.nodes_named_in_recovery(s.replica.ledger))
+        return _go_on_without_hosts(
+            s, replace(row, recovery=s.replica.version.recovery), sync.nodes_named_in_recovery(s.replica.ledger)
+        )
     if s.replica.trusted and not _is_overruled_in_term(s, row):
-        changed = _without(s, row, {node for node in row.hosts if not presence.is_present(s, node)})
+        changed = _go_on_without_hosts(s, row, {node for node in row.hosts if not presence.is_present(s, node)})
         return None if changed == row else changed
     return None
 
@@ -59,55 +61,58 @@ def _is_overruled_in_term(s: MirrorsScope, row: Mirror) -> bool:
     return row.accepted and row.number.startswith(f"{version.seq}.{version.term}.")
 
 
-def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
-    """The survivor's copy counts, unless it is known to be stale or unusable. Return None until that host has attached it."""
+def _go_on_without_hosts(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
+    """Return the row after a recovery without the hosts `gone`. The survivor's copy counts, unless it is known to be stale or
+    unusable. Return None until that host has attached it."""
     survivors = set(row.hosts) - gone
     if len(survivors) != 1 or row.stage is MirrorStage.CREATING:
         return row
     (survivor,) = survivors
-    report = knowledge.report_of(s, row, survivor)
+    report = knowledge.copy_report(s, row, survivor)
     if report is None:
         return None if presence.is_present(s, survivor) else row
-    state = knowledge.state_of(s, row, survivor)
+    state = knowledge.copy_state(s, row, survivor)
     if state.serial and state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None:
         return None
     if row.excludes(survivor) or state.disk not in WHOLE:
         return row
     if row.sole == survivor and state.good and state.permit:
         return row  # it has not returned the row, so no lost change can have named the other host
-    return replace(naming(s, row, survivor, accepted=True), kept=row.other(survivor))
+    return replace(name_sole_copy(s, row, survivor, accepted=True), kept=row.other(survivor))
 
 
-def _with_serials(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    """A copy with a higher serial was made by an order that a recovery has lost.
+def _with_reported_serials(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    """Return the row with a serial that a host has reported, or None if nothing changes. A copy with a higher serial was made
+    by an order that a recovery has lost.
 
     An order that has come too late is withdrawn. It then counts as a repair, because its command waits for a higher sum.
     """
     for side in row.sides:
-        report = knowledge.report_of(s, row, side.node)
+        report = knowledge.copy_report(s, row, side.node)
         if report is None:
             continue
         serial = report.state.serial
         if serial > side.serial:
             return replace(row, sides=row.sides_with(side.node, replace(side, serial=serial)))
         if 0 < serial < side.serial and _has_caught_up_in_use(s, row, side.node, report):
-            return without_order(row, side.node, serial)
+            return without_blanking_order(row, side.node, serial)
     return None
 
 
 def _with_lost_growth(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    """A whole copy that is larger than the row has grown by an order that a recovery has lost.
+    """Return the row with the size of a copy that has outgrown it, or None. A whole copy that is larger than the row has grown
+    by an order that a recovery has lost.
 
     A kept copy counts only once an operator has chosen it, because the other host may lack the room.
     """
     for node in row.hosts:
-        state = knowledge.state_of(s, row, node)
+        state = knowledge.copy_state(s, row, node)
         if node != row.kept and state.disk in WHOLE and state.device_size > row.size:
             return replace(row, size=state.device_size)
     return None
 
 
-def without_order(row: Mirror, node: NodeId, serial: int) -> Mirror:
+def without_blanking_order(row: Mirror, node: NodeId, serial: int) -> Mirror:
     """Return the row in which this host keeps its copy with this serial, and makes no blank one."""
     side = row.side(node)
     withdrawn = replace(side, serial=serial, repairs=side.repairs + side.serial - serial)
@@ -116,20 +121,21 @@ def without_order(row: Mirror, node: NodeId, serial: int) -> Mirror:
 
 def _has_caught_up_in_use(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
     """Return whether both hosts call a copy current that cannot be made blank, because a guest uses it."""
-    source = knowledge.state_of(s, row, row.other(node))
+    source = knowledge.copy_state(s, row, row.other(node))
     return report.used and report.state.primary and all(each.good and each.peer_good for each in (report.state, source))
 
 
-def _granted(s: MirrorsScope, row: Mirror) -> Mirror | None:
+def _grant_take_or_return(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    """Return the row that grants a host's request to count alone, or to let both copies count again; else None."""
     for node in row.hosts:
-        report = knowledge.report_of(s, row, node)
+        report = knowledge.copy_report(s, row, node)
         if report is None or report.number != row.number or row.excludes(node):
             continue
         other = row.other(node)
         if report.stand is Stand.TAKES and (row.sole == node or not _may_write(s, row, other)):
-            return naming(s, row, node)
-        if report.stand is Stand.RETURNS and knowledge.state_of(s, row, other).serial and not row.kept:
-            return naming(s, row, NO_NODE)
+            return name_sole_copy(s, row, node)
+        if report.stand is Stand.RETURNS and knowledge.copy_state(s, row, other).serial and not row.kept:
+            return name_sole_copy(s, row, NO_NODE)
     return None
 
 
@@ -137,7 +143,7 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a member is primary with a good copy, or is about to say whether it is."""
     if node in s.group.peers and node not in s.mirrors.reports:
         return True
-    report = knowledge.report_of(s, row, node)
+    report = knowledge.copy_report(s, row, node)
     if report is None:
         return _may_receive_guest(s, row, node)
     return report.primary and report.state.good and not _is_left_behind(s, row, node, report)
@@ -145,93 +151,94 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def _is_left_behind(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
     """Return whether the guest runs on the other host, and only another program can keep this member primary."""
-    successor = knowledge.report_of(s, row, row.other(node))
-    if successor is None or node in knowledge.owners(s, row):
+    successor = knowledge.copy_report(s, row, row.other(node))
+    if successor is None or node in knowledge.hosts_allowed_primary(s, row):
         return False
     return successor.used and successor.state.primary and not report.used
 
 
 def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a user's migration could let the guest run on a host that has not reported (safety rule 53)."""
-    user = knowledge.user_of(s, row)
+    user = knowledge.vm_using_mirror(s, row)
     return user is not None and user.to == node and bool(moves.job_of(user)) and s.replica.ledger.proven(node) is None
 
 
-def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
+def _row_in_next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
     if row.stage is MirrorStage.CREATING and _has_first_data(s, row):
         awaits_image = row.source or knowledge.upkeep_of(s, row).snapshots
         return replace(row, stage=MirrorStage.FILLING if awaits_image else MirrorStage.READY, accepted=False)
     if row.stage is not MirrorStage.CLOSING:
         return None
-    if why := against_removal(s, row) or _not_closed(s, row):
+    if why := why_not_removable(s, row) or _why_close_failed(s, row):
         return replace(row, stage=MirrorStage.READY, why=why)
-    return replace(row, stage=MirrorStage.REMOVING) if _all_have_done(s, row, MirrorStep.CLOSE) else None
+    return replace(row, stage=MirrorStage.REMOVING) if _have_all_hosts_done(s, row, MirrorStep.CLOSE) else None
 
 
 def _has_first_data(s: MirrorsScope, row: Mirror) -> bool:
     if row.accepted:
-        return knowledge.state_of(s, row, row.sole).good
-    return all(knowledge.counts(s, row, node) for node in row.hosts)
+        return knowledge.copy_state(s, row, row.sole).good
+    return all(knowledge.is_copy_current(s, row, node) for node in row.hosts)
 
 
-def against_removal(s: MirrorsScope, row: Mirror) -> str:
+def why_not_removable(s: MirrorsScope, row: Mirror) -> str:
     """Return why the mirror may be in use, or ''."""
     if users := s.mirrors.users.get(row.name):
         return f"the VM {users[0].vm.name} names it; detach the disk, or undefine the VM and run `corolistener vm forget NAME`"
-    for node in _listed(s, row):
+    for node in _remaining_hosts(s, row):
         if node not in s.group.peers:
             return f"{presence.node_name(s, node)} is no member, and a VM there may name it; bring that host back, or remove it"
     return ""
 
 
-def _not_closed(s: MirrorsScope, row: Mirror) -> str:
+def _why_close_failed(s: MirrorsScope, row: Mirror) -> str:
     for node in row.hosts:
-        report = knowledge.report_of(s, row, node)
+        report = knowledge.copy_report(s, row, node)
         if report is not None and report.failed is MirrorStep.CLOSE:
             return f"on {presence.node_name(s, node)}, {report.why}"
     return ""
 
 
-def _listed(s: MirrorsScope, row: Mirror) -> list[NodeId]:
-    return [node for node in row.hosts if not is_removed(s, node)]
+def _remaining_hosts(s: MirrorsScope, row: Mirror) -> list[NodeId]:
+    return [node for node in row.hosts if not is_host_removed(s, node)]
 
 
-def is_removed(s: MirrorsScope, node: NodeId) -> bool:
+def is_host_removed(s: MirrorsScope, node: NodeId) -> bool:
     """Return whether a host has left the cluster for good."""
     return s.nodelist_entry(node) is None and node not in s.replica.ledger.known
 
 
-def _all_have_done(s: MirrorsScope, row: Mirror, step: MirrorStep) -> bool:
-    reports = (knowledge.report_of(s, row, node) for node in _listed(s, row))
+def _have_all_hosts_done(s: MirrorsScope, row: Mirror, step: MirrorStep) -> bool:
+    reports = (knowledge.copy_report(s, row, node) for node in _remaining_hosts(s, row))
     return all(each is not None and each.done is step for each in reports)
 
 
-def _with_hosts(s: MirrorsScope, row: Mirror) -> Mirror | None:
+def _with_host_changes(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row after a host has got another address or a successor, or the mirror has followed its VM."""
-    offers = knowledge.offers(s)
+    offers = knowledge.mirror_capable_hosts(s)
     for side in row.sides:
         host = offers.get(side.node)
-        report = knowledge.report_of(s, row, side.node)
+        report = knowledge.copy_report(s, row, side.node)
         if host is not None and host.address and host.address != side.address:
             return replace(row, sides=row.sides_with(side.node, replace(side, address=host.address)))
         if host is not None and report is not None and row.kept == side.node and not (host.why or report.state.serial):
             return replace(row, kept=NO_NODE)  # a new machine has the id of the old one
-        if is_removed(s, side.node) and (changed := _succeeded(s, row, side)):
+        if is_host_removed(s, side.node) and (changed := _with_successor_host(s, row, side)):
             return changed
     other = row.other(row.home)
-    if knowledge.owners(s, row) == (other,) and knowledge.state_of(s, row, other).primary:
+    if knowledge.hosts_allowed_primary(s, row) == (other,) and knowledge.copy_state(s, row, other).primary:
         return replace(row, home=other)
     return None
 
 
-def _succeeded(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
-    """A member with room replaces a removed host, unless it has a copy that may be newer."""
+def _with_successor_host(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
+    """Return the row's next change after the removal of a host, or None. A member with room replaces a removed host, unless it
+    has a copy that may be newer."""
     survivor = row.other(gone.node)
-    if row.excludes(survivor) or is_removed(s, survivor):
+    if row.excludes(survivor) or is_host_removed(s, survivor):
         return None
     if row.home == gone.node:
         return replace(row, home=survivor)
-    offers = knowledge.offers(s)
+    offers = knowledge.mirror_capable_hosts(s)
     for node, host in offers.items():
         if survivor not in offers or offers[survivor].why or host.shares_group(offers[survivor]):
             continue

@@ -15,7 +15,7 @@ STEADY_MS = 60_000
 """A resync that has lasted this long, and has made progress, has a working link."""
 
 
-def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
+def track_breaks_and_pause(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Count the breaks, and begin or end a pause."""
     retries = knowledge.upkeep_of(s, f.row).retries
     if retries != tending.breaks.retries or f.row.excludes(f.me):
@@ -26,16 +26,21 @@ def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     if breaks.until is None and (f.copy.peer_good or not f.holds):
         breaks.count = 0
     if f.copy.good and f.copy.connected and f.copy.peer_disk in ATTACHED:
-        _note_connection(breaks, f, now)
+        _track_connection(breaks, f, now)
         return
-    if f.copy.link is Link.WAITING and not f.other_owns and _count(s, breaks, now) and (pause := pause_ms(breaks.count)):
+    if (
+        f.copy.link is Link.WAITING
+        and not f.other_owns
+        and _count_disconnect(s, breaks, now)
+        and (pause := pause_after_breaks_ms(breaks.count))
+    ):
         breaks.until = Instant(now + pause)
         s.out.note(NoteCode.MIRROR_PAUSED, mirror=f.row.name, pause_s=pause // 1000)
     breaks.fed_since = None
     breaks.was_whole = False
 
 
-def _count(s: MirrorsScope, breaks: Breaks, now: Instant) -> bool:
+def _count_disconnect(s: MirrorsScope, breaks: Breaks, now: Instant) -> bool:
     """Count the loss of the connection, and return whether it was a break.
 
     If DRBD connects again before the permit comes, it repeats the write without a resync, and stalls again. An outage of the
@@ -54,7 +59,7 @@ def _count(s: MirrorsScope, breaks: Breaks, now: Instant) -> bool:
     return True
 
 
-def _note_connection(breaks: Breaks, f: Facts, now: Instant) -> None:
+def _track_connection(breaks: Breaks, f: Facts, now: Instant) -> None:
     breaks.was_whole = f.copy.peer_good
     if f.copy.peer_good:
         breaks.fed_since = None
@@ -65,7 +70,7 @@ def _note_connection(breaks: Breaks, f: Facts, now: Instant) -> None:
         breaks.count = 0
 
 
-def pause_ms(count: int) -> int:
+def pause_after_breaks_ms(count: int) -> int:
     """Return the pause after this many breaks in a row."""
     if count < BREAKS_LEAST:
         return 0

@@ -61,7 +61,7 @@ class Facts:
         return self.holds and self.copy.permit
 
 
-def keeps_apart(f: Facts) -> bool:
+def must_avoid_peer(f: Facts) -> bool:
     """Return whether this host stays away from the other copy. It never does while that host may need this copy."""
     if not (f.other_apart and f.made and f.copy.good) or f.row.excludes(f.me):
         return False
@@ -70,13 +70,13 @@ def keeps_apart(f: Facts) -> bool:
     return not (f.other_owns or f.copy.peer_primary or (f.other is not None and f.other.primary))
 
 
-def begins_alone(f: Facts) -> bool:
+def must_initialise_alone(f: Facts) -> bool:
     """Return whether this host's zeros are the first data of a mirror that is made without the other host."""
     is_unconfirmed = f.copy.disk in ATTACHED and not f.copy.good
     return f.row.stage is MirrorStage.CREATING and f.row.accepted and f.holds and is_unconfirmed
 
 
-def grows_alone(f: Facts) -> bool:
+def must_grow_alone(f: Facts) -> bool:
     """Return whether the device must grow without the other copy. DRBD does that only while it is not connected."""
     is_due = f.copy.device_size < f.row.size <= f.copy.volume_size
     is_only_copy = f.permitted and f.copy.good and not (f.copy.peer_good or f.copy.peer_primary)
@@ -88,7 +88,7 @@ def is_too_small(copy: CopyState, other: CopyState) -> bool:
     return copy.disk in ATTACHED and other.disk in WHOLE and copy.volume_size < other.device_size
 
 
-def follows_growth(f: Facts) -> bool:
+def must_follow_peer_growth(f: Facts) -> bool:
     """Return whether this host must connect after the other, whose device is larger.
 
     Only CONNECT raises DRBD's limit for the size. The other host refuses a lower one, and is then not connected again.
@@ -99,7 +99,7 @@ def follows_growth(f: Facts) -> bool:
     return theirs.disk in WHOLE and theirs.link is Link.ALONE and f.copy.device_size < theirs.device_size
 
 
-def needs_row(f: Facts) -> bool:
+def must_be_sole_copy(f: Facts) -> bool:
     """Return whether this copy must be the only one that counts: to write, to take over, or to let the other catch up."""
     if not f.made or not f.copy.good:
         return False
@@ -111,20 +111,20 @@ def needs_row(f: Facts) -> bool:
     return f.claim in (MirrorClaim.OWNS, MirrorClaim.RUNS) or f.copy.connected or other_waits
 
 
-def may_return(f: Facts) -> bool:
+def may_give_up_sole_copy(f: Facts) -> bool:
     """Return whether the peer has all that this copy has. Without a whole copy here, DRBD calls any peer UpToDate."""
-    return f.copy.peer_good and f.copy.disk in WHOLE and not needs_row(f)
+    return f.copy.peer_good and f.copy.disk in WHOLE and not must_be_sole_copy(f)
 
 
-def stand(f: Facts) -> Stand:
+def stand_to_report(f: Facts) -> Stand:
     """Return what this host tells the master and its peer."""
     if f.holds:
-        return Stand.NONE if may_return(f) else Stand.HOLDS
+        return Stand.NONE if may_give_up_sole_copy(f) else Stand.HOLDS
     if f.row.excludes(f.me):
         return Stand.NONE
     if f.copy.failing:
         return Stand.NONE  # the row would exclude the only copy that works
-    if needs_row(f):
+    if must_be_sole_copy(f):
         return Stand.TAKES
     return Stand.RETURNS if f.spent else Stand.NONE
 
@@ -135,7 +135,7 @@ def may_connect(f: Facts) -> bool:
     A meeting makes a Consistent or Outdated copy UpToDate, and lets a frozen primary send or acknowledge its waiting writes.
     DRBD finds the newer copy only if both hosts have their disks.
     """
-    if f.other is None or f.row.kept or _awaits_blank_copy(f) or keeps_apart(f) or begins_alone(f):
+    if f.other is None or f.row.kept or _awaits_blank_copy(f) or must_avoid_peer(f) or must_initialise_alone(f):
         return False
     theirs = f.other.state
     if _volumes_differ(f, theirs):
@@ -154,11 +154,12 @@ def _volumes_differ(f: Facts, theirs: CopyState) -> bool:
     """Return whether the other copy must be replaced first, or one of the two must grow."""
     if theirs.disk in ATTACHED and not f.other_made:
         return True
-    return grows_alone(f) or follows_growth(f) or is_too_small(f.copy, theirs) or is_too_small(theirs, f.copy)
+    return must_grow_alone(f) or must_follow_peer_growth(f) or is_too_small(f.copy, theirs) or is_too_small(theirs, f.copy)
 
 
 def _awaits_blank_copy(f: Facts) -> bool:
-    """A primary without a disk goes on meeting its peer, because its guest works through that peer's disk."""
+    """Return whether this host must not connect before its blank copy is made. A primary without a disk goes on meeting its
+    peer, because its guest works through that peer's disk."""
     return not (f.made or (f.copy.primary and f.copy.disk is Disk.DISKLESS))
 
 
@@ -179,20 +180,20 @@ def must_stay_frozen(copy: CopyState) -> bool:
     return copy.awaits_handler and (copy.failing or copy.disk not in ATTACHED)
 
 
-def must_stay_apart(f: Facts) -> bool:
+def must_drop_link(f: Facts) -> bool:
     """Return whether this host must drop its link.
 
     A copy is kept apart as by a cut: the row comes afterwards. A row that came first could be returned on a dead link's word.
     If the only copy that counts has failed, DRBD would by itself serve the excluded one in its place.
     """
-    if keeps_apart(f):
+    if must_avoid_peer(f):
         return f.copy.link is not Link.ALONE and (f.other is not None or f.permitted)
-    if follows_growth(f):
+    if must_follow_peer_growth(f):
         return f.copy.link is Link.WAITING
     return f.row.sole == f.me and f.copy.disk is Disk.DISKLESS and f.copy.link is Link.WAITING
 
 
-def may_blank(f: Facts) -> bool:
+def may_blank_copy(f: Facts) -> bool:
     """Return whether this host may replace its copy by a blank one. The order may be weeks old, or from a recovered ledger."""
     if f.copy.serial > f.row.side(f.me).serial:
         return False
@@ -228,27 +229,27 @@ def peer_is_secondary(f: Facts) -> bool:
     return f.copy.connected if f.other is None else not f.other.primary
 
 
-def is_exclusive(f: Facts) -> bool:
+def is_exclusive_writer(f: Facts) -> bool:
     """Return whether no write of the other host can reach this copy."""
     return peer_is_secondary(f) or (f.permitted and f.copy.link is Link.ALONE)
 
 
-def promotion(f: Facts) -> MirrorStep | None:
+def next_promotion_step(f: Facts) -> MirrorStep | None:
     """Return the next step toward a primary on which a VM can start or arrive."""
     if f.claim not in (MirrorClaim.OWNS, MirrorClaim.ARRIVES) or not f.made:
         return None
     if f.copy.disk in (Disk.CONSISTENT, Disk.OUTDATED):
-        return _forced(f)
+        return _next_forced_step(f)
     both_count = not f.row.sole and f.copy.peer_good
     if not f.copy.good or not (both_count or f.permitted):
         return None
-    if f.claim is MirrorClaim.ARRIVES or is_exclusive(f):
+    if f.claim is MirrorClaim.ARRIVES or is_exclusive_writer(f):
         return None if f.copy.primary else MirrorStep.PROMOTE
     will_demote = f.other_here and f.copy.connected
     return MirrorStep.DISCONNECT if f.permitted and not will_demote else None
 
 
-def _forced(f: Facts) -> MirrorStep | None:
+def _next_forced_step(f: Facts) -> MirrorStep | None:
     if not (f.row.accepted and f.permitted) or f.copy.connected:
         return None
     return MirrorStep.FORCE if f.copy.link is Link.ALONE else MirrorStep.DISCONNECT

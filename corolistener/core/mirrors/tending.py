@@ -33,103 +33,103 @@ class Uses:
     host_stops: bool
 
 
-def seen(s: MirrorsScope, event: MirrorsSeen) -> None:
+def on_mirrors_seen(s: MirrorsScope, event: MirrorsSeen) -> None:
     """Record a listing."""
     s.mirrors.host = event.host
-    before = _frozen(s)
+    before = _frozen_mirror_names(s)
     s.mirrors.copies = {each.id: each for each in event.copies}
     s.mirrors.turn += 1
-    after = _frozen(s)
+    after = _frozen_mirror_names(s)
     for name in sorted(after - before):
         s.out.note(NoteCode.MIRROR_FROZEN, mirror=name)
     for name in sorted(before - after):
         s.out.note(NoteCode.MIRROR_THAWED, mirror=name)
 
 
-def _frozen(s: MirrorsScope) -> set[str]:
-    return {row.name for row in mine(s) if copy_of(s, row).frozen and copy_of(s, row).primary}
+def _frozen_mirror_names(s: MirrorsScope) -> set[str]:
+    return {row.name for row in local_mirrors(s) if local_copy_state(s, row).frozen and local_copy_state(s, row).primary}
 
 
-def mine(s: MirrorsScope) -> list[Mirror]:
+def local_mirrors(s: MirrorsScope) -> list[Mirror]:
     """Return the mirrors of which this node is a host."""
     return [row for row in s.mirrors.rows.values() if s.me in row.hosts]
 
 
-def copy_of(s: MirrorsScope, row: Mirror) -> CopyState:
+def local_copy_state(s: MirrorsScope, row: Mirror) -> CopyState:
     return s.mirrors.copies.get(row.id) or CopyState(row.id)
 
 
-def facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
+def gather_facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
     """Gather the facts for the rules."""
     other = row.other(s.me)
     tending = s.mirrors.tending.get(row.id, Tending())
     return Facts(
         me=s.me,
         row=row,
-        copy=copy_of(s, row),
+        copy=local_copy_state(s, row),
         claim=claim,
         spent=row.sole == s.me and tending.spent == row.number,
-        other=knowledge.report_of(s, row, other),
+        other=knowledge.copy_report(s, row, other),
         other_here=presence.is_present(s, other),
-        other_owns=other in knowledge.owners(s, row),
+        other_owns=other in knowledge.hosts_allowed_primary(s, row),
         other_apart=knowledge.upkeep_of(s, row).offline == other or tending.breaks.until is not None,
     )
 
 
-def proceed(s: MirrorsScope, uses: Uses, now: Instant) -> None:
+def start_due_steps(s: MirrorsScope, uses: Uses, now: Instant) -> None:
     """Begin the steps that are due. The report goes first, so that the members learn of a promotion before its effects."""
     known = s.mirrors
-    rows = mine(s) if known.host is not None else []
+    rows = local_mirrors(s) if known.host is not None else []
     busy = {key: each for key, each in known.tending.items() if each.asked}
     known.tending = busy | {row.id: known.tending.get(row.id) or Tending() for row in rows}
     actions: list[ChangeMirror] = []
     copies = []
     for row in rows:
         tending = known.tending[row.id]
-        claim = _claim(s, row, uses)
-        _note(s, facts(s, row, claim), tending, now)
-        f = facts(s, row, claim)
-        actions += _begun(s, row, tending, list(_steps(s, f, tending, uses, now)), now)
-        copies.append(_report(s, f, tending, uses))
-    _say(s, MirrorReport(known.host, tuple(copies)))
+        claim = _claim_to_be_primary(s, row, uses)
+        _update_tending_state(s, gather_facts(s, row, claim), tending, now)
+        f = gather_facts(s, row, claim)
+        actions += _begin_steps_in_idle_lanes(s, row, tending, list(_due_steps(s, f, tending, uses, now)), now)
+        copies.append(_build_copy_report(s, f, tending, uses))
+    _send_report_if_changed(s, MirrorReport(known.host, tuple(copies)))
     for action in actions:
         s.out.do(action)
 
 
-def _claim(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClaim:
-    if s.me not in knowledge.owners(s, row) or row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
+def _claim_to_be_primary(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClaim:
+    if s.me not in knowledge.hosts_allowed_primary(s, row) or row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
         return MirrorClaim.NONE
-    user = knowledge.user_of(s, row)
+    user = knowledge.vm_using_mirror(s, row)
     if user is not None and user.to == s.me and row.name not in uses.arrived:
-        return MirrorClaim.ARRIVES if user.live and copy_of(s, row).connected else MirrorClaim.NONE
-    if row.name in uses.open and copy_of(s, row).primary:
+        return MirrorClaim.ARRIVES if user.live and local_copy_state(s, row).connected else MirrorClaim.NONE
+    if row.name in uses.open and local_copy_state(s, row).primary:
         return MirrorClaim.RUNS
     departs = user is not None and bool(user.to)
     return MirrorClaim.NONE if departs or s.mode is Mode.LEAVING else MirrorClaim.OWNS
 
 
-def _note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
+def _update_tending_state(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Update what this process remembers. The peer must be seen UpToDate after the permit has gone."""
     side = f.row.side(s.me)
     if f.made and f.copy.disk in ATTACHED:
         tending.attached = (side.serial, side.repairs)
     if tending.done is not LAST_STEPS.get(f.row.stage):
         tending.done = None
-    if f.holds and tending.forbidden and rules.may_return(f) and knowledge.is_sure(s, f.row):
+    if f.holds and tending.forbidden and rules.may_give_up_sole_copy(f) and knowledge.is_row_committed(s, f.row):
         tending.spent = f.row.number
-    pausing.note(s, f, tending, now)
-    checking.note(s, f, tending, now)
+    pausing.track_breaks_and_pause(s, f, tending, now)
+    checking.update_check_state(s, f, tending, now)
 
 
 # -- steps
 
 
-def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant) -> Iterator[MirrorStep]:
+def _due_steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant) -> Iterator[MirrorStep]:
     """Yield the steps that would be right now, the most urgent first."""
     unused = f.copy.primary and f.row.name not in uses.open
-    sure = knowledge.is_sure(s, f.row)
+    sure = knowledge.is_row_committed(s, f.row)
     if sure:
-        yield from _permit(f, tending)
+        yield from _permit_steps(f, tending)
     if s.mode is Mode.LEAVING:
         yield from leaving_steps(s, f.row, uses)
     elif sure and f.row.stage in LAST_STEPS:
@@ -138,11 +138,11 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
     elif sure:
         if unused and (f.claim is MirrorClaim.NONE or _is_cut_off(f)):
             yield MirrorStep.DEMOTE
-        yield from _volume(f, tending)
-        yield from _role(s, f, now)
-        yield from _first_data(f)
-        yield from _size(f)
-        yield from checking.steps(s, f, tending)
+        yield from _volume_steps(f, tending)
+        yield from _role_and_link_steps(s, f, now)
+        yield from _first_data_steps(f)
+        yield from _growth_steps(f)
+        yield from checking.due_steps(s, f, tending)
     elif _awaits_attach(s, f):
         yield MirrorStep.ATTACH
 
@@ -160,7 +160,7 @@ def _awaits_attach(s: MirrorsScope, f: Facts) -> bool:
 
 def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[MirrorStep]:
     """Yield what a leaving daemon still does. On a host that stays on, the copy goes on receiving writes."""
-    copy = copy_of(s, row)
+    copy = local_copy_state(s, row)
     if row.name in uses.open:
         return
     if copy.primary:
@@ -169,20 +169,21 @@ def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[MirrorSt
         yield MirrorStep.DOWN
 
 
-def _permit(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
-    """A permit that is written during a removal could outlast the deletion."""
-    if rules.stand(f) is Stand.HOLDS and f.row.stage is not MirrorStage.REMOVING:
+def _permit_steps(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
+    """Yield the step that gives or withdraws the permit to write alone. A permit that is written during a removal could outlast
+    the deletion."""
+    if rules.stand_to_report(f) is Stand.HOLDS and f.row.stage is not MirrorStage.REMOVING:
         if not f.copy.permit and not rules.must_stay_frozen(f.copy):
             yield MirrorStep.PERMIT
     elif f.copy.permit or (f.holds and not tending.forbidden):
         yield MirrorStep.FORBID
 
 
-def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
-    """An attach on a connection is a meeting."""
+def _volume_steps(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
+    """Yield the steps that make or attach this host's volume. An attach on a connection is a meeting."""
     side = f.row.side(f.me)
     if not f.made:
-        yield from _blanking(f)
+        yield from _blanking_steps(f)
     elif f.copy.disk is Disk.DOWN:
         yield MirrorStep.ATTACH
     elif f.copy.disk is Disk.DISKLESS and tending.attached != (side.serial, side.repairs):
@@ -194,14 +195,15 @@ def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
             yield MirrorStep.DISCONNECT
 
 
-def _blanking(f: Facts) -> Iterator[MirrorStep]:
-    """The old copy keeps its data while the source is read, which can take hours. It must not meet the source meanwhile.
+def _blanking_steps(f: Facts) -> Iterator[MirrorStep]:
+    """Yield the steps that replace this host's copy by a blank one. The old copy keeps its data while the source is read, which
+    can take hours. It must not meet the source meanwhile.
 
     Without a source, the old copy is attached, so that the master sees whether an operator can go on with it.
     """
     if rules.has_lost_source(f) and f.copy.disk not in ATTACHED and not f.copy.primary:
         yield MirrorStep.ATTACH if f.copy.link is Link.ALONE else MirrorStep.DISCONNECT
-    if not rules.may_blank(f):
+    if not rules.may_blank_copy(f):
         return
     if rules.has_readable_source(f):
         yield MirrorStep.MAKE
@@ -209,27 +211,27 @@ def _blanking(f: Facts) -> Iterator[MirrorStep]:
         yield MirrorStep.DOWN
 
 
-def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
-    step = rules.promotion(f)
+def _role_and_link_steps(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
+    step = rules.next_promotion_step(f)
     if step is not None and _may_promote(s, f.row, now):
         yield step
     elif f.copy.link is Link.ALONE and f.copy.disk is not Disk.DOWN and rules.may_connect(f):
         yield MirrorStep.CONNECT
-    elif _changes_route(f) or rules.must_stay_apart(f):
+    elif _must_change_route(f) or rules.must_drop_link(f):
         yield MirrorStep.DISCONNECT
     if f.copy.primary and not f.copy.published and f.claim is not MirrorClaim.NONE and f.row.stage is MirrorStage.READY:
         yield MirrorStep.PROMOTE
 
 
-def _first_data(f: Facts) -> Iterator[MirrorStep]:
+def _first_data_steps(f: Facts) -> Iterator[MirrorStep]:
     blank = f.copy.connected and f.copy.disk is Disk.INCONSISTENT and f.copy.peer_disk is Disk.INCONSISTENT
     if blank and f.row.stage is MirrorStage.CREATING and f.me == f.row.hosts[0]:
         yield MirrorStep.INITIALISE
-    elif rules.begins_alone(f) and f.permitted:
+    elif rules.must_initialise_alone(f) and f.permitted:
         yield MirrorStep.FORCE if f.copy.link is Link.ALONE else MirrorStep.DISCONNECT
 
 
-def _changes_route(f: Facts) -> bool:
+def _must_change_route(f: Facts) -> bool:
     """Return whether the link must be dropped for a new address. A working one first ends its resync or migration."""
     if f.copy.route in ("", f.row.route):
         return False
@@ -239,17 +241,17 @@ def _changes_route(f: Facts) -> bool:
 
 def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
     upto = replication.committed_index(s)
-    user = knowledge.user_of(s, row)
+    user = knowledge.vm_using_mirror(s, row)
     placed = user is None or replication.is_committed(s, user.vm.name, upto)
     return placed and admission.may_run_vms(s, now) and admission.is_admitted(s, upto)
 
 
-def _size(f: Facts) -> Iterator[MirrorStep]:
+def _growth_steps(f: Facts) -> Iterator[MirrorStep]:
     if not f.made:
         return
     if f.copy.volume_size < f.row.size:
         yield MirrorStep.EXTEND
-    elif rules.grows_alone(f):
+    elif rules.must_grow_alone(f):
         if not f.copy.frozen:
             yield MirrorStep.RESIZE if f.copy.link is Link.ALONE else MirrorStep.DISCONNECT
     elif f.copy.device_size < f.row.size and f.other is not None and f.other.state.volume_size >= f.row.size:
@@ -258,9 +260,11 @@ def _size(f: Facts) -> Iterator[MirrorStep]:
             yield MirrorStep.RESIZE
 
 
-def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorStep], now: Instant) -> Iterator[ChangeMirror]:
+def _begin_steps_in_idle_lanes(
+    s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorStep], now: Instant
+) -> Iterator[ChangeMirror]:
     """Yield an action for the first step of each idle lane that does not wait for its retry."""
-    if knowledge.is_sure(s, row):
+    if knowledge.is_row_committed(s, row):
         tending.attempts = {step: each for step, each in tending.attempts.items() if step in steps or now < each.again_at}
     for step in steps:
         attempt = tending.attempts.get(step)
@@ -268,14 +272,14 @@ def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorSte
             continue
         if step is MirrorStep.PERMIT:
             tending.forbidden = False
-        tending.asked[step.lane] = _action(s, row, tending, step)
+        tending.asked[step.lane] = _build_step_action(s, row, tending, step)
         yield tending.asked[step.lane]
 
 
-def _action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) -> ChangeMirror:
+def _build_step_action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) -> ChangeMirror:
     ticket = s.out.ticket(Owner.MIRRORS)
     if step in checking.STEPS:
-        return checking.begun(s, ChangeMirror(ticket, step, row), tending)
+        return checking.begin_check_action(s, ChangeMirror(ticket, step, row), tending)
     if step is MirrorStep.PROMOTE:
         return ChangeMirror(ticket, step, row, qcow2=bool(knowledge.upkeep_of(s, row).snapshots))
     if step is not MirrorStep.ATTACH:
@@ -283,12 +287,12 @@ def _action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) ->
     if tending.spent == row.number:
         row = replace(row, sole=NO_NODE)  # the other copy may be named next, and only one may attach as the source
     side = row.side(s.me)
-    if 0 < (serial := copy_of(s, row).serial) < side.serial:
+    if 0 < (serial := local_copy_state(s, row).serial) < side.serial:
         return ChangeMirror(ticket, step, replace(row, sides=row.sides_with(s.me, replace(side, serial=serial))))
     return ChangeMirror(ticket, step, row, repairs=tending.attached not in (None, (side.serial, side.repairs)))
 
 
-def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_step_finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record an outcome. A success is not repeated at once either, because DRBD may undo it."""
     (action,) = (each for tending in s.mirrors.tending.values() for each in tending.asked.values() if each.ticket == ticket)
     row = action.mirror
@@ -298,7 +302,7 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     s.mirrors.turn += 1
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
     if step is MirrorStep.VERIFY:
-        checking.verified(copy_of(s, row), tending, why, now)
+        checking.on_verify_finished(local_copy_state(s, row), tending, why, now)
         return True
     count = tending.attempts[step].count + 1 if step in tending.attempts else 1
     tending.attempts[step] = StepAttempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
@@ -311,13 +315,13 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     if step is MirrorStep.FORBID:
         tending.forbidden = True
     elif step is MirrorStep.READ:
-        checking.read(s, row, copy_of(s, row), tending)
+        checking.on_read_succeeded(s, row, local_copy_state(s, row), tending)
     elif step in LAST_STEPS.values():
         tending.done = step
     return True
 
 
-def deadline(s: MirrorsScope) -> list[Instant | None]:
+def next_deadlines(s: MirrorsScope) -> list[Instant | None]:
     """Return when steps may be repeated, and pauses end."""
     retries = [each.again_at for tending in s.mirrors.tending.values() for each in tending.attempts.values()]
     return [*retries, *(tending.breaks.until for tending in s.mirrors.tending.values())]
@@ -326,13 +330,13 @@ def deadline(s: MirrorsScope) -> list[Instant | None]:
 # -- the report
 
 
-def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
+def _build_copy_report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
     """A new device is diskless until its attach has ended. That is no failure of the disk."""
     attaching = tending.is_doing(MirrorStep.ATTACH) and f.copy.disk is Disk.DISKLESS and not f.copy.primary
     failed = next((step for step, each in tending.attempts.items() if each.why), None)
     return CopyReport(
         state=replace(f.copy, disk=Disk.UNKNOWN) if attaching else f.copy,
-        stand=rules.stand(f) if knowledge.is_sure(s, f.row) else Stand.NONE,
+        stand=rules.stand_to_report(f) if knowledge.is_row_committed(s, f.row) else Stand.NONE,
         number=f.row.number,
         promoting=tending.is_doing(MirrorStep.PROMOTE, MirrorStep.FORCE),
         used=f.row.name in uses.open,
@@ -341,13 +345,13 @@ def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyRepo
         why="" if failed is None else tending.attempts[failed].why,
         source=tending.source,
         scrub=None if tending.scrub is None else tending.scrub.report,
-        pause_s=pausing.pause_ms(tending.breaks.count) // 1000,
+        pause_s=pausing.pause_after_breaks_ms(tending.breaks.count) // 1000,
     )
 
 
-def _say(s: MirrorsScope, report: MirrorReport) -> None:
+def _send_report_if_changed(s: MirrorsScope, report: MirrorReport) -> None:
     """Send the report if it has changed."""
-    awaited = bool(mine(s)) or report.host is not None
+    awaited = bool(local_mirrors(s)) or report.host is not None
     if awaited and s.group.settled and s.me in s.group.peers and report != s.mirrors.told:
         s.mirrors.told = report
         s.out.do(Multicast(report))

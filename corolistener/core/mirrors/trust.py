@@ -28,7 +28,7 @@ class Metadata:
     crashed: bool
 
 
-def attaches_as(found: Metadata) -> Disk:
+def disk_state_at_attach(found: Metadata) -> Disk:
     """Return the state that a copy may claim before it has met its peer."""
     if found.disk is not Disk.CONSISTENT:
         return found.disk
@@ -39,9 +39,9 @@ def attaches_as(found: Metadata) -> Disk:
     return Disk.CONSISTENT
 
 
-def corrected(found: Metadata, named: bool) -> Metadata:
+def metadata_for_attach(found: Metadata, named: bool) -> Metadata:
     """Return the metadata with which the copy attaches. `named`: the row says that only this copy counts."""
-    state = attaches_as(found)
+    state = disk_state_at_attach(found)
     if state is Disk.UP_TO_DATE:
         return replace(found, connected=False, peer_outdated=True)
     if state is Disk.CONSISTENT and named and found.crashed:
@@ -63,10 +63,10 @@ def may_attach_alone(found: Metadata, requests_wait: bool) -> bool:
     """
     if not found.leads:
         return False
-    return attaches_as(found) is Disk.UP_TO_DATE or not requests_wait
+    return disk_state_at_attach(found) is Disk.UP_TO_DATE or not requests_wait
 
 
-def is_paired(copy: CopyState, before: bool) -> bool:
+def may_rely_on_peer(copy: CopyState, before: bool) -> bool:
     """Return whether the handler may let this host go on through its peer if its own disk fails."""
     if copy.disk is Disk.UNKNOWN:
         return before  # the handler may be running, and DRBD already calls the peer UpToDate

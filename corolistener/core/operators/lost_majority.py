@@ -133,13 +133,13 @@ def _waiting_mirrors(s: OperatorsScope, nodes: Collection[NodeId]) -> list[tuple
         if row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
             continue
         for gone in set(row.hosts).intersection(nodes):
-            if row.other(gone) in s.group.peers and not knowledge.counts(s, row, row.other(gone)):
+            if row.other(gone) in s.group.peers and not knowledge.is_copy_current(s, row, row.other(gone)):
                 found.append((row, gone))
     return found
 
 
 def _has_unconfirmed_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> bool:
-    state = knowledge.state_of(s, row, node)
+    state = knowledge.copy_state(s, row, node)
     return state.disk in WHOLE and not state.failing and not row.excludes(node)
 
 
@@ -148,7 +148,7 @@ def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
     survivor = row.other(gone)
     copy = f"the copy of {row.name} on {presence.node_name(s, survivor)}"
     back = f"bring {presence.node_name(s, gone)} back"
-    report = knowledge.report_of(s, row, survivor)
+    report = knowledge.copy_report(s, row, survivor)
     if report is None or (report.state.serial and report.state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None):
         return f"{copy} is not attached yet: try again in a moment; if that lasts, run `corolistener check` there"
     if report.state.disk is Disk.INCONSISTENT:

@@ -38,7 +38,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     if held := holds_endangered_by_loss(s, {node}):
         danger = f"a shutdown of {presence.node_name(s, node)} would reset the held {presence.format_node_names(s, held)}"
         admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
-    admission.warn(dependence.danger(s, node))
+    admission.warn(dependence.why_host_must_stay_on(s, node))
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.cancel_back_off(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)

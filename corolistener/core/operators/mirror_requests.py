@@ -57,7 +57,7 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
 
 def _awaited_by_removal(s: OperatorsScope, row: Mirror) -> str:
     for node in row.hosts:
-        if node not in s.group.peers and not deciding.is_removed(s, node):
+        if node not in s.group.peers and not deciding.is_host_removed(s, node):
             return f", which waits for {presence.node_name(s, node)}; bring that host back, remove it, or use another name"
     return ""
 
@@ -100,7 +100,7 @@ def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     sides = (Side(request.node, first.address), Side(peer, second.address))
     row = Mirror(request.name, request.id, slot, request.size, sides, home=request.node, sector=first.sector)
     row = replace(row, recovery=s.replica.version.recovery, source=request.source)
-    return replace(deciding.naming(s, row, request.node), accepted=True) if is_alone else row
+    return replace(deciding.name_sole_copy(s, row, request.node), accepted=True) if is_alone else row
 
 
 def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
@@ -115,7 +115,7 @@ def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
 
 def _is_down(s: OperatorsScope, node: NodeId) -> bool:
     """Return whether a node of the nodelist is no member, or has lost its volume group."""
-    host = knowledge.offers(s).get(node)
+    host = knowledge.mirror_capable_hosts(s).get(node)
     if host is not None:
         return bool(host.why)
     return s.nodelist_entry(node) is not None and node not in s.group.present
@@ -129,7 +129,7 @@ def _last_address(s: OperatorsScope, node: NodeId) -> str:
 
 
 def _only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
-    others = [each for each in knowledge.offers(s) if each != node]
+    others = [each for each in knowledge.mirror_capable_hosts(s) if each != node]
     if degraded and not others:
         down = [entry.id for entry in s.in_force.nodes if _is_down(s, entry.id)]
         others = [each for each in down if any(each in row.hosts for row in s.mirrors.rows.values())] or down
@@ -144,7 +144,7 @@ def _only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
 def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
     """Return what a member offers, if it has room for `size` more bytes."""
     name = presence.node_name(s, node)
-    host = knowledge.offers(s).get(node)
+    host = knowledge.mirror_capable_hosts(s).get(node)
     if host is None:
         raise Refusal("refused", f"{name} is no member, or has no [vms] mirror_group; run `corolistener check` there")
     if host.why:
@@ -165,7 +165,7 @@ def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
         raise Refusal("refused", f"{row.name} exists with another size, image or hosts; choose another name, or remove it")
     if users := s.mirrors.users.get(row.name):
         raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written")
-    report = knowledge.report_of(s, row, row.home)
+    report = knowledge.copy_report(s, row, row.home)
     free = _is_off(s, row.home) if report is None else not report.used
     if request.node != row.home and not free:
         raise Refusal(
@@ -175,7 +175,7 @@ def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     other = row.other(request.node)
     begins_alone = row.sole == request.node and row.accepted
     if request.degraded and row.stage is MirrorStage.CREATING and not begins_alone and _is_down(s, other):
-        return replace(deciding.naming(s, _blanked(row, other), request.node), accepted=True)  # both have only zeros
+        return replace(deciding.name_sole_copy(s, _blanked(row, other), request.node), accepted=True)  # both have only zeros
     return row
 
 
@@ -188,7 +188,7 @@ def _has_same_content(s: OperatorsScope, row: Mirror, request: MirrorRequest) ->
 
 
 def _is_off(s: OperatorsScope, node: NodeId) -> bool:
-    return deciding.is_removed(s, node) or s.replica.ledger.proven(node) is not None
+    return deciding.is_host_removed(s, node) or s.replica.ledger.proven(node) is not None
 
 
 def _or_confirm(s: OperatorsScope, node: NodeId) -> str:
@@ -212,13 +212,13 @@ def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
         raise Refusal("refused", f"{row.name} has {row.size >> 20} MiB, and a mirror cannot shrink")
     if size == row.size:
         return row
-    current = [node for node in row.hosts if knowledge.counts(s, row, node)]
+    current = [node for node in row.hosts if knowledge.is_copy_current(s, row, node)]
     if not current:
         raise Refusal("refused", f"{row.name} can grow only while a copy is current; `corolistener status` shows the way on")
     if len(current) == 1:
         _require_owner(s, row, current[0])
     for node in row.hosts:
-        volume_size = knowledge.state_of(s, row, node).volume_size
+        volume_size = knowledge.copy_state(s, row, node).volume_size
         has_kept_up = volume_size >= row.size and not _is_down(s, node)
         if node in current or has_kept_up:
             _with_room(s, node, size - volume_size)
@@ -227,10 +227,10 @@ def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
 
 def _require_owner(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """A device grows alone only on its primary, and while no guest works through the link."""
-    if knowledge.owners(s, row) == (node,):
+    if knowledge.hosts_allowed_primary(s, row) == (node,):
         return
     name = presence.node_name(s, node)
-    user = knowledge.user_of(s, row)
+    user = knowledge.vm_using_mirror(s, row)
     if user is None:
         remedy = f"run `corolistener mirror create {row.name} {row.size >> 20}M` on {name}, which writes nothing"
     elif user.on:
@@ -244,7 +244,7 @@ def _removed(s: OperatorsScope, row: Mirror) -> Mirror:
     """An unfinished mirror has never had a link, so no VM has used it."""
     if row.stage is not MirrorStage.READY:
         return replace(row, stage=MirrorStage.REMOVING)
-    if why := deciding.against_removal(s, row):
+    if why := deciding.why_not_removable(s, row):
         raise Refusal("refused", f"{row.name} is not removed: {why}")
     return replace(row, stage=MirrorStage.CLOSING, why="")
 
@@ -252,9 +252,9 @@ def _removed(s: OperatorsScope, row: Mirror) -> Mirror:
 def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:
     """A failed copy is written anew from a good one. Without a good one, it is only attached again."""
     for side in row.sides:
-        if knowledge.state_of(s, row, side.node).disk is not Disk.DISKLESS:
+        if knowledge.copy_state(s, row, side.node).disk is not Disk.DISKLESS:
             continue
-        replaceable = row.excludes(side.node) and not row.kept and knowledge.counts(s, row, row.other(side.node))
+        replaceable = row.excludes(side.node) and not row.kept and knowledge.is_copy_current(s, row, row.other(side.node))
         if replaceable:
             row = _blanked(row, side.node)
         else:
@@ -272,24 +272,24 @@ def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
     other = row.other(node)
-    staying = knowledge.last_resort(s, row, other) or knowledge.state_of(s, row, other)
+    staying = knowledge.last_resort_copy(s, row, other) or knowledge.copy_state(s, row, other)
     if staying.disk not in WHOLE or staying.failing:
         raise Refusal(
             "refused", f"{presence.node_name(s, other)} has no usable copy of {row.name} now, so nothing would be left"
         )
-    if knowledge.catches_up(s, row) and row.excludes(node):
+    if knowledge.is_catching_up(s, row) and row.excludes(node):
         return row
     if staying.peer_good:
         raise Refusal("refused", f"the copies of {row.name} are connected, and that on {name} is current")
     _refuse_if_used(s, row, node)
-    row = deciding.without_order(row, other, staying.serial)
-    return replace(deciding.naming(s, _blanked(row, node), other, accepted=True), kept=NO_NODE)
+    row = deciding.without_blanking_order(row, other, staying.serial)
+    return replace(deciding.name_sole_copy(s, _blanked(row, node), other, accepted=True), kept=NO_NODE)
 
 
 def _refuse_if_used(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """A guest must not find older data on its disk. A guest that works through the peer's disk would not."""
     name = presence.node_name(s, node)
-    report = knowledge.report_of(s, row, node)
+    report = knowledge.copy_report(s, row, node)
     if report is None and not _is_off(s, node):
         raise Refusal("refused", f"{name} may still write to {row.name}: wait for it{_or_confirm(s, node)}")
     if report is not None and report.used and not (report.state.writable and report.state.peer_good):

@@ -75,10 +75,10 @@ def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
     for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
         watch(s, each, ledger.placements[name], node)
     left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
-    if dependence.awaited_by_drain(s, node):
+    if dependence.resyncs_awaited_by_drain(s, node):
         return None
     if not left:
-        danger = dependence.danger(s, node)
+        danger = dependence.why_host_must_stay_on(s, node)
         return f"no VM runs on {presence.node_name(s, node)}, but {danger}" if danger else Done(node)
     if any(row.to and not row.frozen and not hung(s, row) for row in left):
         return None

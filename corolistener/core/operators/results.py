@@ -71,7 +71,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
         result = _result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.do(_answer(number, followed.pop(number), result))
-    return [at for each in followed.values() for at in (each.until, each.stale_until, dependence.settles_at(s))]
+    return [at for each in followed.values() for at in (each.until, each.stale_until, dependence.reports_settle_at(s))]
 
 
 def abandon(s: OperatorsScope) -> None:

@@ -31,7 +31,7 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
     row = _started(s, _cleared(s, before, request), request.node)
     admission.start(before, row)
     admission.warning = _unforced(s, before, request) or _blank(s, before, request) or admission.warning
-    if request.force and (mirror := dependence.unserved(s, row.vm)):
+    if request.force and (mirror := dependence.find_unserved_mirror(s, row.vm)):
         admission.warn(f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps")
     _note_start(s, before, row)
     if row.node != before.node:

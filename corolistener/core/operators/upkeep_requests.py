@@ -22,8 +22,8 @@ def changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
         case MirrorVerb.VERIFY:
             return _wanted(s, row, found)
         case MirrorVerb.CANCEL_VERIFY if found.scrub is not ScrubStage.IDLE:
-            return upkeeping.ended(s, row, found, "")
-        case MirrorVerb.REPAIR | MirrorVerb.DISCARD if knowledge.is_held_up(s, row):
+            return upkeeping.upkeep_after_scrub(s, row, found, "")
+        case MirrorVerb.REPAIR | MirrorVerb.DISCARD if knowledge.is_resync_held_up(s, row):
             return replace(found, offline=NO_NODE, retries=found.retries + 1)
         case _:
             return found
@@ -38,13 +38,13 @@ def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upk
     if found.offline == node:
         return found
     other = presence.node_name(s, row.other(node))
-    if found.offline or not knowledge.counts(s, row, row.other(node)):
+    if found.offline or not knowledge.is_copy_current(s, row, row.other(node)):
         raise Refusal("refused", f"{other} has no current copy of {row.name} to go on with; see `corolistener status`")
-    if node in knowledge.owners(s, row):
-        user = knowledge.user_of(s, row)
+    if node in knowledge.hosts_allowed_primary(s, row):
+        user = knowledge.vm_using_mirror(s, row)
         remedy = f"repeat the command that has created it on {other}" if user is None else f"move {user.vm.name} to {other}"
         raise Refusal("refused", f"{row.name} is in use on {name}; {remedy} first")
-    if knowledge.state_of(s, row, node).primary:
+    if knowledge.copy_state(s, row, node).primary:
         raise Refusal("refused", f"{row.name} is still open on {name}; `corolistener status` names the program")
     return replace(found, offline=node)
 
@@ -52,7 +52,7 @@ def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upk
 def _wanted(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:
     if found.scrub is not ScrubStage.IDLE:
         return found
-    if not knowledge.is_whole(s, row):
+    if not knowledge.is_mirror_whole(s, row):
         why = f"{row.name} can be verified only while both copies are current, and it does not grow"
         raise Refusal("refused", f"{why}; see `corolistener status`")
     return replace(found, scrub=ScrubStage.WANTED, scrubs=found.scrubs + 1)

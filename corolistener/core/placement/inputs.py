@@ -35,7 +35,7 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
         able = able and not paths.has_lost_disk_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
             taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
-            taken |= knowledge.lacks(s, node)
+            taken |= knowledge.unmet_mirror_needs(s, node)
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
                 capacity = replace(
@@ -116,7 +116,7 @@ def choose(
         return Plan((), bound)
     nodes = takers(s, without)
     if resynced:
-        nodes = [replace(each, lacks=each.lacks - dependence.soon_met(s, each.node)) for each in nodes]
+        nodes = [replace(each, lacks=each.lacks - dependence.needs_met_after_resync(s, each.node)) for each in nodes]
     there = occupied(s, vms.keys())
     planned = planner.plan(nodes, there, [vms[name] for name in sorted(vms)])
     if planned.owed and not sure:
@@ -161,7 +161,7 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
         return f"it is not managed any more: {report.unmanaged}"
     if report.pause == Pause.USER.value and (why := paused.obstacle(row.vm, s.config.vms.migration.latched)):
         return f"its user has suspended it, and {why}; `{commands.about_vm('start', row.vm.name)}` resumes it"
-    if others := knowledge.sharers(s, row.vm):
+    if others := knowledge.vms_sharing_mirror(s, row.vm):
         return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"
     if report.job is not None and report.job.id == job:
         return report.job.why

@@ -174,11 +174,11 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return a gap if a VM would be left without a current copy of a mirror, wherever that VM runs."""
     needed = set[NodeId]()
     awaited = set[NodeId]()
-    for row, _ in dependence.in_use(s):
+    for row, _ in dependence.mirrors_in_use(s):
         rest = set(row.hosts) - lost
-        if lost.isdisjoint(row.hosts) or any(knowledge.counts(s, row, node) for node in rest):
+        if lost.isdisjoint(row.hosts) or any(knowledge.is_copy_current(s, row, node) for node in rest):
             continue
-        if any(dependence.may_count(s, row, node) for node in rest):
+        if any(dependence.may_count_after_report(s, row, node) for node in rest):
             awaited |= rest
         else:
             needed.update(node for node in row.hosts if node in lost and not row.excludes(node))
@@ -226,7 +226,7 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
     """Return the verdict that the other members would have after the loss of these nodes."""
     rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
-    commits = bool(awaited or dependence.stalled_by(s, lost))
+    commits = bool(awaited or dependence.vms_stalled_by_loss(s, lost))
     half = commits and not replication.can_commit(s, rest)
     if half:
         awaited = {*lost, *sync.absent_in_sync_nodes(s)}

@@ -55,14 +55,14 @@ def _add_mirrors(s: StatusScope, forecast: Forecast, nodes: frozenset[NodeId], d
             forecast["stall"] = stall
         return
     node = min(nodes)
-    if resyncs := dependence.awaited_by_drain(s, node):
+    if resyncs := dependence.resyncs_awaited_by_drain(s, node):
         forecast["resyncs"] = resyncs
-    if danger := dependence.danger(s, node):
+    if danger := dependence.why_host_must_stay_on(s, node):
         forecast["danger"] = danger
 
 
 def _stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
-    vms = dependence.stalled_by(s, lost)
+    vms = dependence.vms_stalled_by_loss(s, lost)
     if not vms:
         return None
     times = [figures["failover_ms"] for node in lost if (figures := outages.of_node(s, node))]

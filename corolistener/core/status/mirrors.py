@@ -31,8 +31,8 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
         "stage": row.stage.value,
         "source": row.source,
         "snapshots": knowledge.upkeep_of(s, row).snapshots,
-        "committed": knowledge.is_sure(s, row),
-        "owner": knowledge.owners(s, row)[0],
+        "committed": knowledge.is_row_committed(s, row),
+        "owner": knowledge.hosts_allowed_primary(s, row)[0],
         "sole": row.sole or None,
         "vms": [each.vm.name for each in s.mirrors.users.get(row.name, ())],
         "copies": [_copy(s, row, node) for node in row.hosts],
@@ -45,7 +45,7 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
 
 def _scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
     upkeep = knowledge.upkeep_of(s, row)
-    report = knowledge.report_of(s, row, checking.verifier(row))
+    report = knowledge.copy_report(s, row, checking.scrubbing_host(row))
     running = report.scrub if report is not None and upkeep.scrub is ScrubStage.RUNNING else None
     return {
         "state": upkeep.scrub.value,
@@ -61,14 +61,14 @@ def _scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
 
 
 def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
-    report = knowledge.report_of(s, row, node)
+    report = knowledge.copy_report(s, row, node)
     if report is None and node == s.me and s.mirrors.host is not None:
-        report = CopyReport(tending.copy_of(s, row))
+        report = CopyReport(tending.local_copy_state(s, row))
     said = report or CopyReport(CopyState(row.id, disk=Disk.UNKNOWN))
     state = said.state
     source = state.resyncing and state.good
-    host = knowledge.offers(s).get(node) or MirrorHost("", "")
-    other = knowledge.report_of(s, row, row.other(node))
+    host = knowledge.mirror_capable_hosts(s).get(node) or MirrorHost("", "")
+    other = knowledge.copy_report(s, row, row.other(node))
     pause_s = 0 if other is None else other.pause_s
     word = _word(s, row, node, report)
     if word == "missing" and host.why and said.failed is None:  # the source is not read for it, so it does not try
@@ -79,7 +79,7 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "state": word,
         "disk": state.disk.value,
         "reported": report is not None,
-        "awaited": dependence.is_awaited(s, row, node),
+        "awaited": dependence.is_report_awaited(s, row, node),
         "primary": state.primary,
         "published": state.published,
         "connected": state.connected,
@@ -119,26 +119,26 @@ def _unreadable(s: StatusScope, row: Mirror, report: CopyReport) -> list[SectorR
 
 
 def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) -> str:
-    if deciding.is_removed(s, node):
+    if deciding.is_host_removed(s, node):
         return "removed"
     if row.kept == node:
         return "kept"
     if report is None:
         return "behind" if row.excludes(node) else "unknown"
     if report.state.serial != row.side(node).serial:
-        return "missing" if knowledge.last_resort(s, row, node) is None else "behind"
+        return "missing" if knowledge.last_resort_copy(s, row, node) is None else "behind"
     if report.state.disk is Disk.DISKLESS or report.state.failing:
         return "failed"
     if row.excludes(node) or report.state.disk is Disk.INCONSISTENT:
         return "behind"
-    return "current" if report.state.good or knowledge.counts(s, row, node) else "unconfirmed"
+    return "current" if report.state.good or knowledge.is_copy_current(s, row, node) else "unconfirmed"
 
 
 def of_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
     """Return what its mirrors mean for a VM. The history records each change, so this has no progress."""
     if not s.mirrors.rows:
         return {}
-    frozen = [row.name for row in knowledge.of_vm(s, placed.vm) if _is_frozen(s, row, placed.node)]
+    frozen = [row.name for row in knowledge.mirrors_of_vm(s, placed.vm) if _is_frozen(s, row, placed.node)]
     if frozen and has_instance:
         problem = f"its writes to the mirror {frozen[0]} are frozen; `corolistener status` says why"
         return {"mirror_problem": problem, "writes_frozen": True}
@@ -147,12 +147,12 @@ def of_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
 
 
 def _is_frozen(s: StatusScope, row: Mirror, node: NodeId) -> bool:
-    state = knowledge.state_of(s, row, node)
+    state = knowledge.copy_state(s, row, node)
     return state.frozen and state.primary
 
 
 def _problem(s: StatusScope, placed: Placed) -> str:
-    for row in knowledge.of_vm(s, placed.vm):
+    for row in knowledge.mirrors_of_vm(s, placed.vm):
         if row.stage in (MirrorStage.CREATING, MirrorStage.FILLING):
             return f"the mirror {row.name} is not finished"
         if row.sole:
@@ -174,9 +174,9 @@ def conditions(s: StatusScope) -> list[CopyCondition]:
     return [
         CopyCondition(
             mirror=row,
-            counts=knowledge.counts(s, row, node),
+            counts=knowledge.is_copy_current(s, row, node),
             frozen=_is_frozen(s, row, node),
-            awaited=dependence.is_awaited(s, row, node),
+            awaited=dependence.is_report_awaited(s, row, node),
         )
         for row in s.mirrors.rows.values()
         for node in row.hosts

@@ -55,7 +55,7 @@ def problem_of(s: StatusScope, row: Placed) -> str:
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
     if not lost:
         return what
-    if mirror := dependence.unserved(s, row.vm, {row.node}):
+    if mirror := dependence.find_unserved_mirror(s, row.vm, {row.node}):
         return f"{what}; no other member has a current copy of the mirror {mirror.name}, so the VM stays"
     if not all(storage.refuges(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"

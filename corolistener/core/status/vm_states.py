@@ -271,7 +271,7 @@ def _not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> tuple
     """Like `why_down`, for the VM of a lost node."""
     if any(s.replica.ledger.proven(node) is None for node in row.holders):
         return "no-proof", ()
-    if dependence.unserved(s, row.vm):
+    if dependence.find_unserved_mirror(s, row.vm):
         return "mirror", ()
     if members.refused is None:
         members.refused = _refused(s)
@@ -284,7 +284,7 @@ def _not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if not s.quorate:
         return "no-quorum"
     if _without_storage(s, row):
-        return "mirror" if dependence.unserved(s, row.vm) else "storage"
+        return "mirror" if dependence.find_unserved_mirror(s, row.vm) else "storage"
     return "disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
 
 

@@ -214,7 +214,7 @@ def _advice(s: StatusScope, row: Placed, why: str) -> str:
 def _blocked(s: StatusScope, row: Placed, state: str) -> str:
     """Return which other node keeps a VM from starting by an active volume, or which mirror does; else ''."""
     if state == "starting" and (why := mirrored.why_stalled(s, row)):
-        awaited = any(dependence.may_count(s, each, row.node) for each in knowledge.of_vm(s, row.vm))
+        awaited = any(dependence.may_count_after_report(s, each, row.node) for each in knowledge.mirrors_of_vm(s, row.vm))
         return "" if awaited else f"it waits: {why}"
     return next((f"it waits: {each.why}" for each in activation.blocking_nodes(s, row)), "") if state == "starting" else ""
 

@@ -92,7 +92,7 @@ def _awaits_resync(s: VmsScope, now: Instant) -> bool:
     until = s.departure.resync_until
     if until is None or now >= until or not (s.departure.host_stops or s.instances.any):
         return False
-    return knowledge.feeds_resync(s, s.me) and not _other_leaving_members(s)
+    return knowledge.is_resync_source(s, s.me) and not _other_leaving_members(s)
 
 
 def _drains_at_once(s: VmsScope, maintenance: Maintenance) -> bool:

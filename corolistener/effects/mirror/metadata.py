@@ -46,7 +46,7 @@ async def read_size(tools: Tools, group: str, row: Mirror) -> int:
 
 
 async def change(tools: Tools, group: str, row: Mirror, found: Metadata, wanted: Metadata) -> None:
-    """Store what `trust.corrected` may have changed."""
+    """Store what `trust.metadata_for_attach` may have changed."""
     if wanted == found:
         return
     changes: dict[int, object] = {

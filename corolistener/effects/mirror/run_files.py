@@ -104,7 +104,7 @@ def remove_stale_permits() -> None:
 
 
 def is_paired(name: str) -> bool:
-    """Return whether the mark of `trust.is_paired` is set. The handler changes it too."""
+    """Return whether the mark of `trust.may_rely_on_peer` is set. The handler changes it too."""
     return path(name, "paired").exists()
 
 

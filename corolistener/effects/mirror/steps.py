@@ -160,7 +160,7 @@ class Steps:
             if state.peer_disk is not Disk.UP_TO_DATE and not trust.may_attach_alone(found, state.requests_wait):
                 raise failure(trust.NOT_UNDER_GUEST)
             run_files.path(row.name, "release").touch()
-        wanted = trust.corrected(found, named=row.sole == self._site.me)
+        wanted = trust.metadata_for_attach(found, named=row.sole == self._site.me)
         await metadata.change(self._tools, self._site.group, row, found, wanted)
 
     async def _release_requests(self, record: Record) -> None:

@@ -210,7 +210,7 @@ class Watch:
         for name in before.keys() & self.records.keys():
             record = self.records[name]
             copy = self._with_device(CopyState(record.id, permit=record.id in permits), record)
-            paired = trust.is_paired(copy, before[name])
+            paired = trust.may_rely_on_peer(copy, before[name])
             if paired != before[name]:
                 run_files.set_paired(name, paired)
 

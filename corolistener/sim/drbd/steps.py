@@ -110,7 +110,7 @@ class Call:
             device.detach()
 
     def _correct(self, volume: Volume) -> None:
-        wanted = trust.corrected(volume.metadata, named=self.row.sole == self.node)
+        wanted = trust.metadata_for_attach(volume.metadata, named=self.row.sole == self.node)
         volume.state = wanted.disk
         volume.connected = wanted.connected
         volume.peer_outdated = wanted.peer_outdated

@@ -144,7 +144,7 @@ def repair(world: World) -> None:
     for node, daemon in world.daemons.items():
         s = daemon.pump.core.state
         for row in s.mirrors.rows.values():
-            if node == row.sole and knowledge.is_held_up(s, row):
+            if node == row.sole and knowledge.is_resync_held_up(s, row):
                 command(world, node, ["repair", row.name])
 
 

@@ -252,7 +252,7 @@ class Mirrors:
         for copy in copies:
             if copy.disk is not Disk.DOWN:
                 files = self.resources[copy.id].devices[node].files
-                files.paired = trust.is_paired(copy, files.paired)
+                files.paired = trust.may_rely_on_peer(copy, files.paired)
 
     def _state(self, key: str, device: Device) -> CopyState:
         permit = device.files.permit == key

@@ -60,47 +60,47 @@ def test_connect(danger):
 
 
 def test_take():
-    assert rules.stand(facts(PRIMARY, claim=MirrorClaim.RUNS)) is Stand.TAKES
-    assert rules.stand(facts(PRIMARY, sole=OTHER, claim=MirrorClaim.RUNS)) is Stand.NONE
-    assert rules.stand(facts(BOOTED, claim=MirrorClaim.OWNS)) is Stand.NONE
+    assert rules.stand_to_report(facts(PRIMARY, claim=MirrorClaim.RUNS)) is Stand.TAKES
+    assert rules.stand_to_report(facts(PRIMARY, sole=OTHER, claim=MirrorClaim.RUNS)) is Stand.NONE
+    assert rules.stand_to_report(facts(BOOTED, claim=MirrorClaim.OWNS)) is Stand.NONE
 
 
 def test_return():
-    assert rules.may_return(facts(PAIRED, sole=ME))
-    assert not rules.may_return(facts(replace(PAIRED, disk=Disk.DISKLESS), sole=ME))
-    assert not rules.may_return(facts(GOOD, sole=ME))
+    assert rules.may_give_up_sole_copy(facts(PAIRED, sole=ME))
+    assert not rules.may_give_up_sole_copy(facts(replace(PAIRED, disk=Disk.DISKLESS), sole=ME))
+    assert not rules.may_give_up_sole_copy(facts(GOOD, sole=ME))
 
 
 def test_a_returned_number_is_not_used_again():
     alone = facts(PRIMARY, sole=ME, claim=MirrorClaim.RUNS)
-    assert rules.stand(alone) is Stand.HOLDS
-    assert rules.stand(replace(alone, spent=True)) is Stand.TAKES
+    assert rules.stand_to_report(alone) is Stand.HOLDS
+    assert rules.stand_to_report(replace(alone, spent=True)) is Stand.TAKES
 
 
 def test_promote():
-    assert rules.promotion(facts(PAIRED, claim=MirrorClaim.OWNS)) is MirrorStep.PROMOTE
-    assert rules.promotion(facts(PAIRED, sole=OTHER, claim=MirrorClaim.OWNS)) is None
+    assert rules.next_promotion_step(facts(PAIRED, claim=MirrorClaim.OWNS)) is MirrorStep.PROMOTE
+    assert rules.next_promotion_step(facts(PAIRED, sole=OTHER, claim=MirrorClaim.OWNS)) is None
     named = facts(replace(BOOTED, permit=True), sole=ME, claim=MirrorClaim.OWNS)
-    assert rules.promotion(named) is None
-    assert rules.promotion(replace(named, row=replace(named.row, accepted=True))) is MirrorStep.FORCE
+    assert rules.next_promotion_step(named) is None
+    assert rules.next_promotion_step(replace(named, row=replace(named.row, accepted=True))) is MirrorStep.FORCE
 
 
 def test_a_copy_is_made_blank_only_beside_a_named_whole_one():
     missing = CopyState("id")
-    assert rules.may_blank(facts(missing, sole=OTHER))
+    assert rules.may_blank_copy(facts(missing, sole=OTHER))
     unconfirmed = facts(missing, BOOTED, OTHER)
-    assert not rules.may_blank(unconfirmed)
-    assert rules.may_blank(replace(unconfirmed, row=replace(unconfirmed.row, accepted=True)))
-    assert not rules.may_blank(facts(missing))
-    assert not rules.may_blank(facts(missing, DISKLESS, OTHER))
-    assert not rules.may_blank(facts(replace(GOOD, serial=2), sole=OTHER))
+    assert not rules.may_blank_copy(unconfirmed)
+    assert rules.may_blank_copy(replace(unconfirmed, row=replace(unconfirmed.row, accepted=True)))
+    assert not rules.may_blank_copy(facts(missing))
+    assert not rules.may_blank_copy(facts(missing, DISKLESS, OTHER))
+    assert not rules.may_blank_copy(facts(replace(GOOD, serial=2), sole=OTHER))
 
 
 def test_a_copy_is_kept_apart_only_while_its_host_needs_nothing():
     apart = replace(facts(PAIRED), other_owns=False, other_apart=True)
-    assert rules.must_stay_apart(apart)
+    assert rules.must_drop_link(apart)
     assert not rules.may_connect(apart)
-    assert rules.stand(apart) is Stand.NONE
+    assert rules.stand_to_report(apart) is Stand.NONE
     needed = (
         replace(apart, other_owns=True),
         replace(apart, other=CopyReport(PRIMARY)),
@@ -109,7 +109,7 @@ def test_a_copy_is_kept_apart_only_while_its_host_needs_nothing():
         replace(apart, row=replace(ROW, sole=OTHER)),
         replace(apart, other=None),
     )
-    assert not any(map(rules.must_stay_apart, needed))
+    assert not any(map(rules.must_drop_link, needed))
 
 
 def test_a_blank_copy_waits_for_the_reading_of_its_source():
@@ -123,20 +123,20 @@ def test_a_blank_copy_waits_for_the_reading_of_its_source():
 
 def test_only_the_zeros_of_a_new_mirror_are_forced():
     new = replace(facts(replace(GOOD, disk=Disk.INCONSISTENT)), row=replace(ROW, sole=ME, accepted=True))
-    assert not rules.begins_alone(new)
-    assert rules.begins_alone(replace(new, row=replace(new.row, stage=MirrorStage.CREATING)))
+    assert not rules.must_initialise_alone(new)
+    assert rules.must_initialise_alone(replace(new, row=replace(new.row, stage=MirrorStage.CREATING)))
 
 
 @pytest.mark.parametrize("failing", [False, True])
 def test_no_copy_is_given_up_for_a_failing_one(failing):
     source = replace(FROZEN, failing=failing)
-    assert rules.may_blank(facts(BOOTED, source, OTHER)) != failing
-    assert rules.keeps_apart(replace(facts(source), other_apart=True, other_owns=False)) != failing
+    assert rules.may_blank_copy(facts(BOOTED, source, OTHER)) != failing
+    assert rules.must_avoid_peer(replace(facts(source), other_apart=True, other_owns=False)) != failing
 
 
 def test_only_a_primary_with_a_permit_grows_alone():
     extended = replace(PRIMARY, volume_size=ROW.size, permit=True)
-    assert rules.grows_alone(facts(extended, sole=ME))
-    assert not rules.grows_alone(facts(extended))
+    assert rules.must_grow_alone(facts(extended, sole=ME))
+    assert not rules.must_grow_alone(facts(extended))
     for other in ({"permit": False}, {"primary": False}, {"peer_primary": True}, {"volume_size": 0}, {"failing": True}):
-        assert not rules.grows_alone(facts(replace(extended, **other), sole=ME)), other
+        assert not rules.must_grow_alone(facts(replace(extended, **other), sole=ME)), other

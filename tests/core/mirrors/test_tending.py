@@ -30,7 +30,7 @@ class Pair:
     def steps(self, lease_left_ms=1):
         """Return the steps that n1 begins if none is under way."""
         self.state.mirrors.tending.clear()
-        tending.proceed(self.state, tending.Uses(set(), set(), host_stops=False), self.state.lease.ends - lease_left_ms)
+        tending.start_due_steps(self.state, tending.Uses(set(), set(), host_stops=False), self.state.lease.ends - lease_left_ms)
         return [each.step for each in self.state.mirrors.tending[self.copy.id].asked.values()]
 
 
@@ -64,7 +64,7 @@ def test_a_mirror_that_is_being_removed_gets_no_permit():
 def test_a_named_host_without_a_disk_stops_waiting_for_its_peer():
     named = Pair("fault mirror-cut n1", "advance 6s")
     named.lists(disk=Disk.DISKLESS)
-    tending.proceed(named.state, tending.Uses({"web"}, {"web"}, host_stops=False), named.state.lease.ends - 1)
+    tending.start_due_steps(named.state, tending.Uses({"web"}, {"web"}, host_stops=False), named.state.lease.ends - 1)
     assert named.state.mirrors.tending[named.copy.id].is_doing(MirrorStep.DISCONNECT)
 
 
@@ -77,7 +77,7 @@ def test_only_an_operators_attach_accepts_a_failed_source():
     memory.attached = (1, 0)
     row = pair.state.mirrors.rows["web"]
     pair.state.mirrors.rows["web"] = replace(row, sides=row.sides_with(1, replace(row.side(1), repairs=1)))
-    tending.proceed(pair.state, tending.Uses(set(), set(), host_stops=False), pair.state.lease.ends - 1)
+    tending.start_due_steps(pair.state, tending.Uses(set(), set(), host_stops=False), pair.state.lease.ends - 1)
     assert memory.asked["mirror"].repairs
 
 
@@ -88,7 +88,7 @@ def test_a_copy_whose_number_is_returned_does_not_attach_as_the_named_one():
     memory = named.state.mirrors.tending[named.copy.id]
     assert memory.asked.pop("mirror").mirror.sole == 1
     memory.spent = named.state.mirrors.rows["web"].number
-    tending.proceed(named.state, tending.Uses(set(), set(), host_stops=False), named.state.lease.ends - 1)
+    tending.start_due_steps(named.state, tending.Uses(set(), set(), host_stops=False), named.state.lease.ends - 1)
     assert not memory.asked["mirror"].mirror.sole
 
 

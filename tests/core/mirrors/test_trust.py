@@ -14,18 +14,18 @@ FEEDING = replace(AHEAD, peer_outdated=True)
 
 
 def test_only_a_copy_that_has_gone_on_alone_attaches_up_to_date():
-    assert trust.attaches_as(AHEAD) is Disk.UP_TO_DATE
-    assert trust.attaches_as(replace(FEEDING, connected=False)) is Disk.UP_TO_DATE
-    assert trust.attaches_as(EQUAL) is Disk.CONSISTENT
-    assert trust.attaches_as(FEEDING) is Disk.OUTDATED
-    assert trust.attaches_as(replace(AHEAD, disk=Disk.OUTDATED)) is Disk.OUTDATED
+    assert trust.disk_state_at_attach(AHEAD) is Disk.UP_TO_DATE
+    assert trust.disk_state_at_attach(replace(FEEDING, connected=False)) is Disk.UP_TO_DATE
+    assert trust.disk_state_at_attach(EQUAL) is Disk.CONSISTENT
+    assert trust.disk_state_at_attach(FEEDING) is Disk.OUTDATED
+    assert trust.disk_state_at_attach(replace(AHEAD, disk=Disk.OUTDATED)) is Disk.OUTDATED
 
 
 def test_the_named_one_of_two_crashed_primaries_is_the_source():
-    named = trust.corrected(EQUAL, named=True)
+    named = trust.metadata_for_attach(EQUAL, named=True)
     assert named.leads
-    assert trust.attaches_as(named) is Disk.OUTDATED
-    assert trust.corrected(EQUAL, named=False) == EQUAL
+    assert trust.disk_state_at_attach(named) is Disk.OUTDATED
+    assert trust.metadata_for_attach(EQUAL, named=False) == EQUAL
 
 
 def test_a_waiting_write_gets_only_a_disk_on_which_it_is_repeated():
@@ -36,11 +36,11 @@ def test_a_waiting_write_gets_only_a_disk_on_which_it_is_repeated():
 
 
 def test_the_mark_is_set_only_on_sure_knowledge():
-    assert trust.is_paired(PAIRED, before=False)
-    assert not trust.is_paired(GOOD, before=True)
-    assert not trust.is_paired(replace(GOOD, awaits_handler=True), before=True)
-    assert not trust.is_paired(SERVED, before=True)
-    assert trust.is_paired(replace(SERVED, primary=True), before=False)
+    assert trust.may_rely_on_peer(PAIRED, before=False)
+    assert not trust.may_rely_on_peer(GOOD, before=True)
+    assert not trust.may_rely_on_peer(replace(GOOD, awaits_handler=True), before=True)
+    assert not trust.may_rely_on_peer(SERVED, before=True)
+    assert trust.may_rely_on_peer(replace(SERVED, primary=True), before=False)
     for unsure in (replace(PAIRED, disk=Disk.UNKNOWN), replace(PAIRED, permit=True)):
-        assert not trust.is_paired(unsure, before=False)
-        assert trust.is_paired(unsure, before=True)
+        assert not trust.may_rely_on_peer(unsure, before=False)
+        assert trust.may_rely_on_peer(unsure, before=True)

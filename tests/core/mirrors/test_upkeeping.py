@@ -37,13 +37,13 @@ def change(s, name, **fields):
 def changed(s):
     """Return the next upkeep rows by their mirrors' names."""
     names = {row.id: row.name for row in s.mirrors.rows.values()}
-    return {names[each.key]: upkeep._read(each.text) for each in upkeeping.next_rows(s).extras}
+    return {names[each.key]: upkeep._read(each.text) for each in upkeeping.next_upkeep_changes(s).extras}
 
 
 def test_the_first_scrub_comes_after_a_whole_period(s):
     assert [each.day for each in s.mirrors.upkeep.values()] == [FIRST_DAY] * 2
     change(s, "web", day=FIRST_DAY - 29)
-    assert upkeeping.next_rows(s) == EMPTY
+    assert upkeeping.next_upkeep_changes(s) == EMPTY
     change(s, "web", day=FIRST_DAY - 30)
     assert changed(s)["web"].scrub is ScrubStage.RUNNING
 
@@ -88,4 +88,4 @@ def test_a_copy_that_is_needed_is_not_offline_later(s):
 
 def test_the_upkeep_goes_with_its_mirror(s):
     s.mirrors.upkeep["gone"] = Upkeep("gone")
-    assert [(each.key, each.text) for each in upkeeping.next_rows(s).extras] == [("gone", "")]
+    assert [(each.key, each.text) for each in upkeeping.next_upkeep_changes(s).extras] == [("gone", "")]

@@ -155,7 +155,7 @@ def test_the_flags_are_corrected(root, line, last_call):
     async def run():
         tools = Tools()
         found = await metadata.read(tools, "vg0", WEB)
-        await metadata.change(tools, "vg0", WEB, found, trust.corrected(found, named=False))
+        await metadata.change(tools, "vg0", WEB, found, trust.metadata_for_attach(found, named=False))
 
     (root / "drbdmeta.says").write_text(line)
     asyncio.run(run())

@@ -42,12 +42,12 @@ def assert_a_write_is_lost(pair, seeds):
 
 
 def test_a_permit_that_outlives_its_mirror(monkeypatch):
-    permit = tending._permit
+    permit = tending._permit_steps
 
     def also_in_a_removal(facts, state):
         return permit(replace(facts, row=replace(facts.row, stage=MirrorStage.READY)), state)
 
-    monkeypatch.setattr(tending, "_permit", also_in_a_removal)
+    monkeypatch.setattr(tending, "_permit_steps", also_in_a_removal)
     with SabotagedPair("an attach leaves an earlier permit", "an upgrade leaves stale permits") as pair:
         assert_a_write_is_lost(pair, (1, 13))
 
