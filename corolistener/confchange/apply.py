@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, assert_never
 
-from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, called
+from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, node_display_name
 from corolistener.core.model.edits import (
     AddNode,
     AddNodes,
@@ -158,7 +158,7 @@ def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
 
 def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
     mend = f"`{commands.push(str(store.path))}` on that node applies the edit, `config pull --from ADDRESS --force` discards it"
-    return f"{store.path} of {called(found.nodes, me)} is {found.id}, not {wanted}: somebody changed it; {mend}"
+    return f"{store.path} of {node_display_name(found.nodes, me)} is {found.id}, not {wanted}: somebody changed it; {mend}"
 
 
 def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) -> Draft:
@@ -184,7 +184,7 @@ def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: No
     listed, lists = {node.nodeid for node in read_facts(document).nodes}, document.sections("nodelist")
     for member in sorted(members):
         if member not in listed:
-            name = called(cluster_of(old, label).nodes, member)
+            name = node_display_name(cluster_of(old, label).nodes, member)
             why = f"{name} is running and not in this nodelist: put it back, or stop its corosync first"
             why += ", or run `corolistener leave --remove` there"
             raise ConfigError(label, lists[-1].line if lists else 0, why)
@@ -236,7 +236,7 @@ def _edited(
         case RemoveNode():
             if change.id in action.members:
                 ways = "stop its corosync first, then remove it; or run `corolistener leave --remove` there, which does both"
-                raise ConfigError(path, 0, f"{called(base.nodes, change.id)} is running: {ways}")
+                raise ConfigError(path, 0, f"{node_display_name(base.nodes, change.id)} is running: {ways}")
             return with_node_removed(text, change.id, path)
         case SetPriorities():
             return with_priorities(text, dict(change.priorities), path)

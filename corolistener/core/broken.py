@@ -250,7 +250,7 @@ class Broken:
         - It is unmanaged, or has the same name as a different VM in the ledger.
         """
         vm, ours = observed.vm, self.placed.get(observed.vm.name)
-        known = (ours is not None and vm.is_same(ours)) or (bool(vm.uuid) and vm.uuid in self.placed.values())
+        known = (ours is not None and vm.matches_uuid(ours)) or (bool(vm.uuid) and vm.uuid in self.placed.values())
         return not known and not observed.generation and (ours is not None or bool(observed.unmanaged))
 
     def _on_action_finished(self, ticket: Ticket, outcome: Outcome, now: Instant) -> None:
@@ -282,7 +282,7 @@ class Broken:
 
     def _check_memory_outdated(self, now: Instant) -> bool:
         """Return whether the other daemons have had a quorum for `worthless_ms`. Keeps `since` up to date."""
-        if self.worthless_ms is None or not self.quorum.exclusive or not self.quorum.holds(self.others):
+        if self.worthless_ms is None or not self.quorum.exclusive or not self.quorum.is_reached_by(self.others):
             self.since = None
             return False
         self.since = self.since if self.since is not None else now

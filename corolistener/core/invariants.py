@@ -179,7 +179,7 @@ def _check_watchdog_feeds(s: State, actions: list[Action], now: Instant) -> str 
         if isinstance(action, FeedWatchdog) and not s.arming.unwatched:
             admitted = not s.instances.unadmitted or s.standing.volunteered
             leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or admitted)
-            if s.guard.starves(leased):
+            if s.guard.must_starve_watchdog(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46
             if dangers.is_founding_node(s) or hastens:
@@ -192,7 +192,7 @@ def _check_watchdog_feeds(s: State, actions: list[Action], now: Instant) -> str 
 
 
 def _vms_need_a_lease(s: State, now: Instant) -> bool:
-    return dangers.may_lose_vms_by_timeout(s) and not s.hold.covers(now) and not dangers.are_vms_harmless(s, now)
+    return dangers.may_lose_vms_by_timeout(s) and not s.hold.is_valid_at(now) and not dangers.are_vms_harmless(s, now)
 
 
 def _check_only_lost_are_fenced(s: State, actions: list[Action], now: Instant) -> str | None:

@@ -127,7 +127,7 @@ class Arrival:
         if why := (yield AskMaster(MoveRequest(incoming.name, self._me, job=job.id))):
             return why
         yield Wait(CONSENT_MS, lambda: not self._reason() or incoming.has_failed(job.id))
-        if moves.job_of(incoming.row) != job.id:
+        if moves.user_job_of(incoming.row) != job.id:
             return "the cluster has not recorded this migration; try again"
         if why := self._reason():
             return why

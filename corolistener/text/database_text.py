@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from corolistener.answers.status import Replica, Status
-from corolistener.core.model.databases import size
+from corolistener.core.model.databases import format_bytes
 from corolistener.text import render, vm_text
 
 STATES = {
@@ -31,7 +31,7 @@ def replica(each: Replica) -> str:
     """Return the state of a server, its lag, and the reason if it is not well."""
     lag = ""
     if each["lag_bytes"] is not None:
-        lag = f", lag {size(each['lag_bytes'])}" + (f" or {render.duration(each['lag_ms'])}" if each["lag_ms"] else "")
+        lag = f", lag {format_bytes(each['lag_bytes'])}" + (f" or {render.duration(each['lag_ms'])}" if each["lag_ms"] else "")
     return render.word(STATES, each["state"]) + lag + (f": {each['why']}" if each["why"] else "")
 
 

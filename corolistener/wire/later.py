@@ -103,16 +103,16 @@ def _read_addresses(text: str) -> tuple[str, ...]:
 
 
 def _read_needs(text: str) -> Needs:
-    return need_texts.read_needs(_strings(text))
+    return need_texts.parse_needs(_strings(text))
 
 
 @lru_cache(REMEMBERED)
 def _write_needs(needs: Needs) -> str:
-    return json.dumps(need_texts.of_needs(needs))
+    return json.dumps(need_texts.format_needs(needs))
 
 
 def _read_losses(text: str) -> Losses:
-    return need_texts.read_losses(_strings(text))
+    return need_texts.parse_losses(_strings(text))
 
 
 def _read_prefer(text: str) -> Prefer:
@@ -183,7 +183,7 @@ OF_VM = LaterCodec(
     Format("copy", "copy", _read_copy, lambda copy: json.dumps([copy.sha256, copy.node, copy.moving])),
     Format("cpu", "cpu", lambda text: frozenset(_strings(text)), lambda cpus: json.dumps(sorted(cpus))),
     Format("disks", "disks", str, str),
-    Format("loses", "loses", _read_losses, lambda losses: json.dumps(need_texts.of_losses(losses))),
+    Format("loses", "loses", _read_losses, lambda losses: json.dumps(need_texts.format_losses(losses))),
     Format("needs", "needs", _read_needs, _write_needs),
     Format("origin", "origin", _read_origin, json.dumps),
     Format("prefer", "prefer", _read_prefer, json.dumps),

@@ -130,7 +130,7 @@ def whole(found: Iterable[Row]) -> tuple[Version, Rows]:
             case Extra():
                 extras.append(row)
     ledger = Ledger()
-    ledger.take(
+    ledger.apply_rows(
         Rows(
             tuple(placed),
             tuple(known),
@@ -142,4 +142,4 @@ def whole(found: Iterable[Row]) -> tuple[Version, Rows]:
             extras=tuple(extras),
         )
     )
-    return version, ledger.rows()
+    return version, ledger.all_rows()

@@ -54,7 +54,7 @@ def filled(root: Path) -> Recorded:
     state = cluster.node.core.state
     drawn = many(VMS, sorted(state.group.peers))
     rows = tuple(replace(each, vm=replace(each.vm, storages=frozenset({STORAGE}))) for each in drawn)
-    state.replica.ledger.take(Rows(placed=rows))
+    state.replica.ledger.apply_rows(Rows(placed=rows))
     for node, peer in state.group.peers.items():
         running = tuple(Report(each.vm, VmState.RUNNING, each.generation) for each in rows if each.node == node)
         state.group.peers[node] = replace(peer, inventory=replace(peer.inventory, instances=running))
@@ -69,7 +69,7 @@ def change(cluster: Recorded) -> None:
     replica = state.replica
     row = list(replica.ledger.placements.values())[replica.version.index % VMS]
     vm, peer = replace(row.vm, memory_kib=row.vm.memory_kib + 1024), state.group.peers[row.node]
-    replica.ledger.take(Rows(placed=(replace(row, vm=vm),)))
+    replica.ledger.apply_rows(Rows(placed=(replace(row, vm=vm),)))
     replica.version = replace(replica.version, index=replica.version.index + 1)
     reports = tuple(replace(each, vm=vm) if each.vm.name == vm.name else each for each in peer.inventory.instances)
     state.group.record_inventory(row.node, replace(peer.inventory, instances=reports))

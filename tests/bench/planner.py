@@ -104,7 +104,11 @@ def unbalanced(count: int) -> tuple[list[Capacity], list[Resident]]:
     for at, each in enumerate(running):
         vm = each.vm
         nodes_allowed = vm.nodes and (vm.nodes if at % 10 == 0 else vm.nodes | {each.node})
-        later = preferences.stamped(NOTHING, [(NodeId(1 + at // 1000 % NODES), 100)], True) if at % 1000 == 500 else NOTHING
+        later = (
+            preferences.with_preferences(NOTHING, [(NodeId(1 + at // 1000 % NODES), 100)], True)
+            if at % 1000 == 500
+            else NOTHING
+        )
         groups = frozenset({f"together{at // 2}"} if at % 1000 < 2 else ())
         residents.append(Resident(replace(vm, nodes=nodes_allowed, together=groups, later=later), each.node))
     empty = [replace(nodes[0], node=NodeId(NODES + 1 + at)) for at in range(20)]

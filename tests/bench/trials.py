@@ -10,7 +10,7 @@ from lab.node import Node
 
 from bench import cost
 from bench.figures import Figure
-from corolistener.core.model.needs import id_of_definitions
+from corolistener.core.model.needs import checksum_of_definitions
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 
@@ -55,7 +55,7 @@ async def _measure(node: Node, xml: str, quick: bool) -> tuple[float, float]:
         hypervisor.tasks.spawn(trials.run())
         await asyncio.wait_for(answered.wait(), 300)
         first_s = cost.spent_by(pids) - before
-        assert (trials.tried, trials.refused) == (id_of_definitions(vms), ()), trials.refused
+        assert (trials.tried, trials.refused) == (checksum_of_definitions(vms), ()), trials.refused
         await asyncio.sleep(0 if quick else REPEAT_S)
         before = cost.spent_by(pids)
         began = time.monotonic()

@@ -146,7 +146,7 @@ def test_revert_to_a_file_without_a_running_node_is_refused(here: Here) -> None:
 def test_a_node_without_id_gets_the_lowest_free_one(here: Here) -> None:
     outcome = here.prepare(AddNode("10.7.0.3", name="third", priority=7, replication=False))
     assert outcome.cluster is not None
-    assert outcome.cluster.node(NodeId(3)) == NodeEntry(NodeId(3), "third", "10.7.0.3", 7, False)
+    assert outcome.cluster.find_node(NodeId(3)) == NodeEntry(NodeId(3), "third", "10.7.0.3", 7, False)
     assert b"expected_votes: 4" in outcome.text
 
 
@@ -161,7 +161,7 @@ def test_no_node_gets_the_id_of_the_distribution_s_file(here: Here) -> None:
 def test_a_node_with_an_id_and_nothing_else(here: Here) -> None:
     outcome = here.prepare(AddNode("10.7.0.9", id=NodeId(9)))
     assert outcome.cluster is not None, outcome.why
-    assert outcome.cluster.node(NodeId(9)) == NodeEntry(NodeId(9), "", "10.7.0.9")
+    assert outcome.cluster.find_node(NodeId(9)) == NodeEntry(NodeId(9), "", "10.7.0.9")
     assert changed_lines(conf(5), outcome.text) == [
         b"config_version: 6",
         b"expected_votes: 4",
@@ -221,7 +221,7 @@ def test_a_change_of_nodes_that_makes_no_sense_is_refused(here: Here, change: Ch
 def test_a_node_is_edited(here: Here) -> None:
     outcome = here.prepare(EditNode(NodeId(4), name="four", priority=99, replication=True))
     assert outcome.cluster is not None
-    assert outcome.cluster.node(NodeId(4)) == NodeEntry(NodeId(4), "four", "10.7.0.4", 99, True)
+    assert outcome.cluster.find_node(NodeId(4)) == NodeEntry(NodeId(4), "four", "10.7.0.4", 99, True)
 
 
 def test_a_node_that_is_away_is_removed(here: Here) -> None:

@@ -89,7 +89,7 @@ def test_a_node_that_was_removed_and_added_again_has_no_old_proof_on_disk() -> N
     node, known = NodeId(3), Known(NodeId(3), "boot", 1, 1)
     removed, added = Rows(dismissed=(node,)), Rows(known=(known,))
     disk = Ledger()
-    disk.take(Rows(known=(known,), proven=(Proven(node, "boot", ProofKind.AGENT),)))
-    disk.take(Rows.together([removed, added]))
+    disk.apply_rows(Rows(known=(known,), proven=(Proven(node, "boot", ProofKind.AGENT),)))
+    disk.apply_rows(Rows.merge([removed, added]))
     assert disk.known == {node: known}
     assert disk.proofs == {}

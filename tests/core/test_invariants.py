@@ -51,7 +51,7 @@ def acting(*rows: Placed) -> Core:
     s.group.peers = {node: Peer(f"boot-{node}", f"run-{node}", FILE) for node in (ME, OTHER)}
     s.quorum.ring, s.quorum.quorate, s.lease.ends = RING, True, Instant(5000)
     s.replica.version, s.replica.open, s.replica.committed = VERSION, True, 7
-    s.replica.ledger.take(Rows(placed=rows))
+    s.replica.ledger.apply_rows(Rows(placed=rows))
     s.instances.known, s.keeper.deadline = True, Instant(6000)
     return core
 

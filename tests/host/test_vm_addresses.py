@@ -35,4 +35,4 @@ def test_the_guest_agent_counts_only_for_the_vms_own_cards() -> None:
 
 @pytest.mark.parametrize("text", ["", "{}", "[1, null]", pytest.param("[" * 100_000, id="deep")])
 def test_addresses_in_an_unknown_format_are_ignored(text: str) -> None:
-    assert addresses.of(Vm("a", 1, later=OF_VM.decode((("addresses", text),)))) == ()
+    assert addresses.addresses_of(Vm("a", 1, later=OF_VM.decode((("addresses", text),)))) == ()

@@ -108,16 +108,16 @@ def test_state_that_is_never_copied_and_a_sentence_that_is_cut():
 
 
 def test_whether_the_state_is_copied():
-    copied = needs.with_state(TPM, True, "")
+    copied = needs.with_copy_status(TPM, True, "")
     assert of_vm(copied) == [("needs", '["corolistener 0.4.0 or later", "its TPM state", "its firmware variables"]')]
-    assert of_vm(needs.with_state(copied, False, "")) == of_vm(TPM)
-    assert of_vm(needs.with_state(copied, False, "full (a)")) == [
+    assert of_vm(needs.with_copy_status(copied, False, "")) == of_vm(TPM)
+    assert of_vm(needs.with_copy_status(copied, False, "full (a)")) == [
         ("needs", '["its TPM state (not copied: full (a))", "its firmware variables (not copied: full (a))"]')
     ]
 
 
 def test_the_ties_of_holds_and_of_migrations_out_of_the_cluster():
-    held = needs.extended(ROW.vm, [needs.DRIFTED, needs.UNWATCHED, needs.ASTRAY, needs.ENDED_ASTRAY])
+    held = needs.with_ties(ROW.vm, [needs.DRIFTED, needs.UNWATCHED, needs.ASTRAY, needs.ENDED_ASTRAY])
     assert json.loads(dict(of_vm(held))["needs"]) == [
         "its changes during the hold",
         "its last disks (it was changed during a hold)",
@@ -126,8 +126,8 @@ def test_the_ties_of_holds_and_of_migrations_out_of_the_cluster():
     ]
     forced = holds.overruled(held)
     assert of_vm(forced) == [("loses", '["its changes during the hold"]'), ("needs", "[]")]
-    assert of_vm(needs.attended(forced)) == [("loses", "[]"), ("needs", "[]")]
-    assert [of_vm(outside.marked(ROW.vm, mark)) for mark in (outside.Mark.MAY_HAVE_LEFT, outside.Mark.LEFT, None)] == [
+    assert of_vm(needs.without_hold_ties(forced)) == [("loses", "[]"), ("needs", "[]")]
+    assert [of_vm(outside.with_mark(ROW.vm, mark)) for mark in (outside.Mark.MAY_HAVE_LEFT, outside.Mark.LEFT, None)] == [
         [("needs", '["its last disks (it may have migrated out of the cluster)"]')],
         [("needs", '["its last disks (it has migrated out of the cluster)"]')],
         [("needs", "[]")],
@@ -135,9 +135,14 @@ def test_the_ties_of_holds_and_of_migrations_out_of_the_cluster():
 
 
 def test_the_other_keys_of_a_vm():
-    vm = replace(ROW.vm, later=origin.seen(preferences.stamped(ROW.vm.later, [(3, 5), (2, 100)], True), "f00d"))
+    vm = replace(
+        ROW.vm,
+        later=origin.with_disks_fingerprint(preferences.with_preferences(ROW.vm.later, [(3, 5), (2, 100)], True), "f00d"),
+    )
     assert of_vm(vm) == [("disks", "f00d"), ("prefer", "[[[2, 100], [3, 5]], true]")]
-    vm = with_copy(addresses.stamped(origin.stamped(vm, 3, DEFINITION), ["192.0.2.9", "192.0.2.1"]), Copy("c0de", 3, True))
+    vm = with_copy(
+        addresses.with_addresses(origin.with_origin_at(vm, 3, DEFINITION), ["192.0.2.9", "192.0.2.1"]), Copy("c0de", 3, True)
+    )
     assert of_vm(vm) == [
         ("addresses", '["192.0.2.9", "192.0.2.1"]'),
         ("copy", '["c0de", 3, true]'),
@@ -145,12 +150,14 @@ def test_the_other_keys_of_a_vm():
         ("prefer", "[[[2, 100], [3, 5]], true]"),
     ]
     assert dict(of_vm(origin.with_any_disks(vm)))["origin"] == '[3, "0123456789abcdef", ""]'
-    assert of_vm(addresses.stamped(ROW.vm, [])) == [("addresses", "[]")]
+    assert of_vm(addresses.with_addresses(ROW.vm, [])) == [("addresses", "[]")]
 
 
 def test_the_keys_of_a_row():
     row = copies._with_series(SCOPE, homes.with_marks(adopted.with_adoption_mark(SCOPE, ROW), Marks(3, True, 2)))
-    row = moves.with_job(moves.abandon(moves.cancel(wishes.with_wish(SCOPE, row, Goal.STOP, True), 'o"p')), "17")
+    row = moves.with_job(
+        moves.with_abandonment(moves.with_cancellation(wishes.with_wish(SCOPE, row, Goal.STOP, True), 'o"p')), "17"
+    )
     assert of_row(row) == [
         ("abandoned", "[1, 2]"),
         ("adopted", "[8, 2, 5]"),
@@ -162,11 +169,15 @@ def test_the_keys_of_a_row():
     ]
     read = row_with(of_row=of_row(row))
     assert read == row
-    assert (moves.is_abandoned(read), moves.job_of(read), moves.cancelled(read)) == (True, "17", 'it was cancelled by o"p')
+    assert (moves.is_abandoned(read), moves.user_job_of(read), moves.cancellation_text(read)) == (
+        True,
+        "17",
+        'it was cancelled by o"p',
+    )
     assert (wishes.wish_of(SCOPE, read), copies.copy_series_of(read)) == (Wish(Goal.STOP, True, False), '"8.2.5"')
-    assert of_row(homes.with_marks(adopted.without_adoption_mark(wishes.without_wish(moves.cleared(read))), Marks())) == [
-        ("series", '"8.2.5"')
-    ]
+    assert of_row(
+        homes.with_marks(adopted.without_adoption_mark(wishes.without_wish(moves.without_move_marks(read))), Marks())
+    ) == [("series", '"8.2.5"')]
 
 
 # -- what a stored sentence means
@@ -206,9 +217,9 @@ OTHERS = ("bridge vmbr0", "volume /dev/vg/a", "mirror m", "gadget of the future"
 def test_a_sentence_ties_the_vm(sentence, kind):
     vm = needing(sentence)
     assert obstacle(vm) == sentence
-    assert [each for each in KINDS if needs.own(vm, each)] == ([kind] if kind else [])
+    assert [each for each in KINDS if needs.ties_of(vm, each)] == ([kind] if kind else [])
     assert holds.advice(vm, "n1")
-    assert of_vm(needs.migrating(vm)) == [("needs", "[]")]
+    assert of_vm(needs.for_live_migration(vm)) == [("needs", "[]")]
     freed = sentence in ("its TPM state", "its firmware variables")
     assert obstacle(needing(sentence, COPIED)) == ("" if freed else sentence)
 
@@ -224,7 +235,7 @@ def test_the_sentences_in_advice():
 
 def test_the_other_needs():
     vm = needing(*OTHERS)
-    assert (needs.volumes_of(vm), needs.mirrors_of(vm), needs.own(vm), obstacle(vm)) == ({"/dev/vg/a"}, {"m"}, (), "")
+    assert (needs.volumes_of(vm), needs.mirrors_of(vm), needs.ties_of(vm), obstacle(vm)) == ({"/dev/vg/a"}, {"m"}, (), "")
     for each in ("bridge vmbr0", "volume /dev/vg/a", "gadget of the future", COPIED):
         assert obstacle(vm, each) == each
     assert (obstacle(vm, "mirror m"), obstacle(vm, "gadget")) == ("m", "gadget of the future")
@@ -233,7 +244,7 @@ def test_the_other_needs():
 def test_the_checksums_of_needs():
     with_cpu = vm_with(cpu='["EPYC -hle +svm"]')
     sets = ([], [needing(*TIES)], [needing(*TIES, *OTHERS)], [with_cpu, TPM])
-    assert [needs.id_of(needs.of_all(vms)) for vms in sets] == [
+    assert [needs.checksum_of(needs.all_need_texts(vms)) for vms in sets] == [
         "4f53cda18c2baa0c",
         "afc733ee247a7563",
         "11948ddd5a0c2e34",
@@ -309,9 +320,9 @@ def test_a_value_with_more_elements_is_understood_and_lasts_until_it_is_replaced
     longer = {key: OF_VMS[key][1] for key in ("copy", "origin", "prefer")}
     vm = vm_with(**longer, needs='["mirror m", "bridge a", 7]', zone="east")
     assert (copy_of(vm), origin.is_at(vm, 3), needs.mirrors_of(vm)) == (Copy("c0de", 3, True), True, {"m"})
-    assert tuple(preferences.of(vm)) == ({2: 100, 3: 5}, True)
+    assert tuple(preferences.preferences_of(vm)) == ({2: 100, 3: 5}, True)
     assert dict(of_vm(with_copy(vm, Copy("new", 1)))) == dict(of_vm(vm)) | {"copy": '["new", 1, false]'}
-    reported = replace(vm, later=needs.updated(vm.later, vm_with(needs="[]", copy="[]", area="1").later))
+    reported = replace(vm, later=needs.updated_from_report(vm.later, vm_with(needs="[]", copy="[]", area="1").later))
     assert dict(of_vm(reported)) == {"area": "1", "needs": "[]", "zone": "east"} | {k: longer[k] for k in ("copy", "origin")}
 
 
@@ -319,17 +330,23 @@ def test_a_value_with_more_elements_is_understood_and_lasts_until_it_is_replaced
 def test_a_damaged_value_means_nothing_but_is_there(text):
     row = row_with([(key, text) for key in OF_VMS], [("abandoned", text), ("marks", text)])
     vm = row.vm
-    assert (obstacle(vm), needs.of_all([vm]), addresses.of(vm), copy_of(vm), origin.of(vm)) == ("", set(), (), None, None)
-    assert preferences.of(vm) == preferences.NO_PREFERENCES
-    assert origin.recorded(vm)
+    assert (obstacle(vm), needs.all_need_texts([vm]), addresses.addresses_of(vm), copy_of(vm), origin.valid_origin_of(vm)) == (
+        "",
+        set(),
+        (),
+        None,
+        None,
+    )
+    assert preferences.preferences_of(vm) == preferences.NO_PREFERENCES
+    assert origin.is_recorded(vm)
     assert not moves.is_abandoned(row)
     ledger = Ledger()
-    ledger.take(Rows((row,)))
+    ledger.apply_rows(Rows((row,)))
     assert (ledger.copied, ledger.returning) == ({"web"}, set())
     assert "copy" not in dict(of_vm(with_copy(vm, None)))
 
 
 def test_empty_needs_differ_from_none():
     """A report without any key comes from the first release, and changes nothing."""
-    assert needs.updated(TPM.later, vm_with().later) == TPM.later
-    assert needs.updated(TPM.later, needing().later) == needing().later != vm_with().later
+    assert needs.updated_from_report(TPM.later, vm_with().later) == TPM.later
+    assert needs.updated_from_report(TPM.later, needing().later) == needing().later != vm_with().later

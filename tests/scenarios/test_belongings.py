@@ -108,7 +108,7 @@ def test_the_ledger_names_no_copy_that_only_one_node_has(monkeypatch):
     [
         (standing, "check_operation_may_begin", lambda *_: True, "kill n2", "with blank state"),
         (standing, "_owes_last_copy", lambda *_: False, "order n1 move a n1 cold", "instead of"),
-        (needs, "_counting", lambda _: frozenset(), "vm create b on n2; advance 300ms; kill n2", "with blank state"),
+        (needs, "_effective_needs", lambda _: frozenset(), "vm create b on n2; advance 300ms; kill n2", "with blank state"),
         (custody, "Custody", lambda placement, records: Custody(placement, records=True), "order n1 move a n1", "goes back"),
     ],
 )

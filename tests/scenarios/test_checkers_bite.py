@@ -32,7 +32,7 @@ SABOTAGES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "service does not wait for the former master's lease": (mastership, "is_service_stopped_elsewhere", lambda s, now: True),
     "nobody waits for a former master that is alive": (mastership, "may_reachable_node_serve", lambda s: False),
     "a lease never ends": (view_changes, "end_lease", lambda s, reason: iter(())),
-    "a lease needs no quorum": (Quorum, "holds", lambda self, nodes: True),
+    "a lease needs no quorum": (Quorum, "is_reached_by", lambda self, nodes: True),
     "a lease needs no heartbeats of others": (
         Lease,
         "renew_if_confirmed",

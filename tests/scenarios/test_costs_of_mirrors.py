@@ -96,7 +96,7 @@ def test_a_guest_that_reaches_the_other_copy_must_survive_a_shutdown() -> None:
 
 @pytest.mark.parametrize("text", few(["pair-mirrored: n2 daemon-dies", "pair-isolating: n1 dies, removed, n2 daemon-dies"]))
 def test_only_the_last_host_beside_qnetd_may_be_reset_for_its_daemon(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Hold, "feeds", lambda hold, now: False)
+    monkeypatch.setattr(Hold, "may_feed_watchdog", lambda hold, now: False)
     room = begin(text)
     room.advance(2000 * room.timers.watchdog)
     assert "v2 has stopped for a daemon" in room.referee.ending().wrong

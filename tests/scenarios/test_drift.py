@@ -3,7 +3,7 @@
 import pytest
 from gate import few
 
-from corolistener.core.model.hold.drift import Drift, tag_of
+from corolistener.core.model.hold.drift import Drift, vm_name_tag
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.requests import StartRequest
 from corolistener.core.status.vms import Selection, vms_of
@@ -228,7 +228,7 @@ def test_a_stop_withdraws_a_force_that_has_found_no_node():
     site.play("daemon-kill n2", "advance 8s")
     snapshot(site)
     site.play("kill n2", "advance 30s")
-    assert state(site).replica.ledger.proven(2)
+    assert state(site).replica.ledger.proof_about(2)
     site.play("order n1 start v2 force", "order n1 stop v2", "advance 5s")
     assert not shown(site)["on"]
     assert "hold" in shown(site)["bound"]
@@ -259,8 +259,9 @@ def test_other_disks_of_an_ended_instance_are_not_forgotten_without_a_master(boo
     site = site_with_two()
     site.each("daemon-kill")
     site.play("advance 5s", "vm crash v2 on n2")
-    tags = frozenset({tag_of("v2")})
-    site.world.holds.keepers[2].hold.surveyed(Drift(tags, tags), site.world.clock(2))  # simulated instances have no disks
+    tags = frozenset({vm_name_tag("v2")})
+    # simulated instances have no disks
+    site.world.holds.keepers[2].hold.on_survey_result(Drift(tags, tags), site.world.clock(2))
     site.play("advance 2s")
     if boots:
         site.play("kill n2")
@@ -278,7 +279,7 @@ def test_other_disks_of_an_ended_instance_are_not_forgotten_without_a_master(boo
 def test_the_disks_of_an_ended_instance_keep_it_from_its_own_node_too():
     site = site_with_two()
     site.play("daemon-kill n2", "advance 8s", "vm crash v2 on n2", "advance 1s")
-    tags = frozenset({tag_of("v2")})
-    site.world.holds.keepers[2].hold.surveyed(Drift(tags, tags, tags), site.world.clock(2))
+    tags = frozenset({vm_name_tag("v2")})
+    site.world.holds.keepers[2].hold.on_survey_result(Drift(tags, tags, tags), site.world.clock(2))
     site.play("advance 5s", "daemon-start n2", "advance 10s")
     assert shown(site)["why"] == "disks"

@@ -94,7 +94,7 @@ def test_an_old_migration_without_a_label_does_not_block_a_start() -> None:
     teller = told("order n1 move a n3", "advance 10s")
     hypervisor = teller.vm_world.nodes[3].hypervisor
     instance = hypervisor.instances["a"]
-    instance.vm = origin.stamped(with_disks(instance.vm), 3, instance.vm.definition)
+    instance.vm = origin.with_origin_at(with_disks(instance.vm), 3, instance.vm.definition)
     hypervisor.changed("a")
     teller.vm_world.nodes[2].hypervisor.migrated["a"] = MigratedAway("a", instance.vm.uuid, 0)
     teller.play(["advance 2s", "order n1 stop a", "advance 10s", "hang n2 vm-start-fails", "order n1 start a n2"])

@@ -109,7 +109,7 @@ def test_the_old_copy_does_not_free_the_vm_from_its_new_host():
     play(teller, "hang n1 copies; hang n2 copies; hang n3 copies; hang n5 copies; daemon-start n4; advance 5s")
     assert row(teller).node == 4
     assert copy_of(row(teller).vm) is None
-    assert needs.own(row(teller).vm, needs.TPM_STATE)
+    assert needs.ties_of(row(teller).vm, needs.TPM_STATE)
 
 
 def test_a_member_whose_daemon_was_stopped_keeps_a_vm_that_migrated_to_it():

@@ -44,12 +44,12 @@ SABOTAGES = {
         "v2 has run twice",
     ),
     "a keeper that does not feed": (
-        [(Hold, "feeds", lambda hold, now: False)],
+        [(Hold, "may_feed_watchdog", lambda hold, now: False)],
         "pair: daemons-die",
         "n1 was reset for a daemon",
     ),
     "a daemon that ignores its hold": (
-        [(OwnHold, "covers", lambda hold, now: False)],
+        [(OwnHold, "is_valid_at", lambda hold, now: False)],
         "three: n1 daemon-dies, +n2 daemon-dies",
         "v3 has stopped for a daemon",
     ),

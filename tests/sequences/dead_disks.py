@@ -27,8 +27,8 @@ class DeadDisks:
             self.outlived.clear()
         elif event.what == "disk-fails":
             for row in rows_of(self.room.world.vm_world.newest()).values():
-                other = row.other(event.host)
-                if row.excludes(other) and self._has_just_returned(other):
+                other = row.peer_of(event.host)
+                if row.excludes_copy_on(other) and self._has_just_returned(other):
                     self.outlived[row.name] = other
 
     def _has_just_returned(self, host: int) -> bool:
@@ -70,4 +70,4 @@ class DeadDisks:
         if name not in self.outlived:
             return False
         rows = rows_of(self.room.world.vm_world.newest()).values()
-        return any(row.name == name and row.excludes(self.outlived[name]) for row in rows)
+        return any(row.name == name and row.excludes_copy_on(self.outlived[name]) for row in rows)

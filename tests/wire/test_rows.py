@@ -23,11 +23,11 @@ from corolistener.wire.later import OF_ROW, OF_VM
 @given(ROWS, VERSIONS, st.randoms())
 def test_a_ledger_in_any_order(change: Rows, version: Version, dice: random.Random) -> None:
     ledger = Ledger()
-    ledger.take(change)
-    texts = [rows.encode(row) for row in (version, *rows.present(ledger.rows()))]
+    ledger.apply_rows(change)
+    texts = [rows.encode(row) for row in (version, *rows.present(ledger.all_rows()))]
     assert len({text[:2] for text in texts}) == len(texts), "kind and key tell all rows apart"
     dice.shuffle(texts)
-    assert rows.whole(rows.decode(*text) for text in texts) == (version, ledger.rows())
+    assert rows.whole(rows.decode(*text) for text in texts) == (version, ledger.all_rows())
 
 
 @pytest.mark.parametrize(
@@ -55,16 +55,16 @@ def test_what_a_later_version_adds_is_kept_and_passed_on() -> None:
     heard = ring.decode(ring.encode(Append(Version(), change)), NodeId(1))
     assert heard == Append(Version(), change)
     ledger = Ledger()
-    ledger.take(change)
-    read = rows.whole(rows.decode(*rows.encode(row)) for row in rows.present(ledger.rows()))
-    assert read == (Version(), ledger.rows())
-    assert ledger.rows().proven[0].kind.value == "disk"
-    assert ledger.proven(NodeId(2)) == proof, "whoever knew that kind has believed it"
+    ledger.apply_rows(change)
+    read = rows.whole(rows.decode(*rows.encode(row)) for row in rows.present(ledger.all_rows()))
+    assert read == (Version(), ledger.all_rows())
+    assert ledger.all_rows().proven[0].kind.value == "disk"
+    assert ledger.proof_about(NodeId(2)) == proof, "whoever knew that kind has believed it"
     gone = Rows(extras=(Extra("reservation", "a"),))
-    ledger.take(gone)
+    ledger.apply_rows(gone)
     assert not ledger.extras
     assert list(rows.absent(gone)) == [("extra", "reservation a")]
-    assert Rows.together([change, gone]).extras == gone.extras
+    assert Rows.merge([change, gone]).extras == gone.extras
 
 
 def test_rows_never_get_another_field() -> None:

@@ -11,7 +11,7 @@ from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, nearest
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
-from corolistener.core.model.databases import size
+from corolistener.core.model.databases import format_bytes
 from corolistener.errors import RequestRefused
 from corolistener.integrations.postgresql import kept
 from corolistener.integrations.postgresql.contract import Failure
@@ -134,4 +134,4 @@ def _kept(args: argparse.Namespace) -> int:
 
 def _row(each: kept.Kept) -> tuple[str, ...]:
     commits = "unknown" if each.transactions is None else str(each.transactions)
-    return each.name, commits, size(kept.bytes_in(each.path)), each.path, each.why
+    return each.name, commits, format_bytes(kept.bytes_in(each.path)), each.path, each.why

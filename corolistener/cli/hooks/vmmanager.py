@@ -14,7 +14,7 @@ from typing import Any
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import EX_USAGE, complain
 from corolistener.client import Client, ClientError, connect_admin
-from corolistener.core.model.config import called
+from corolistener.core.model.config import node_display_name
 from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
 
@@ -105,7 +105,7 @@ def _node_changed(args: argparse.Namespace) -> int:
             raise RequestRefused("no-such-node", f"node {args.id} is not in the nodelist: `add {args.id} ip=ADDRESS` adds it")
         return _request(args, "node-add", {"address": address, **wanted})
     if address not in (None, entry.address):
-        why = f"{called(cluster.nodes, args.id)} has the id {args.id} and the address {entry.address}, not {address}"
+        why = f"{node_display_name(cluster.nodes, args.id)} has the id {args.id} and the address {entry.address}, not {address}"
         word = commands.node_word(args.id, {each.id: each.name for each in cluster.nodes})
         raise RequestRefused("bad-request", f"{why}: `corolistener node edit {word} --address {address}` changes it")
     replication = {True: "on", False: "off", None: ""}[entry.replication]

@@ -14,7 +14,7 @@ from corolistener.cli.common import outputs, session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import steps
-from corolistener.core.model.disk import holders
+from corolistener.core.model.disk import winners_and_left_out
 from corolistener.effects.disk import survey
 from corolistener.effects.disk.formatting import HIDDEN, LOOK_S, Formatting, file_in, in_time
 from corolistener.effects.disk.layout import SLOTS, SLOTS_MOST, Layout
@@ -172,7 +172,7 @@ def _status(args: argparse.Namespace, settings: Settings) -> int:
     nodes = [_slot(each, each.node in moved) for each in found.slots]
     table, problem = found.table, disk_checks.foreign(settings, found.table)
     cells = [each.cell for each in found.slots if each.cell is not None]
-    winners, without = holders(cells)
+    winners, without = winners_and_left_out(cells)
     if args.json:
         shown = outputs.Disk(
             device=path,

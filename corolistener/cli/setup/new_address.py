@@ -13,7 +13,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.cli.setup import edits
 from corolistener.confchange.apply import cluster_of
-from corolistener.core.model.config import called
+from corolistener.core.model.config import node_display_name
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import with_addresses, with_arbiter, with_node_removed, with_version
 from corolistener.coroconf.tree import parse
@@ -54,7 +54,7 @@ def give(config: str | None, node: int, addresses: Sequence[str]) -> None:
     """Change the node's addresses on all members, and print the next step. Raises RequestRefused, ConfigError, ClientError."""
     path, shown = session.load(config).cluster.corosync_conf, ",".join(addresses)
     move = Move(path, node, addresses, Versions(path).read())
-    name = called(cluster_of(move.before, path).nodes, node)
+    name = node_display_name(cluster_of(move.before, path).nodes, node)
     if move.moved() == move.before:
         print(f"{name} already has the address {shown}")
         return

@@ -7,7 +7,7 @@ from corolistener.cli.checks import mirror_host
 from corolistener.cli.common.parser import complain
 from corolistener.cli.hooks import hooks
 from corolistener.cli.setup import mirroring, qdevice_client
-from corolistener.core.model.mirrors import one_group
+from corolistener.core.model.mirrors import same_group_refusal
 from corolistener.errors import RequestRefused
 from corolistener.host import volume_groups
 from corolistener.settings.words import NONE
@@ -53,5 +53,5 @@ def _objection(group: str, terms: Terms) -> str:
     if why := next(mirror_host.lacks(None, group, terms.network), "") or mirror_host.not_own(group):
         return why
     if terms.fingerprint and terms.fingerprint == volume_groups.fingerprint_of(group):
-        return one_group(group, "this machine and the member")
+        return same_group_refusal(group, "this machine and the member")
     return ""

@@ -99,7 +99,7 @@ def _test(config: str | None, node: str) -> int:
 
     from corolistener.cli.checks import fencing
     from corolistener.cli.checks.findings import ERROR
-    from corolistener.core.model.config import called
+    from corolistener.core.model.config import node_display_name
     from corolistener.coroconf.facts import read_facts
     from corolistener.coroconf.tree import parse
     from corolistener.effects.fencing.agents import FenceAgents
@@ -115,7 +115,7 @@ def _test(config: str | None, node: str) -> int:
         FenceAgents(settings.agents, names, NodeId(0), Hearing().hears, lambda code, fields: None).test(node_id)
     )
     for each in asked:
-        print(f"{each.program}: {called(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)
+        print(f"{each.program}: {node_display_name(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)
     here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
     off = any(each.ok and each.words == "off" for each in asked)
     findings = list(fencing.tested(fencing.listed(settings), node_id, here, off))

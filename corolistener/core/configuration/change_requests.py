@@ -20,7 +20,7 @@ from corolistener.core.model.edits import (
     RevertTo,
     SetPriorities,
 )
-from corolistener.core.model.quorum import Whole, wholes
+from corolistener.core.model.quorum import Whole, build_voter_lists
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import ChangeAsked, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -95,7 +95,7 @@ def reserved_node_ids(s: ConfigurationScope) -> tuple[NodeId, ...]:
     named = {*ledger.maintenance, *drill_results.nodes_with_results(ledger)}
     for row in ledger.placements.values():
         named.update(row.vm.nodes or ())
-        named.update(preferences.of(row.vm).scores)
+        named.update(preferences.preferences_of(row.vm).scores)
     return tuple(node for node in sorted(named) if not ledger.at.get(node))
 
 
@@ -135,7 +135,7 @@ def _advice_to_keep_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
     ledger = s.replica.ledger
     listed = {entry.id for entry in (*cluster.nodes, *s.in_force.nodes)}
     for node in sorted(ledger.known.keys() - listed):
-        if rows := list(ledger.on(node)):
+        if rows := list(ledger.placements_on(node)):
             why = f"the removed node {node} keeps its vote while {rows[0].vm.name} is placed on it"
             place = f"`corolistener node add --id {node} ADDRESS` gives the new machine its place and its VMs"
             return f"{why}; start that VM elsewhere, or stop and forget it; or {place}"
@@ -147,8 +147,8 @@ def _why_node_must_stay(s: ConfigurationScope, cluster: Cluster, operators: bool
     ledger, listed = s.replica.ledger, {entry.id for entry in cluster.nodes}
     serving = [entry.id for entry in s.in_force.nodes if operators and entry.id in s.holders.unattended]
     for node in (*proofs.nodes_awaiting_recovery(s), *serving):
-        if node not in listed and ledger.proven(node) is None:
-            names = ", ".join(row.vm.name for row in ledger.on(node) if row.on) or "the service"
+        if node not in listed and ledger.proof_about(node) is None:
+            names = ", ".join(row.vm.name for row in ledger.placements_on(node) if row.on) or "the service"
             word = presence.command_argument(s, node)
             mend = f"`corolistener fence {word}`, or switch it off and `corolistener fence --confirm {word}`"
             return f"{presence.node_name(s, node)} may still run {names}, and nothing proves that it does not: {mend}"
@@ -189,10 +189,14 @@ def _needs_silent_device(s: ConfigurationScope, cluster: Cluster) -> bool:
     """Return whether members that have gone on alone would lose their quorum when the last absent node is dismissed."""
     if not s.quorum.without or not cluster.device or cluster.arbiter:
         return False
-    whole = Whole.of_votes({entry.id: entry.votes for entry in cluster.nodes}, cluster.device)
+    whole = Whole.from_votes({entry.id: entry.votes for entry in cluster.nodes}, cluster.device)
     removes = any(entry.id not in whole.nodes for entry in s.in_force.nodes)
     all_in_sync = all(whole.nodes.isdisjoint(out) for out in s.quorum.without)
-    return removes and all_in_sync and not whole.most(s.group.present, s.quorum.cast(s.group.present))
+    return (
+        removes
+        and all_in_sync
+        and not whole.is_majority_with_device(s.group.present, s.quorum.device_votes_for(s.group.present))
+    )
 
 
 def quorum_margin_fields(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
@@ -213,13 +217,15 @@ def _narrowest_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[No
     and for the members of a recovery.
     """
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
-    found = wholes((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))
+    found = build_voter_lists((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))
     if s.quorum.two_node and not cluster.device and len(frozenset[NodeId]().union(*(whole.nodes for whole in found))) <= 2:
         return 1, 1
-    device = replace(s.quorum, wholes=found).cast(s.group.present)
-    if s.quorum.without and replace(s.quorum, wholes=found, exclusive=True).most(s.group.present, device):
+    device = replace(s.quorum, wholes=found).device_votes_for(s.group.present)
+    if s.quorum.without and replace(s.quorum, wholes=found, exclusive=True).is_in_sync_majority(s.group.present, device):
         return 1, 1
-    counts = [(whole.of(s.group.present) + min(device, whole.device), whole.all + whole.device) for whole in found]
+    counts = [
+        (whole.votes_of(s.group.present) + min(device, whole.device), whole.total_votes + whole.device) for whole in found
+    ]
     return min(counts, key=lambda count: 2 * count[0] - count[1])
 
 

@@ -12,7 +12,7 @@ from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
 from corolistener.core.model.edits import BumpVersion, RevertTo, SetArbiter, SetPriorities
-from corolistener.core.model.priorities import swapped
+from corolistener.core.model.priorities import priorities_after_swap
 from corolistener.core.protocol.actions import Multicast, ReloadConfig
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import NoteCode
@@ -285,7 +285,7 @@ def _swap_priorities(s: ConfigurationScope) -> None:
     if s.duties.service_fails:
         return  # keep the priorities, so that a returning node can become master and try to start the service
     if s.duties.is_first_attempt_over(s.config.cloud is not None) and s.config.on_takeover is OnTakeover.SWAP:
-        swap = swapped(s.in_force.nodes, s.me)
+        swap = priorities_after_swap(s.in_force.nodes, s.me)
         if swap:
             _begin_transaction(s, Request(Cause.TAKEOVER, SetPriorities(swap)))
 

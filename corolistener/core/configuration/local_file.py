@@ -238,7 +238,7 @@ class LocalFile:
                 out.do(ReloadConfig(out.ticket(), self.file))
         elif self.target is not None:
             self.failures += 1
-            self.ask_at = Instant(now + timing.pause_ms(self.failures, ASK_AGAIN_MS))
+            self.ask_at = Instant(now + timing.retry_delay_ms(self.failures, ASK_AGAIN_MS))
             out.note(NoteCode.UNSTORED, version=self.target.version, why=outcome.why)
             out.do(Multicast(Unstored(self.target, outcome.why, outcome.result is Result.REFUSED)))
 

@@ -117,7 +117,7 @@ def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, 
         return True
     shared.installing, shared.why = None, why
     shared.failures += bool(why)
-    shared.retry_at = Instant(now + s.config.timing.pause_ms(shared.failures or 1))
+    shared.retry_at = Instant(now + s.config.timing.retry_delay_ms(shared.failures or 1))
     if why:
         s.log_if_changed("shared", NoteCode.SHARED_BEHIND, version=shared.agreed.version, why=why)
     else:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from corolistener.core.configuration.local_file import LocalFile
-from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, Timing, called
+from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, Timing, node_display_name
 from corolistener.core.model.edits import Change, SetArbiter
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.protocol.actions import Multicast, PrepareConfig, ReloadConfig
@@ -153,7 +153,7 @@ class Transaction:
         stored = {node for node, file in files.items() if file == self.cluster.id}
         if (self.asked & set(files)) - stored - set(self.refusals) and now < self.deadline:
             return
-        if quorum.holds(stored) and not (self.refused and self.request is not None and self.request.is_by_operator):
+        if quorum.is_reached_by(stored) and not (self.refused and self.request is not None and self.request.is_by_operator):
             self.stage, self.ticket = Stage.RELOADING, out.ticket(Owner.TRANSACTION)
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
@@ -161,7 +161,7 @@ class Transaction:
 
     def _describe_shortfall(self, stored: set[NodeId], members: int, nodes: Iterable[NodeEntry]) -> str:
         """Return an error text: how many members stored the offered file, and why the other members did not."""
-        whys = [f"{called(nodes, node)}: {why}" for node, why in sorted(self.refusals.items()) if node not in stored]
+        whys = [f"{node_display_name(nodes, node)}: {why}" for node, why in sorted(self.refusals.items()) if node not in stored]
         return f"stored by {len(stored)} of {members} members ({'; '.join(whys) or 'no answer'})"
 
     def _on_install_ended(
@@ -189,7 +189,7 @@ class Transaction:
 
     def _schedule_retry(self, now: Instant, timing: Timing) -> None:
         self.failures += 1
-        self.retry_at = Instant(now + timing.pause_ms(self.failures))
+        self.retry_at = Instant(now + timing.retry_delay_ms(self.failures))
 
     def on_action_finished(
         self, ticket: Ticket, outcome: Outcome, local_file: LocalFile, now: Instant, timing: Timing, out: Out

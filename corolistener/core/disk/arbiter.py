@@ -38,8 +38,8 @@ def bid_or_erase_mark(s: DiskScope, behind: Collection[NodeId], now: Instant) ->
         arbiter.beaten = False
     elif s.group.settled and s.me in s.group.peers:
         side = _responsive_members(s)
-        most = all(whole.kept(side) for whole in s.quorum.wholes)
-        half = not most and all(whole.met(side) for whole in s.quorum.wholes)
+        most = all(whole.is_node_majority(side) for whole in s.quorum.wholes)
+        half = not most and all(whole.intersects_every_majority(side) for whole in s.quorum.wholes)
         _track_other_half(s, all_voters(s) - side if half else NOBODY, now)
         if most:
             arbiter.master = s.elected.master or arbiter.master
@@ -140,7 +140,7 @@ def why_ledger_forbids_bid(s: DiskScope, side: frozenset[NodeId]) -> str:
     """Return why the ledger forbids a bid, or ''. The other half may have gone on while the disk was away."""
     if s.replica.doubt:
         return f"this node's ledger may be outdated: {s.replica.doubt}"
-    return "" if s.quorum.most(side, 1) else "this half is out of sync, and the other may have a newer ledger"
+    return "" if s.quorum.is_in_sync_majority(side, 1) else "this half is out of sync, and the other may have a newer ledger"
 
 
 def why_not_ready_for_split(s: DiskScope) -> str:
@@ -206,7 +206,7 @@ def _advance_ballot(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> 
     if arbiter.bid and is_outbid(s, claims):
         arbiter.bid, arbiter.tries = NOBODY, arbiter.tries + 1
         lower = sum(node < s.me for node in claims)
-        arbiter.bid_at = Instant(now + lower * s.config.timing.pause_ms(arbiter.tries, RETRY_MS))
+        arbiter.bid_at = Instant(now + lower * s.config.timing.retry_delay_ms(arbiter.tries, RETRY_MS))
     if not arbiter.bid:
         if now >= arbiter.bid_at and not should_delay_bid(s, now):
             arbiter.bid = arbiter.absent
@@ -259,7 +259,7 @@ def _erase_synced_from_mark(s: DiskScope, in_sync: frozenset[NodeId], now: Insta
 
 def is_committed_with_majority(s: DiskScope, in_sync: frozenset[NodeId]) -> bool:
     """Return whether the whole ledger is committed in this view, and has a majority in sync that includes this node."""
-    most = s.me in in_sync and all(whole.kept(in_sync) for whole in s.quorum.wholes)
+    most = s.me in in_sync and all(whole.is_node_majority(in_sync) for whole in s.quorum.wholes)
     return most and s.replica.committed == s.replica.version.index
 
 
@@ -280,7 +280,7 @@ def _update_device_vote(s: DiskScope) -> None:
     arbiter, cluster = s.arbiter, s.local_file.cluster
     bidding = not s.group.formed_once or (arbiter.undecided and not arbiter.refusal)
     if cluster.arbiter and (arbiter.registered or not bidding):
-        nodes = Whole.of_votes({each.id: each.votes for each in cluster.nodes}, 0)
+        nodes = Whole.from_votes({each.id: each.votes for each in cluster.nodes}, 0)
         if arbiter.told != (nodes, arbiter.won):
             arbiter.told = nodes, arbiter.won
             s.out.do(CastVote(s.out.ticket(), nodes, arbiter.won))

@@ -95,7 +95,7 @@ def _build_own_cell(s: DiskScope, now: Instant) -> Cell:
         promised=disk.promise.token,
         answered=disk.promise.token if disk.promise.kept else "",
         claim=s.arbiter.claim,
-        proven=tuple(node for node in sorted(s.replica.ledger.proofs) if s.replica.ledger.proven(node) is not None),
+        proven=tuple(node for node in sorted(s.replica.ledger.proofs) if s.replica.ledger.proof_about(node) is not None),
     )
 
 
@@ -179,7 +179,7 @@ def _is_other_quorum_ruled_out(s: DiskScope, now: Instant) -> bool:
     """Return True if too many nodes say that they have no lease for the rest to be a quorum."""
     idle = {s.me} | {cell.node for cell in _fresh_peer_cells(s, now) if not cell.leased}
     rest = {node for whole in s.quorum.wholes for node in whole.nodes} - idle
-    return not s.quorum.most(rest, max(s.quorum.offered, s.local_file.cluster.device))
+    return not s.quorum.is_in_sync_majority(rest, max(s.quorum.offered, s.local_file.cluster.device))
 
 
 def _verify_own_cell(s: DiskScope, now: Instant) -> None:

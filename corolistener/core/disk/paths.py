@@ -59,7 +59,7 @@ def _report_own_path(s: DiskScope) -> None:
     heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
     report = DiskReport() if disk.why else DiskReport(not (disk.slow or disk.file), disk.slow, disk.file)
     key = DiskReportKey(report=report, epoch=s.group.epoch)
-    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(key):
+    if known and heard and len(s.group.peers) > 1 and disk.reported.update_if_changed(key):
         s.out.do(Multicast(report))
 
 

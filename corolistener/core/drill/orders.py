@@ -123,7 +123,7 @@ def _why_still_in_use(s: StatusScope) -> str:
     ledger = s.replica.ledger
     if s.me not in ledger.maintenance:
         return "it is not in maintenance"
-    placed = [row.vm.name for row in ledger.on(s.me) if row.on]
+    placed = [row.vm.name for row in ledger.placements_on(s.me) if row.on]
     present = [
         name for name, each in s.instances.vms.items() if each.state is not None or each.doubt or each.may_run_by_operation
     ]

@@ -37,7 +37,7 @@ def reconcile_fence_agents(s: FencingScope, now: Instant) -> None:
 
 def _is_quorum_undecided(s: FencingScope) -> bool:
     """Return whether a half waits for the count of a new ring, or for a restarting daemon that its quorum needs."""
-    return s.quorum.awaits_count or (bool(s.group.pending) and not s.quorum.holds(s.group.present))
+    return s.quorum.awaits_count or (bool(s.group.pending) and not s.quorum.is_reached_by(s.group.present))
 
 
 def _drop_disproved_successes(s: FencingScope) -> None:
@@ -61,7 +61,7 @@ def _drop_stale_requests(s: FencingScope) -> None:
 def _too_few_to_commit_proof(s: FencingScope) -> bool:
     """Return whether the members could not commit a proof. A quorum also counts a device, and nodes without a daemon."""
     if replication.is_quorate_but_cannot_commit(s):
-        return not s.quorum.holds({*s.group.present, *s.group.pending})
+        return not s.quorum.is_reached_by({*s.group.present, *s.group.pending})
     return not replication.can_commit(s, s.group.present)
 
 
@@ -77,7 +77,9 @@ def fence_lost_nodes(s: FencingScope, now: Instant) -> None:
     vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
     if ProofKind.AGENT not in vms.proofs:
         return
-    fencing.requested -= {node for node in fencing.requested if presence.is_present(s, node) or ledger.proven(node) is not None}
+    fencing.requested -= {
+        node for node in fencing.requested if presence.is_present(s, node) or ledger.proof_about(node) is not None
+    }
     wanted = _nodes_to_fence(s)
     for node in [node for node, each in fencing.attempts.items() if node not in wanted and each.ticket is None]:
         del fencing.attempts[node]
@@ -96,7 +98,7 @@ def _nodes_to_fence(s: FencingScope) -> list[NodeId]:
     vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
     gone = sorted({*proofs.nodes_needing_proof(s), *fencing.requested})
     gone = [node for node in gone if not drill_results.has_failed(ledger, node, drill_results.AGENT)]
-    return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proven(n) is None]
+    return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proof_about(n) is None]
 
 
 def _advance_attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
@@ -135,7 +137,7 @@ def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant)
         return ""
     if holds.is_held(s, node, now):
         return "held"
-    proof = s.replica.ledger.proven(node)
+    proof = s.replica.ledger.proof_about(node)
     if proof is not None and proof.kind is not ProofKind.OPERATOR and not kinds.KINDS[proof.kind].needs_clock:
         return "proven"
     if s.replica.ledger.panic is not None:
@@ -161,7 +163,7 @@ def _schedule_retry(s: FencingScope, attempt: Attempt, now: Instant) -> None:
     timing = s.config.timing
     attempt.done_at = None
     attempt.failures += 1
-    attempt.retry_at = Instant(now + timing.pause_ms(attempt.failures))
+    attempt.retry_at = Instant(now + timing.retry_delay_ms(attempt.failures))
 
 
 def on_fence_finished(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

@@ -73,7 +73,7 @@ def _open_term_if_ready(s: FencingScope, proven: tuple[Proven, ...], held: tuple
     idle = s.replica.opening != s.group.epoch and not s.replica.proposing
     if idle and witnesses.has_newest_ledger(s):
         for proof in proven:
-            if s.replica.ledger.proven(proof.node) is None:
+            if s.replica.ledger.proof_about(proof.node) is None:
                 proofs.log_proof(s, proof)
         replication.open_term(s, proven, held)
 
@@ -86,7 +86,7 @@ def _may_drop_held_node(s: FencingScope, node: NodeId, now: Instant) -> bool:
 
 def proof_about(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
     """Return the proof about a missing node, or None. No timeout counts while the node may still believe that it is current."""
-    recorded = s.replica.ledger.proven(node)
+    recorded = s.replica.ledger.proof_about(node)
     if recorded is None:
         return schedule.valid_proof(s, node, now, half=True)
     if kinds.KINDS[recorded.kind].needs_clock and now < schedule.stops_being_current_at(s, node, now):

@@ -79,7 +79,7 @@ def outage_without_reset_ms(means: Means) -> int | None:
     watchdog_ms = means.known.watchdog_ms
     if offers.isolates_its_vms(means.known) or not watchdog_ms or proof_timeout_after_lease_ms(means) is None:
         return None
-    return max(0, watchdog_ms - means.timing.feed_ms(watchdog_ms) - REJOIN_MS)
+    return max(0, watchdog_ms - means.timing.feed_interval_ms(watchdog_ms) - REJOIN_MS)
 
 
 def failover_ms(means: Means) -> int | None:

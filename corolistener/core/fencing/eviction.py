@@ -39,7 +39,7 @@ def may_be_evicted(s: FencingScope, node: NodeId) -> bool:
         return False
     others = [other for other in s.group.present if other != node]
     exempt = node in s.replica.ledger.maintenance or agents.is_agent_running(s, node)
-    return node != s.elected.master and s.quorum.holds(others) and s.replica.ledger.panic is None and not exempt
+    return node != s.elected.master and s.quorum.is_reached_by(others) and s.replica.ledger.panic is None and not exempt
 
 
 def on_view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:

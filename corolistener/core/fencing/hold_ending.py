@@ -14,7 +14,7 @@ from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.hold.drift import tag_of
+from corolistener.core.model.hold.drift import vm_name_tag
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import KillNode, Until
@@ -56,7 +56,7 @@ def _track_unmanaged_vms(s: FencingScope) -> None:
 
 def _give_up_hold_if_useful(s: FencingScope, node: NodeId, hold: ForeignHold, objection: Objection, now: Instant) -> None:
     """Give a held node up if that lets a VM run, and leaves none down. The reason may end while an agent is retried."""
-    rows = [row for row in s.replica.ledger.on(node) if row.on]
+    rows = [row for row in s.replica.ledger.placements_on(node) if row.on]
     stalled = [row.vm.name for row in rows if _is_stalled_by_hold(s, row, node)]
     if not stalled:
         hold.judge_at = None
@@ -110,7 +110,7 @@ def _waits_for_source(s: FencingScope, row: Placed) -> bool:
 def _keeper_sees_it_stopped(s: FencingScope, row: Placed) -> bool:
     """Return whether the keeper of the VM's node reports the VM as stopped. The daemon of a held source may never have begun
     the move."""
-    return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
+    return vm_name_tag(row.vm.name) in s.hold.report.drift_of(row.node).stopped
 
 
 def _has_stopped_on_source(s: FencingScope, row: Placed) -> bool:

@@ -11,8 +11,8 @@ from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
 from corolistener.core.model import origin
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
-from corolistener.core.model.hold.own import may_hold
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift, vm_name_tag
+from corolistener.core.model.hold.own import announces_holds
 from corolistener.core.model.hold.records import NEVER, Sighting
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
@@ -38,7 +38,7 @@ def _may_hold(s: FencingScope, node: NodeId) -> bool:
     known = s.replica.ledger.known.get(node)
     if known is None or s.fencing.evidence_about(node, known.boot, (ProofKind.FAREWELL,)):
         return False
-    return may_hold(known) and s.quorum.exclusive
+    return announces_holds(known) and s.quorum.exclusive
 
 
 def _update_foreign_hold(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
@@ -50,7 +50,7 @@ def _update_foreign_hold(s: FencingScope, node: NodeId, hold: ForeignHold, now: 
     if hold.in_ring and not in_ring:
         hold.since = now
     elif hold.in_ring and report.ring == s.group.ring.seq:
-        sighting = report.sighting(node)
+        sighting = report.sighting_of(node)
         hold.since = max(hold.since, report.heard_from if sighting is None else sighting.before)
         checked_upto = report.heard_upto
     elif not hold.in_ring and s.lease.ends is not None:
@@ -69,7 +69,7 @@ def may_still_renew(s: FencingScope, node: NodeId) -> bool:
 
 def _sighting_in_this_ring(s: FencingScope, node: NodeId) -> Sighting | None:
     report = s.hold.report
-    return report.sighting(node) if report.ring == s.group.ring.seq else None
+    return report.sighting_of(node) if report.ring == s.group.ring.seq else None
 
 
 def has_asked_to_hold_after(s: FencingScope, node: NodeId, at: int) -> bool:
@@ -104,9 +104,9 @@ def _is_keeper_report_missing(s: FencingScope, node: NodeId, now: Instant) -> bo
 def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
     """Return what has changed on an absent node while it had no daemon (safety rule 51)."""
     known = s.replica.ledger.known.get(node)
-    if known is None or not may_hold(known):
+    if known is None or not announces_holds(known):
         return NO_DRIFT
-    drift = s.hold.report.drift(node)
+    drift = s.hold.report.drift_of(node)
     if not is_held(s, node, now):
         return drift
     sighting = _sighting_in_this_ring(s, node)
@@ -118,16 +118,16 @@ def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
 def has_undefined_disks(s: FencingScope, row: Placed) -> bool:
     """Return whether the keeper of the VM's node has seen its last instance with disks that no definition has."""
     known = s.replica.ledger.known.get(row.node)
-    if known is None or not may_hold(known):
+    if known is None or not announces_holds(known):
         return False  # without beats, a stored drift would never end
-    astray = s.hold.report.drift(row.node).astray
-    return tag_of(row.vm.name) in astray and not origin.is_elsewhere(row.vm, row.node)
+    astray = s.hold.report.drift_of(row.node).astray
+    return vm_name_tag(row.vm.name) in astray and not origin.is_elsewhere(row.vm, row.node)
 
 
 def may_run_unprotected_vms(s: FencingScope, node: NodeId) -> bool:
     """Return whether a held node may run VMs that no other node would start: unmanaged ones, or those started since."""
     drift = drift_of(s, node, s.pace.last_step)
-    protected = {tag_of(row.vm.name) for row in s.replica.ledger.on(node) if row.on}
+    protected = {vm_name_tag(row.vm.name) for row in s.replica.ledger.placements_on(node) if row.on}
     return node not in s.fencing.all_managed or drift.unknown or bool(drift.changed - drift.stopped - protected)
 
 

@@ -35,7 +35,7 @@ def node_state_of(s: FencingScope, node: NodeId) -> NodeState:
         return NodeState.MEMBER
     if presence.is_present(s, node):
         return NodeState.RESTARTING
-    if s.replica.ledger.proven(node) is not None:
+    if s.replica.ledger.proof_about(node) is not None:
         return NodeState.OFF  # a node that was fenced a moment ago has a recent beat too
     if holds.is_held(s, node, now) or _was_hold_heard_lately(s, node, now):
         return NodeState.HELD
@@ -47,7 +47,7 @@ def node_state_of(s: FencingScope, node: NodeId) -> NodeState:
 def _was_hold_heard_lately(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether the keeper of a lost node in the ring has asked to hold within the last lease. `holds.is_held` waits for a
     beat from after the daemon's loss. The VMs must not look lost in that second."""
-    sighting = s.hold.report.sighting(node)
+    sighting = s.hold.report.sighting_of(node)
     if sighting is None or now >= sighting.before + s.config.timing.lease_ms:
         return False
     return node in s.group.ring_nodes and s.group.gone.get(node) == "lost"

@@ -110,7 +110,7 @@ def log_missing_proof(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once a minute that a lost node's VMs cannot be restarted until there is a proof that the node runs nothing."""
     if holds.may_still_renew(s, node):
         return
-    vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
+    vms = sum(1 for row in s.replica.ledger.placements_on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
     s.log_if_changed(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
 
@@ -191,6 +191,6 @@ def reminder_deadlines(s: FencingScope, now: Instant) -> list[Instant | None]:
     """Return when the next reminders about missing proofs are due."""
     at: list[Instant | None] = []
     for node, since in s.fencing.gone.items():
-        if s.replica.ledger.proven(node) is None:
+        if s.replica.ledger.proof_about(node) is None:
             at.append(Instant(since + ((now - since) // REMIND_MS + 1) * REMIND_MS))
     return at

@@ -70,7 +70,7 @@ def collect_new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
         *_confirmed_mirror_hosts(s),
     }
     for node in sorted(wanted | useful):
-        if node not in s.fencing.gone or presence.is_present(s, node) or ledger.proven(node) is not None:
+        if node not in s.fencing.gone or presence.is_present(s, node) or ledger.proof_about(node) is not None:
             continue
         if (seen := valid_proof(s, node, now, half=False)) is not None:
             found.append(seen)
@@ -207,7 +207,7 @@ def is_fencing_needless(s: FencingScope, node: NodeId) -> bool:
 
 
 def _rows_to_run_on(s: FencingScope, node: NodeId) -> list[Placed]:
-    return [row for row in s.replica.ledger.on(node) if row.on and row.node == node]
+    return [row for row in s.replica.ledger.placements_on(node) if row.on and row.node == node]
 
 
 def _is_reported_running(s: FencingScope, row: Placed) -> bool:
@@ -222,7 +222,7 @@ def next_deadlines(s: FencingScope, now: Instant) -> list[Instant | None]:
     for waits in (fencing.grace_until, fencing.spared_until, fencing.restarts_until):
         at += waits.values()
     for node in fencing.gone:
-        if s.replica.ledger.proven(node) is None:
+        if s.replica.ledger.proof_about(node) is None:
             at.append(proof_at_without_waits(s, node))
         if sync.can_half_be_quorate(s):
             at += (_fencing_turn_at(s, node), stops_being_current_at(s, node, now))

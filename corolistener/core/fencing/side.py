@@ -22,7 +22,7 @@ def current_verdict(s: FencingScope, now: Instant) -> Verdict:
         return verdict.ACTS
     half = start_grace.are_members_a_half(s)
     awaited = proofs.nodes_needing_proof(s) if half or s.replica.ledger.panic is None else set()  # a panic takes nothing over
-    lost = sorted(node for node in awaited if s.replica.ledger.proven(node) is None)
+    lost = sorted(node for node in awaited if s.replica.ledger.proof_about(node) is None)
     return verdict.judge_side(
         counted, member_facts(s), [absence_facts(s, node, s.elected.master, half, now) for node in lost], now
     )
@@ -35,7 +35,8 @@ def vote_facts(s: FencingScope, now: Instant) -> Votes:
     return replace(
         found,
         corosync=found.corosync and s.group.joined,
-        half=sync.can_half_be_quorate(s) and all(2 * whole.of(s.group.present) == whole.all for whole in quorum.wholes),
+        half=sync.can_half_be_quorate(s)
+        and all(2 * whole.votes_of(s.group.present) == whole.total_votes for whole in quorum.wholes),
         ballot_ends=_ballot_ends_at(s, now),
         left_out=tuple(ahead),
     )
@@ -79,7 +80,7 @@ def member_facts(s: FencingScope) -> Members:
 
 def have_members_quorum(s: FencingScope) -> bool:
     """Return whether the members have a quorum by themselves. The ring may owe its quorum to a node without a daemon."""
-    return s.quorum.holds(s.group.present)
+    return s.quorum.is_reached_by(s.group.present)
 
 
 def are_all_missing_nodes_new(s: FencingScope) -> bool:

@@ -76,7 +76,7 @@ def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:
     was = node in futile
     futile.discard(node)
     if node not in s.holders.unattended and all(storage.failures(s, member) for member in members):
-        vms = (row.vm for row in s.replica.ledger.on(node) if row.on)
+        vms = (row.vm for row in s.replica.ledger.placements_on(node) if row.on)
         if all(storage.lost(s, vm, member) for vm in vms for member in members):
             futile.add(node)
     if was or node in futile:
@@ -99,7 +99,7 @@ def log_wait(s: FencingScope, node: NodeId, now: Instant) -> None:
 
 def remaining_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     """Return the remaining grace period (ms) of an absent node; 0 if nothing is delayed."""
-    if node in s.fencing.requested or s.replica.ledger.proven(node) is not None:
+    if node in s.fencing.requested or s.replica.ledger.proof_about(node) is not None:
         return 0
     doubted_ms = uplink.remaining_doubt_ms(s, now) if _may_doubt_own_network(s, node) else 0
     if node in s.fencing.met:

@@ -91,7 +91,7 @@ def on_ping_finished(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Ins
 
 def _vms_to_ping(s: FencingScope, node: NodeId) -> tuple[Vm, ...]:
     """Return the VMs that can answer only from this node. A moving VM may already run on its other node."""
-    rows = (row for row in s.replica.ledger.on(node) if row.on and not row.to and not row.frozen)
+    rows = (row for row in s.replica.ledger.placements_on(node) if row.on and not row.to and not row.frozen)
     return tuple(sorted((row.vm for row in rows), key=lambda vm: vm.name))
 
 
@@ -101,7 +101,7 @@ def _answering_vms(s: FencingScope, hearing: Hearing) -> set[VmName]:
 
 def drop_ended_hearings(s: FencingScope) -> None:
     """Drop the hearings of nodes that are back, or proven to run nothing."""
-    for node in [node for node in s.hearings if presence.is_present(s, node) or s.replica.ledger.proven(node) is not None]:
+    for node in [node for node in s.hearings if presence.is_present(s, node) or s.replica.ledger.proof_about(node) is not None]:
         del s.hearings[node]
         s.out.told.pop(f"witness-{node}", None)
 

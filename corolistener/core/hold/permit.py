@@ -5,8 +5,8 @@ from dataclasses import replace
 from corolistener.core.ledger import replication
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import admission, cluster_identity, votes
-from corolistener.core.model.hold.own import may_hold
-from corolistener.core.model.hold.records import NEVER, Permit, Voters, shortened
+from corolistener.core.model.hold.own import announces_holds
+from corolistener.core.model.hold.records import NEVER, Permit, Voters, end_after_duration_change
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import SetPermit
 from corolistener.core.protocol.events import HoldSeen
@@ -43,7 +43,7 @@ def update_permit(s: MastershipScope, now: Instant) -> None:
     if not hold.recalled:
         return
     voters = _confirming_voters(s)
-    until = shortened(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
+    until = end_after_duration_change(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
     allowed = _is_hold_allowed(s, voters)
     admitted = allowed and s.lease.is_valid(now) and admission.is_admitted(s, replication.committed_index(s))
     granted = admitted or (allowed and _does_hold_continue(s, until, now))
@@ -122,7 +122,7 @@ def _permit_lease_end(s: MastershipScope, admitted: bool) -> Instant:
         return s.lease.ends or NEVER
     if former is None:
         return NEVER
-    return shortened(former.leased_until, former.lease_ms, s.lease.duration_ms)
+    return end_after_duration_change(former.leased_until, former.lease_ms, s.lease.duration_ms)
 
 
 def _service_deadline(s: MastershipScope) -> Instant | None:
@@ -137,13 +137,13 @@ def _service_deadline(s: MastershipScope) -> Instant | None:
 
 def _keeper_beat_ms(s: MastershipScope) -> int:
     """Return the keeper's beat interval, or 0 if no node may hold. A node that never holds must still confirm the others."""
-    if s.hold.announced or any(map(may_hold, s.replica.ledger.known.values())):
+    if s.hold.announced or any(map(announces_holds, s.replica.ledger.known.values())):
         return s.config.timing.send_ms
     return 0
 
 
 def next_deadlines(s: MastershipScope, now: Instant) -> list[Instant]:
     """Return when to read the report again, if the VMs depend on it. The keeper may end the hold early."""
-    if not s.hold.covers(now) or (s.lease.is_valid(now) and not s.instances.unadmitted):
+    if not s.hold.is_valid_at(now) or (s.lease.is_valid(now) and not s.instances.unadmitted):
         return []
     return [s.hold.until, Instant(now + s.config.timing.send_ms)]

@@ -6,7 +6,7 @@ from typing import assert_never
 from corolistener.answers.status import Status
 from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.mastership.scope import MastershipScope
-from corolistener.core.model.hold.drift import tag_of
+from corolistener.core.model.hold.drift import vm_name_tag
 from corolistener.core.model.hold.records import Voters
 from corolistener.core.model.rows import Placed
 from corolistener.ids import Instant, NodeId
@@ -48,14 +48,14 @@ def holds_endangered_by_loss(s: MastershipScope, lost: Collection[NodeId]) -> fr
 
 def has_keeper_seen_vm_stop(s: MastershipScope, row: Placed) -> bool:
     """Return whether the keeper of the VM's node reports that the VM does not run."""
-    return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
+    return vm_name_tag(row.vm.name) in s.hold.report.drift_of(row.node).stopped
 
 
 def may_vm_be_on(s: MastershipScope, row: Placed) -> bool:
     """Return whether the VM should run, or a user has started it while its node had no daemon."""
     if row.on or node_state_of(s, row.node) in (NodeState.MEMBER, NodeState.OFF):
         return row.on
-    return tag_of(row.vm.name) in s.hold.report.drift(row.node).changed and not has_keeper_seen_vm_stop(s, row)
+    return vm_name_tag(row.vm.name) in s.hold.report.drift_of(row.node).changed and not has_keeper_seen_vm_stop(s, row)
 
 
 def add_holds_to_status(s: MastershipScope, status: Status, now: Instant) -> None:
@@ -75,7 +75,7 @@ def add_holds_to_status(s: MastershipScope, status: Status, now: Instant) -> Non
 def _own_hold_state(s: MastershipScope, now: Instant) -> str:
     """Return a key of `text.hold_text.OWN`."""
     hold = s.hold
-    if hold.covers(now):
+    if hold.is_valid_at(now):
         return "ready" if s.lease.is_valid(now) else "holds"
     absent = any(entry.id not in s.group.peers for entry in s.in_force.nodes)
     if hold.report.barred and absent:

@@ -8,8 +8,8 @@ and neither a timeout nor a farewell that omits the VM is a proof (core/fencing/
 from dataclasses import replace
 
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.later import changed, has
-from corolistener.core.model.rows import Placed, RowLater, Rows, Version, same_term
+from corolistener.core.model.later import has_stored_field, with_fields
+from corolistener.core.model.rows import Placed, RowLater, Rows, Version, is_same_term
 from corolistener.ids import NodeId, VmName
 
 
@@ -21,7 +21,7 @@ def with_adoption_mark(s: LedgerScope, row: Placed) -> Placed:
 
 def without_adoption_mark(row: Placed) -> Placed:
     """Return the row of a VM whose node has stored the label or the row."""
-    return replace(row, later=changed(row.later, adopted=None)) if has(row.later, "adopted") else row
+    return replace(row, later=with_fields(row.later, adopted=None)) if has_stored_field(row.later, "adopted") else row
 
 
 def count_adoption_rows(rows: Rows) -> int:
@@ -49,7 +49,7 @@ def rows_marked_in_earlier_terms(s: LedgerScope, node: NodeId) -> list[Placed]:
 
 def has_stored_term(s: LedgerScope, node: NodeId) -> bool:
     """Return True if the member has reported that it has stored the start of the current term."""
-    return same_term(s.replica.acks.get(node, Version()), s.replica.version)
+    return is_same_term(s.replica.acks.get(node, Version()), s.replica.version)
 
 
 def may_keep_removed_row(s: LedgerScope, node: NodeId, name: VmName) -> bool:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.migration.belongings import CopyOffer, are_elsewhere, copy_of, with_copy
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.ids import NodeId
@@ -43,7 +43,7 @@ def differs_only_in_copy(old: Placed | None, new: Placed) -> bool:
     same_series = (
         old
         if copy_series_of(old) == copy_series_of(new)
-        else replace(old, later=changed(old.later, series=copy_series_of(new)))
+        else replace(old, later=with_fields(old.later, series=copy_series_of(new)))
     )
     return new == replace(same_series, vm=with_copy(old.vm, copy_of(new.vm)))
 
@@ -59,7 +59,7 @@ def _with_series(s: LedgerScope, row: Placed) -> Placed:
     if copy_of(row.vm) is not None:
         return row
     series = json.dumps(str(s.replica.version))  # the receipts on the nodes' disks contain the quotes too
-    return replace(row, later=changed(row.later, series=series))
+    return replace(row, later=with_fields(row.later, series=series))
 
 
 def _should_record_offer(s: LedgerScope, row: Placed, sender: NodeId, offer: CopyOffer) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Container
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Report, Trouble
-from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.ids import NodeId, VmName
 
 
@@ -36,7 +36,7 @@ def has_handed_over(s: LedgerScope, row: Placed) -> bool:
 
 def move_would_fail_anywhere(s: LedgerScope, row: Placed, source: Report | None) -> bool:
     """Return whether the VM's move fails for a reason that another target would not change."""
-    if moves.cancelled(row):
+    if moves.cancellation_text(row):
         return True
     return source is not None and source.diverged
 
@@ -51,7 +51,7 @@ def has_seen_current_row(s: LedgerScope, name: VmName, node: NodeId) -> bool:
     if peer is None or not s.replica.open:
         return False
     at = peer.inventory.at
-    return same_term(at, here) and at.index >= s.replica.changed.get(name, 0)
+    return is_same_term(at, here) and at.index >= s.replica.changed.get(name, 0)
 
 
 def is_inventory_complete(s: LedgerScope, node: NodeId) -> bool:

@@ -39,7 +39,7 @@ def on_recover_order(s: LedgerScope, message: Recover) -> tuple[Proven, ...]:
     if s.me != max(sorted(versions), key=versions.__getitem__):
         return ()
     boots = ((node, ledger.known[node].boot if node in ledger.known else "") for node in message.nodes)
-    return tuple(ledger.proven(node) or Proven(node, boot, ProofKind.OPERATOR, message.by) for node, boot in boots)
+    return tuple(ledger.proof_about(node) or Proven(node, boot, ProofKind.OPERATOR, message.by) for node, boot in boots)
 
 
 def pop_order_for_term(s: LedgerScope, message: Term) -> Recover | None:

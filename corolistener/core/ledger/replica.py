@@ -118,7 +118,7 @@ class Replica:
         if whole:
             self.ledger = Ledger()
             self.clear_write_queue()
-        self.ledger.take(rows)
+        self.ledger.apply_rows(rows)
         self.unshelved.update(each.vm.name for each in rows.placed)
         self.whole = self.whole or whole
         self.queue_for_writing(rows)
@@ -145,7 +145,7 @@ def why_change_is_forbidden(
     `released(row, node)` returns True if the node reports no instance of the VM and will not create an instance.
     """
     after = Ledger(known=dict(ledger.known), proofs=dict(ledger.proofs))
-    after.take(Rows(known=rows.known, proven=rows.proven, voided=rows.voided))
+    after.apply_rows(Rows(known=rows.known, proven=rows.proven, voided=rows.voided))
     for each in rows.placed:
         before = ledger.placements.get(each.vm.name)
         if before is None:
@@ -169,10 +169,10 @@ def _why_vm_must_stay(
     """
     name = row.vm.name
     left = [node for node in before.holders if node not in row.holders]
-    kept = [node for node in left if after.proven(node) is None and (row.frozen or not released(before, node))]
+    kept = [node for node in left if after.proof_about(node) is None and (row.frozen or not released(before, node))]
     if before.frozen and not panic and kept:
         return f"{name} is frozen: {before.frozen}"
-    unproven = [node for node in left if after.proven(node) is None and not released(before, node)]
+    unproven = [node for node in left if after.proof_about(node) is None and not released(before, node)]
     if unproven:
         return f"{name} moved from node {unproven[0]} without a proof"
     return ""

@@ -14,7 +14,7 @@ from corolistener.core.ledger import abstention, recovered, sync, wishes, witnes
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version, same_term
+from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version, is_same_term
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import LedgerRecalled
 from corolistener.core.protocol.log_codes import NoteCode
@@ -26,7 +26,7 @@ NOTHING = Version()
 
 def on_ledger_recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     """Initialize the replica at startup with the ledger that was read from the disk."""
-    s.replica.ledger.take(event.rows)
+    s.replica.ledger.apply_rows(event.rows)
     s.replica.sure = frozenset(s.replica.ledger.known)
     s.replica.unshelved.update(s.replica.ledger.placements)
     s.replica.version = s.replica.stored = event.version
@@ -58,7 +58,7 @@ def can_commit(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 def _has_majority(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     votes = sum(s.quorum.votes.get(node, 0) for node in nodes)
-    return 0 < votes_for_majority(s) <= votes and all(whole.kept(nodes) for whole in s.quorum.wholes)
+    return 0 < votes_for_majority(s) <= votes and all(whole.is_node_majority(nodes) for whole in s.quorum.wholes)
 
 
 def intersects_every_quorum(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
@@ -68,7 +68,7 @@ def intersects_every_quorum(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
         return all(not each.isdisjoint(nodes) and not _has_majority(s, each.difference(nodes)) for each in sets)
     device = max(s.quorum.device, s.quorum.offered)
     others = s.quorum.expected - device - sum(s.quorum.votes.get(node, 0) for node in nodes)
-    return others < votes_for_majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
+    return others < votes_for_majority(s) and all(whole.intersects_every_majority(nodes) for whole in s.quorum.wholes)
 
 
 def is_quorate_but_cannot_commit(s: LedgerScope) -> bool:
@@ -89,7 +89,7 @@ def advance_committed_index(s: LedgerScope) -> None:
     if not replica.open:
         return
     version, least = replica.version, replica.committed  # acknowledgements up to this index cannot advance the committed index
-    acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and same_term(ack, version)]
+    acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and is_same_term(ack, version)]
     if not acks or not can_commit(s, {node for _, node in acks}):
         return
     on_disk = set[NodeId]()
@@ -136,7 +136,7 @@ def is_committed(s: LedgerScope, name: VmName, upto: int) -> bool:
 
 def is_stored(s: LedgerScope, index: int) -> bool:
     """Return True if this node's own disk has the current term of the ledger up to `index`."""
-    return same_term(s.replica.stored, s.replica.version) and s.replica.stored.index >= index
+    return is_same_term(s.replica.stored, s.replica.version) and s.replica.stored.index >= index
 
 
 # -- delivered messages
@@ -189,7 +189,7 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
         replica.doubt, replica.whole = "", True
         replica.removed_from = None
         replica.clear_write_queue()
-        replica.queue_for_writing(replica.ledger.rows())
+        replica.queue_for_writing(replica.ledger.all_rows())
     replica.open = True
     replica.concerned += 1
     s.out.told.pop("ledger-waits", None)
@@ -355,7 +355,7 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeI
     """
     replica, whole = s.replica, _member_ledgers_differ(s, witnesses.member_versions(s))
     replica.opening = s.group.epoch
-    rows = _with_cluster_owner(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
+    rows = _with_cluster_owner(s, replica.ledger.all_rows(), s.config.incarnation) if whole else EMPTY
     abstaining = held or abstention.members_to_take_out(s, can_commit, intersects_every_quorum)
     s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven, abstaining)))
 

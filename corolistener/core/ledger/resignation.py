@@ -67,7 +67,7 @@ def _must_stayers_go_on_alone(s: LedgerScope) -> bool:
     if not any(peer.leaving for peer in peers.values()):
         return False
     staying = _staying_voters(s)
-    half = sync.can_half_be_quorate(s) and all(whole.met(staying) for whole in s.quorum.wholes)
+    half = sync.can_half_be_quorate(s) and all(whole.intersects_every_majority(staying) for whole in s.quorum.wholes)
     hosts = any(peers[node].inventory.instances for node in staying if node in peers)
     return (half or hosts) and not replication.can_commit(s, staying)
 
@@ -96,7 +96,7 @@ def _rows_to_count_absent_nodes(s: LedgerScope) -> Rows:
     absent = sync.nodes_in_state(ledger, sync.OUT) - sync.nodes_named_in_recovery(ledger) - set(s.group.peers)
     if not absent or sync.can_half_be_quorate(s) or not _is_all_committed(s):
         return EMPTY
-    if not all(whole.kept(_staying_voters(s)) for whole in s.quorum.wholes):
+    if not all(whole.is_node_majority(_staying_voters(s)) for whole in s.quorum.wholes):
         return EMPTY
     return Rows(
         extras=tuple(sync.state_row(node, sync.RETURNING) for node in sorted(absent) if s.nodelist_entry(node) is not None)

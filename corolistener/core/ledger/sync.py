@@ -28,7 +28,7 @@ from corolistener.core.disk import beats
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import admission
 from corolistener.core.model.later import Extra
-from corolistener.core.model.rows import Ledger, Rows, Version, same_term
+from corolistener.core.model.rows import Ledger, Rows, Version, is_same_term
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
@@ -110,7 +110,7 @@ def absent_in_sync_nodes(s: LedgerScope) -> list[NodeId]:
 
 def can_half_be_quorate(s: LedgerScope) -> bool:
     """Return whether half of the nodes' votes can be quorate: with two_node, or with a quorum device."""
-    return not s.quorum.exclusive or any(whole.device and whole.all % 2 == 0 for whole in s.quorum.wholes)
+    return not s.quorum.exclusive or any(whole.device and whole.total_votes % 2 == 0 for whole in s.quorum.wholes)
 
 
 # -- whether the others can have gone on without this node
@@ -125,7 +125,7 @@ def is_ledger_current(s: LedgerScope) -> bool:
     """Return whether this node knows that no other part of the cluster has gone on without it."""
     if s.replica.abstains:
         return False
-    if s.arbiter.won and s.quorum.exclusive and s.quorum.holds(s.group.present) and not s.replica.doubt:
+    if s.arbiter.won and s.quorum.exclusive and s.quorum.is_reached_by(s.group.present) and not s.replica.doubt:
         return True
     intact = is_boot_in_sync(s, s.me, s.config.boot) and not s.replica.doubt and not beats.may_have_promised(s)
     return intact and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
@@ -152,7 +152,7 @@ def has_resigned(s: LedgerScope, node: NodeId) -> bool:
     """Return whether this member has stored a ledger by which it will not go on alone."""
     replica = s.replica
     leaves = node in s.group.peers and s.group.peers[node].leaving
-    return leaves and replica.open and same_term(replica.acks.get(node, Version()), replica.version)
+    return leaves and replica.open and is_same_term(replica.acks.get(node, Version()), replica.version)
 
 
 def does_farewell_count(s: LedgerScope, node: NodeId) -> bool:

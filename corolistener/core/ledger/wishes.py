@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.wish import Goal, TermWish, Wish
 
@@ -37,7 +37,7 @@ def with_wish(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> P
 
 
 def without_wish(row: Placed) -> Placed:
-    return replace(row, later=changed(row.later, wish=None))
+    return replace(row, later=with_fields(row.later, wish=None))
 
 
 def renewals_for_new_term(s: LedgerScope, base: Version) -> Rows:
@@ -52,7 +52,7 @@ def renewals_for_new_term(s: LedgerScope, base: Version) -> Rows:
 
 
 def _with_wish_in_term(row: Placed, wish: Wish, at: Version) -> Placed:
-    return replace(row, later=changed(row.later, wish=TermWish(wish, at.seq, at.term, at.opener)))
+    return replace(row, later=with_fields(row.later, wish=TermWish(wish, at.seq, at.term, at.opener)))
 
 
 def _wish_in_term(row: Placed, at: Version) -> Wish | None:

@@ -23,7 +23,7 @@ def start_write_if_due(s: LedgerScope, now: Instant) -> None:
         return
     ticket = s.out.ticket(Owner.REPLICA)
     replica.writing = ticket, replica.version
-    rows, heard = Rows.together(replica.unwritten), tuple(replica.heard.items())
+    rows, heard = Rows.merge(replica.unwritten), tuple(replica.heard.items())
     s.out.do(Record(ticket, replica.version, rows, replica.whole, heard))
     replica.clear_write_queue()
     replica.whole = False
@@ -61,8 +61,8 @@ def on_write_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Ins
     replica.failures += 1
     replica.error = outcome.why or outcome.result.value
     replica.clear_write_queue()
-    replica.queue_for_writing(replica.ledger.rows())
+    replica.queue_for_writing(replica.ledger.all_rows())
     replica.whole = True
-    replica.retry_at = Instant(now + s.config.timing.pause_ms(replica.failures))
+    replica.retry_at = Instant(now + s.config.timing.retry_delay_ms(replica.failures))
     s.out.note(NoteCode.NOT_RECORDED, why=replica.error, tries=replica.failures)
     return True

@@ -60,7 +60,7 @@ def give_up_duty(s: MastershipScope, duty: str, why: str, now: Instant) -> None:
     if now >= ability.barred_until + BARRED.most_ms:
         ability.handovers = 0
     ability.gave_up, ability.duty = why[:WHY_MOST], duty
-    ability.barred_until = Instant(now + BARRED.pause_ms(ability.handovers + 1))
+    ability.barred_until = Instant(now + BARRED.delay_ms(ability.handovers + 1))
 
 
 def lift_duty_bar(s: MastershipScope) -> None:

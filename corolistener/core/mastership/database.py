@@ -159,12 +159,12 @@ def _unlisted_streaming_nodes(names: tuple[Server, ...], me: Server, others: lis
 
 
 def _previously_out_nodes(old: Lineage, others: list[Server], me: Server) -> set[int]:
-    return set(old.out) if old.history else {each.node for each in others if each.bare(me.system)}
+    return set(old.out) if old.history else {each.node for each in others if each.has_no_copy_of(me.system)}
 
 
 def _is_idle(s: MastershipScope, server: Server, me: Server) -> bool:
     away = server.state == databases.ABSENT and server.node not in s.group.ring_nodes
-    return replicas.stream_of(me, server) is None and (away or server.bare(me.system))
+    return replicas.stream_of(me, server) is None and (away or server.has_no_copy_of(me.system))
 
 
 def _successor_floor(s: MastershipScope, me: Server, report: Server, now: Instant) -> int:

@@ -50,7 +50,7 @@ def _check_wait_for_proofs(s: MastershipScope, now: Instant) -> bool:
     hook refuses a start without a proof.
     """
     committed = replication.committed_index(s) >= s.replica.version.index
-    nodes = [node for node in proofs.nodes_awaiting_recovery(s) if not committed or s.replica.ledger.proven(node) is None]
+    nodes = [node for node in proofs.nodes_awaiting_recovery(s) if not committed or s.replica.ledger.proof_about(node) is None]
     if nodes and s.delegation.held_until is None:
         s.delegation.held_until = Instant(now + s.config.serving.stop_ms)
         s.out.note(NoteCode.MANAGER_WAITS, nodes=",".join(map(str, nodes)), ms=s.config.serving.stop_ms)
@@ -62,7 +62,7 @@ def is_managers_relocation(s: MastershipScope, name: VmName, uuid: str) -> bool:
     row = s.replica.ledger.placements.get(name)
     if not s.config.serving.relocates or s.replica.ledger.panic is not None or row is None:
         return False
-    return row.vm.is_same(uuid) and row.relocatable and _is_proven_off(s, row.node)
+    return row.vm.matches_uuid(uuid) and row.relocatable and _is_proven_off(s, row.node)
 
 
 def call_due_hooks(s: MastershipScope, now: Instant) -> None:
@@ -113,14 +113,14 @@ def _vms_to_relocate(s: MastershipScope) -> list[Placed]:
 
 
 def _is_proven_off(s: MastershipScope, node: NodeId) -> bool:
-    return s.replica.ledger.proven(node) is not None and not presence.is_present(s, node)
+    return s.replica.ledger.proof_about(node) is not None and not presence.is_present(s, node)
 
 
 def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the hook's outcome. Always return True: only one call is in flight at a time, so the ticket cannot be stale."""
     s.delegation.ticket = None
     s.delegation.calls += 1
-    pause_ms = s.config.timing.pause_ms(s.delegation.calls)
+    pause_ms = s.config.timing.retry_delay_ms(s.delegation.calls)
     s.delegation.again_at = Instant(now + pause_ms)
     if outcome.result not in (Result.DONE, Result.SUPERSEDED):
         s.out.note(NoteCode.EFFECT_FAILED, action="relocate", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)

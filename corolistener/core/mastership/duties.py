@@ -115,7 +115,7 @@ class Duty:
         else:
             self.tried = True
             self.failures += 1
-            self.retry_at = Instant(now + timing.pause_ms(self.failures))
+            self.retry_at = Instant(now + timing.retry_delay_ms(self.failures))
         return True
 
     @property
@@ -141,7 +141,7 @@ class Duty:
         self.disturbances = self.disturbances + 1 if now < self.corrected_at + CALM_MS else 1
         backoff = Backoff(timing.retry_first_ms, (LONGEST_PAUSE + 1) * timing.retry_first_ms)
         # Subtract the first delay, so that the pauses are 0, 1, 3, 7, 15, 16 times `retry_first_ms`.
-        pause_ms = backoff.pause_ms(1 + max(0, self.disturbances - AT_ONCE)) - backoff.first_ms
+        pause_ms = backoff.delay_ms(1 + max(0, self.disturbances - AT_ONCE)) - backoff.first_ms
         self.corrected_at = Instant(now + pause_ms)
         if self.ticket is None:
             self.had, self.retry_at = None, self.corrected_at

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.model.config import ConfigId, NodeEntry
-from corolistener.core.model.priorities import rank
+from corolistener.core.model.priorities import sort_by_priority
 from corolistener.ids import NodeId
 
 
@@ -97,7 +97,7 @@ def elect_master(
     eligible = eligible or _least_unable_candidates([each for each in candidates if against[each] == (Ineligible.UNABLE,)])
     if not eligible:
         eligible = _candidates_with_newest_file(candidates, against, agreed)
-    return next((entry.id for entry in rank(each.entry for each in eligible if each.entry is not None)), None)
+    return next((entry.id for entry in sort_by_priority(each.entry for each in eligible if each.entry is not None)), None)
 
 
 def _least_unable_candidates(unable: list[Candidate]) -> list[Candidate]:

@@ -149,7 +149,7 @@ def _repair_if_down(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> 
     if condition is Condition.FAILED and duty.had is True and not waits:
         _record_failure(s, duty, duty.watch.why, True, now)
         repairs = duty.watch.failures - 1 or int(bool(s.ability.gave_up))
-        duty.had, duty.retry_at = None, Instant(now + (s.config.timing.pause_ms(repairs, REPAIR_MS) if repairs else 0))
+        duty.had, duty.retry_at = None, Instant(now + (s.config.timing.retry_delay_ms(repairs, REPAIR_MS) if repairs else 0))
 
 
 def _checked_condition(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> Condition:

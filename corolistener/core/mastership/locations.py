@@ -53,7 +53,7 @@ def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: 
         return True
     locations.forget_known()
     locations.failures += 1
-    pause_ms = s.config.timing.pause_ms(locations.failures)
+    pause_ms = s.config.timing.retry_delay_ms(locations.failures)
     locations.again_at = Instant(now + pause_ms)
     if outcome.result is not Result.SUPERSEDED:
         s.out.note(NoteCode.EFFECT_FAILED, action="placed", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)

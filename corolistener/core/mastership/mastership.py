@@ -112,7 +112,7 @@ def run_election(s: MastershipScope) -> Facts:
     if s.quorate:
         # Cluster startup ends only when a master can act. Being elected is not enough: the only daemon in a quorate ring is
         # elected, but cannot act until a quorum of daemons is present.
-        s.elected.starting = s.elected.starting and (s.elected.master is None or not s.quorum.holds(s.group.present))
+        s.elected.starting = s.elected.starting and (s.elected.master is None or not s.quorum.is_reached_by(s.group.present))
         _log_election(s, standing)
 
 
@@ -169,7 +169,7 @@ def may_act_as_master(s: MastershipScope, now: Instant) -> bool:
         and (s.holders.sole or not alone.is_half_possibly_stale(s))
         and (
             s.role.acting
-            or (s.matched and s.group.settled and s.quorum.holds(s.group.present) and not may_reachable_node_serve(s))
+            or (s.matched and s.group.settled and s.quorum.is_reached_by(s.group.present) and not may_reachable_node_serve(s))
         )
     )
 
@@ -371,7 +371,7 @@ def _must_send_released(s: MastershipScope) -> bool:
 
 
 def _readmit_clean_nodes(s: MastershipScope) -> None:
-    if arming.is_panic(s.replica.ledger.panic):
+    if arming.is_ordinary_panic(s.replica.ledger.panic):
         return
     for node, peer in sorted(s.group.peers.items()):
         clean = not peer.holding and peer.file == s.in_force.file

@@ -75,7 +75,7 @@ def service_wait_ms(s: MastershipScope, node: NodeId) -> int:
 
 def _committed_proof_kind(s: MastershipScope, node: NodeId) -> ProofKind | None:
     """Return the kind of the committed proof that a lost node runs nothing, or None."""
-    proof = s.replica.ledger.proven(node)
+    proof = s.replica.ledger.proof_about(node)
     valid = proof is not None and not presence.is_present(s, node) and replication.committed_index(s) >= s.replica.version.index
     return proof.kind if proof is not None and valid else None
 
@@ -159,7 +159,11 @@ def on_primary_view_joined(s: MastershipScope, fact: PrimaryViewJoined, now: Ins
 
     Without such a quorum, a missing node may have run the service in a view that no member knows about.
     """
-    if not s.role.acting and not s.holders.sole and not s.quorum.trusts(s.holders.remembering & set(s.group.present)):
+    if (
+        not s.role.acting
+        and not s.holders.sole
+        and not s.quorum.is_reached_without_device(s.holders.remembering & set(s.group.present))
+    ):
         s.holders.possible |= {
             entry.id for entry in s.in_force.nodes if not s.group.is_member_or_pending(entry.id)
         } - s.holders.left

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model import databases
-from corolistener.core.model.databases import Lineage, Server, fork
+from corolistener.core.model.databases import Lineage, Server, fork_position
 from corolistener.ids import NodeId
 
 RECORD = ("database", "lineage")
@@ -72,7 +72,7 @@ def _replica_state(s: MastershipScope, server: Server, source: Server | None, sy
     stream = stream_of(source, server)
     if stream is None:
         state = databases.STANDBY if server.state == databases.STREAMING else server.state
-        has = min(server.position, fork(server.history, source.history))
+        has = min(server.position, fork_position(server.history, source.history))
         return Replica(server, state, *((max(0, source.position - has), position_age_ms(s, has)) if has else ()))
     late_ms, replay_ms = position_age_ms(s, stream.received), position_age_ms(s, stream.replayed)
     state = LAGGING if late_ms >= LATE_MS else REPLAY_LAGGING if replay_ms >= LATE_MS else databases.STREAMING

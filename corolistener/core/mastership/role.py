@@ -140,12 +140,12 @@ class Standby:
         self.ticket = None
         if outcome.result is Result.DONE:
             self.failures, self.again_at = 0, Instant(now + FOLLOWS_MS)
-            self.doubted_at = Instant(now + timing.pause_ms(4))
+            self.doubted_at = Instant(now + timing.retry_delay_ms(4))
         elif outcome.result is Result.SUPERSEDED:
             self.again_at = now
         else:
             self.failures += 1
-            self.again_at = Instant(now + timing.pause_ms(self.failures))
+            self.again_at = Instant(now + timing.retry_delay_ms(self.failures))
 
     def check_at_once(self, now: Instant) -> None:
         """Check at once, because there is a new primary."""

@@ -18,7 +18,7 @@ def may_run_vms(s: MembershipScope, now: Instant) -> bool:
 
 def own_announcement(s: MembershipScope) -> Known:
     """Return this node's announcement: its boot id, its time limits, and its watchdog."""
-    known = s.hold.announcing(armed_announcement(s))
+    known = s.hold.with_announcement(armed_announcement(s))
     return arming.with_notice(waiver.with_waiver(known, s.watchdog.waiver), s.arming.notice)
 
 

@@ -11,7 +11,7 @@ from corolistener.core.membership.links import Connectivity, Links, find_broken_
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.priorities import rank
+from corolistener.core.model.priorities import sort_by_priority
 from corolistener.core.protocol.actions import StartCorosync, StopCorosync
 from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result, RingLinksChanged
 from corolistener.core.protocol.log_codes import NoteCode
@@ -96,7 +96,7 @@ def _prevents_stable_ring(s: MembershipScope) -> bool:
 
 
 def _stable_ring(s: MembershipScope, links: Links) -> tuple[NodeId, ...]:
-    return find_stable_ring(links, [entry.id for entry in rank(s.in_force.nodes)])
+    return find_stable_ring(links, [entry.id for entry in sort_by_priority(s.in_force.nodes)])
 
 
 def _links_without(me: NodeId, links: Links) -> Links:
@@ -105,7 +105,7 @@ def _links_without(me: NodeId, links: Links) -> Links:
 
 def _is_majority(s: MembershipScope, ring: tuple[NodeId, ...]) -> bool:
     """Return whether these nodes have a majority of all votes."""
-    return bool(s.quorum.wholes) and all(whole.kept(ring) for whole in s.quorum.wholes)
+    return bool(s.quorum.wholes) and all(whole.is_node_majority(ring) for whole in s.quorum.wholes)
 
 
 def on_action_finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -128,7 +128,7 @@ def on_action_finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now
 
 def _earliest_restart_at(mine: Connectivity) -> Instant:
     """Return the earliest time to restart the local corosync. The time applies only while the other nodes have quorum."""
-    return Instant((mine.stopped_at or 0) + Backoff(RETURN_MS, RETURN_MOST_MS).pause_ms(mine.stops))
+    return Instant((mine.stopped_at or 0) + Backoff(RETURN_MS, RETURN_MOST_MS).delay_ms(mine.stops))
 
 
 def next_deadlines(s: MembershipScope) -> list[Instant]:

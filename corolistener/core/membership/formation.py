@@ -61,7 +61,7 @@ class Peer:
     @property
     def cut_off(self) -> dict[str, str]:
         """The needs of VMs that do not reach the network on this member, each with the failed device."""
-        return self.health.cut_off(self.networks)
+        return self.health.cut_off_needs(self.networks)
 
 
 NOWHERE = Epoch()

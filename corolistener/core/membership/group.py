@@ -125,7 +125,7 @@ class Group:
             members=self.members,
             view_nodes=tuple(self.peers),
         )
-        if self._present_memo.changed(inputs):
+        if self._present_memo.update_if_changed(inputs):
             here = set(self.ring_nodes) & set(self.members)
             self._present = tuple(node for node in sorted(self.peers) if node in here)
         return self._present
@@ -162,7 +162,7 @@ class Group:
             present=self.present,
             files=[peer.file for peer in self.peers.values()],
         )
-        if self._files_memo.changed(inputs):
+        if self._files_memo.update_if_changed(inputs):
             self._files = {node: self.peers[node].file for node in self.present}
         return self._files
 

@@ -120,7 +120,7 @@ class Lease:
         self.stirred = False
         for index in range(len(self.returned) - 1, -1, -1):
             sent = self.returned[index]
-            if quorum.holds({me, *sent.heard}):
+            if quorum.is_reached_by({me, *sent.heard}):
                 if sent.at + lease_ms > now and (self.voided_at is None or sent.at > self.voided_at):
                     self.ends = Instant(max(self.ends or 0, sent.at + lease_ms))
                 del self.returned[: index + 1]

@@ -63,7 +63,7 @@ def may_have_lease(s: MembershipScope, node: NodeId) -> bool:
     That is so if the ignored daemons have a quorum: as a majority, with two_node, or with the vote of corosync-qdevice.
     """
     ignored = ignored_nodes(s)
-    return node in ignored and s.quorum.holds(ignored)
+    return node in ignored and s.quorum.is_reached_by(ignored)
 
 
 def needs_new_view(s: MembershipScope) -> bool:

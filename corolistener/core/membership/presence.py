@@ -30,7 +30,7 @@ def has_any_storage_failed(s: MembershipScope) -> bool:
 
 def node_name(s: MembershipScope, node: NodeId) -> str:
     """Return a node's name for operators. The fallback is the word `node` followed by the id."""
-    return config.called(s.in_force.nodes, node)
+    return config.node_display_name(s.in_force.nodes, node)
 
 
 def format_node_names(s: MembershipScope, nodes: Iterable[NodeId]) -> str:

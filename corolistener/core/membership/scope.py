@@ -12,7 +12,7 @@ from corolistener.core.model.arming import Arming
 from corolistener.core.model.config import Config, NodeEntry
 from corolistener.core.model.hold.own import OwnHold
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.priorities import rank
+from corolistener.core.model.priorities import sort_by_priority
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.view import View
 from corolistener.core.model.xapi import Guard
@@ -134,7 +134,7 @@ class MembershipScope:
     def current_view(self) -> View:
         """Return the view that every member of this ring agrees on."""
         present = set(self.group.present)
-        ranked = tuple(entry.id for entry in rank(e for e in self.in_force.nodes if e.id in present))
+        ranked = tuple(entry.id for entry in sort_by_priority(e for e in self.in_force.nodes if e.id in present))
         return View(self.group.ring, self.quorate, ranked, self.in_force.nodes)
 
     def log_if_changed(self, key: str, code: NoteCode, **fields: object) -> None:

@@ -4,7 +4,7 @@ core/ledger/witnesses explains the rules."""
 from collections import Counter
 from collections.abc import Mapping
 
-from corolistener.core.model.config import called
+from corolistener.core.model.config import node_display_name
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.messages import Hello
 from corolistener.ids import NodeId
@@ -29,7 +29,7 @@ def find_untrusted_ledgers(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
                 continue
             for node in nodes:
                 if node in hellos and node not in found and _has_ledger_gone_back(hellos[node], witness, version):
-                    name = called(hello.nodes, witness)
+                    name = node_display_name(hello.nodes, witness)
                     found[node] = f"it has version {hellos[node].ledger}, and {name} remembers its version {version}"
     return found
 

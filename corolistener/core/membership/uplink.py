@@ -38,9 +38,9 @@ def is_public_link_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...], n
         return False
     if s.config.cloud is not None:
         return s.config.cloud.device in dict(lost)
-    wanted = needs.of_all(row.vm for row in s.replica.ledger.placements.values() if row.on)
+    wanted = needs.all_need_texts(row.vm for row in s.replica.ledger.placements.values() if row.on)
     wanted -= {each.need for each in networks if each.local}
-    links = need_texts.links_in(wanted)
+    links = need_texts.network_devices_in(wanted)
     links |= {device for each in networks if each.need in wanted for device in each.devices}
     return bool(links) and links <= dict(lost).keys()
 

@@ -24,7 +24,7 @@ from corolistener.core.membership.facts import (
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.config import Cluster, NodeEntry
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.quorum import wholes
+from corolistener.core.model.quorum import build_voter_lists
 from corolistener.core.model.rows import Version
 from corolistener.core.model.view import NO_RING, Epoch
 from corolistener.core.protocol.actions import Multicast
@@ -74,7 +74,7 @@ def report_lost_nodes(
         return
     yield NodesLost(nodes, frozenset(alive), pending or {})
     rest = {*s.group.present, *s.group.pending}
-    if s.quorum.needed and not s.quorum.holds(rest) and not _may_win_arbiter_vote(s, rest):
+    if s.quorum.needed and not s.quorum.is_reached_by(rest) and not _may_win_arbiter_vote(s, rest):
         yield from end_lease(s, Reason.QUORUM_LOST)
 
 
@@ -89,7 +89,7 @@ def _may_win_arbiter_vote(s: MembershipScope, nodes: Collection[NodeId]) -> bool
     """Return whether the arbiter may yet vote for these nodes. The lease then runs on, but nothing renews it meanwhile."""
     if not s.arbitrated or s.arbiter.refusal or (s.lease.ends is None and s.mode is not Mode.ADOPTING):
         return False
-    return all(whole.met(nodes) for whole in s.quorum.wholes)
+    return all(whole.intersects_every_majority(nodes) for whole in s.quorum.wholes)
 
 
 def update_quorum(s: MembershipScope) -> Facts:
@@ -104,7 +104,7 @@ def update_quorum(s: MembershipScope) -> Facts:
         s.out.told.pop("foreign", None)
     was, quorum.quorate = quorum.quorate, not why and _decide_quorate(s)
     if quorum.said and not quorum.deciding and not quorum.without and not votes.may_have_majority(s):
-        here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
+        here = [f"{whole.votes_of(s.group.ring_nodes)} of {whole.total_votes}" for whole in quorum.wholes]
         s.log_if_changed("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
     else:
         s.out.told.pop("claim", None)
@@ -159,11 +159,11 @@ def _update_voter_lists(s: MembershipScope) -> Facts:
         offered_votes=quorum.offered,
         two_node=quorum.two_node,
     )
-    if not quorum.weighed.changed(inputs):
+    if not quorum.weighed.update_if_changed(inputs):
         return
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
-    quorum.wholes = wholes(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
+    quorum.wholes = build_voter_lists(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
     quorum.exclusive = not quorum.two_node or len(frozenset[NodeId]().union(*(whole.nodes for whole in quorum.wholes))) > 2
     yield VotesChanged()
 
@@ -389,7 +389,7 @@ def may_send_heartbeats(s: MembershipScope) -> bool:
     """
     if votes.is_own_node_removed(s):
         return False
-    return not s.quorum.without or (s.quorate and s.quorum.holds(s.group.present))
+    return not s.quorum.without or (s.quorate and s.quorum.is_reached_by(s.group.present))
 
 
 def declare_silent_nodes_absent(s: MembershipScope, now: Instant) -> None:

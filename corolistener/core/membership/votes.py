@@ -40,7 +40,11 @@ def may_have_majority(s: MembershipScope) -> bool:
     """Return False if the ring is known to lack a majority of all votes (safety rule 3)."""
     quorum = s.quorum
     nodes = s.group.ring_nodes
-    return not _is_ring_reported(s) or not (quorum.needed or quorum.without) or quorum.most(nodes, quorum.cast(nodes))
+    return (
+        not _is_ring_reported(s)
+        or not (quorum.needed or quorum.without)
+        or quorum.is_in_sync_majority(nodes, quorum.device_votes_for(nodes))
+    )
 
 
 def is_own_node_removed(s: MembershipScope) -> bool:
@@ -56,7 +60,7 @@ def has_missed_recovery(s: MembershipScope) -> bool:
 def _may_be_overruled(s: MembershipScope) -> bool:
     """Return whether the members are no majority, and all of them that are in sync have booted."""
     if not admission.has_booted_since_recorded(s) or (
-        s.quorum.wholes and all(whole.kept(s.group.present) for whole in s.quorum.wholes)
+        s.quorum.wholes and all(whole.is_node_majority(s.group.present) for whole in s.quorum.wholes)
     ):
         return False
     known = s.replica.ledger.known
@@ -68,7 +72,7 @@ def _boot_facts(s: MembershipScope, now: Instant) -> Boot:
     """Return the facts about members that have all booted. The others may also have removed these members since. No ring would
     show that. Less than half of the votes takes that risk only by an operator's word, and a half only unless the heartbeat disk
     speaks against it."""
-    minority = not all(whole.met(s.group.present) for whole in s.quorum.wholes)
+    minority = not all(whole.intersects_every_majority(s.group.present) for whole in s.quorum.wholes)
     return Boot(
         beaten=s.arbiter.beaten,
         minority=minority and not s.replica.overruled,

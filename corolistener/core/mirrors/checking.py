@@ -29,7 +29,7 @@ def update_check_state(s: MirrorsScope, f: Facts, tending: Tending, now: Instant
 
 
 def _new_source_check(s: MirrorsScope, row: Mirror) -> SourceCheck:
-    return SourceCheck(row.side(row.other(s.me)).serial, knowledge.upkeep_of(s, row).retries)
+    return SourceCheck(row.side_of(row.peer_of(s.me)).serial, knowledge.upkeep_of(s, row).retries)
 
 
 def _source_check_if_valid(check: SourceCheck, new: SourceCheck, f: Facts) -> SourceCheck | None:
@@ -56,7 +56,7 @@ def due_steps(s: MirrorsScope, f: Facts, tending: Tending) -> Iterator[MirrorSte
 
 def _will_feed_blank_copy(s: MirrorsScope, f: Facts) -> bool:
     """A host without a working volume group may stay so for weeks, and the result would be old by then."""
-    other = knowledge.mirror_capable_hosts(s).get(f.row.other(f.me))
+    other = knowledge.mirror_capable_hosts(s).get(f.row.peer_of(f.me))
     if other is None or other.why or f.other is None or f.other_made:
         return False
     return f.row.sole == f.me and not f.row.kept and f.row.stage is not MirrorStage.CREATING and f.copy.disk in WHOLE

@@ -24,7 +24,7 @@ def next_mirror_changes(s: MirrorsScope) -> Rows:
         if row.stage is MirrorStage.REMOVING and _have_all_hosts_done(s, row, MirrorStep.DELETE):
             changes.append(Extra(mirrors.KIND, row.name))
         elif changed := _next_row(s, row):
-            changes.append(mirrors.stored(changed))
+            changes.append(mirrors.to_ledger_row(changed))
     return Rows(extras=tuple(changes))
 
 
@@ -74,11 +74,11 @@ def _go_on_without_hosts(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mir
     state = knowledge.copy_state(s, row, survivor)
     if state.serial and state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None:
         return None
-    if row.excludes(survivor) or state.disk not in WHOLE:
+    if row.excludes_copy_on(survivor) or state.disk not in WHOLE:
         return row
     if row.sole == survivor and state.good and state.permit:
         return row  # it has not returned the row, so no lost change can have named the other host
-    return replace(name_sole_copy(s, row, survivor, accepted=True), kept=row.other(survivor))
+    return replace(name_sole_copy(s, row, survivor, accepted=True), kept=row.peer_of(survivor))
 
 
 def _with_reported_serials(s: MirrorsScope, row: Mirror) -> Mirror | None:
@@ -114,14 +114,14 @@ def _with_lost_growth(s: MirrorsScope, row: Mirror) -> Mirror | None:
 
 def without_blanking_order(row: Mirror, node: NodeId, serial: int) -> Mirror:
     """Return the row in which this host keeps its copy with this serial, and makes no blank one."""
-    side = row.side(node)
+    side = row.side_of(node)
     withdrawn = replace(side, serial=serial, repairs=side.repairs + side.serial - serial)
     return replace(row, sides=row.sides_with(node, withdrawn))
 
 
 def _has_caught_up_in_use(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
     """Return whether both hosts call a copy current that cannot be made blank, because a guest uses it."""
-    source = knowledge.copy_state(s, row, row.other(node))
+    source = knowledge.copy_state(s, row, row.peer_of(node))
     return report.used and report.state.primary and all(each.good and each.peer_good for each in (report.state, source))
 
 
@@ -129,9 +129,9 @@ def _grant_take_or_return(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row that grants a host's request to count alone, or to let both copies count again; else None."""
     for node in row.hosts:
         report = knowledge.copy_report(s, row, node)
-        if report is None or report.number != row.number or row.excludes(node):
+        if report is None or report.number != row.number or row.excludes_copy_on(node):
             continue
-        other = row.other(node)
+        other = row.peer_of(node)
         if report.stand is Stand.TAKES and (row.sole == node or not _may_write(s, row, other)):
             return name_sole_copy(s, row, node)
         if report.stand is Stand.RETURNS and knowledge.copy_state(s, row, other).serial and not row.kept:
@@ -151,7 +151,7 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def _is_left_behind(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
     """Return whether the guest runs on the other host, and only another program can keep this member primary."""
-    successor = knowledge.copy_report(s, row, row.other(node))
+    successor = knowledge.copy_report(s, row, row.peer_of(node))
     if successor is None or node in knowledge.hosts_allowed_primary(s, row):
         return False
     return successor.used and successor.state.primary and not report.used
@@ -160,7 +160,7 @@ def _is_left_behind(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyRepo
 def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a user's migration could let the guest run on a host that has not reported (safety rule 53)."""
     user = knowledge.vm_using_mirror(s, row)
-    return user is not None and user.to == node and bool(moves.job_of(user)) and s.replica.ledger.proven(node) is None
+    return user is not None and user.to == node and bool(moves.user_job_of(user)) and s.replica.ledger.proof_about(node) is None
 
 
 def _row_in_next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
@@ -224,7 +224,7 @@ def _with_host_changes(s: MirrorsScope, row: Mirror) -> Mirror | None:
             return replace(row, kept=NO_NODE)  # a new machine has the id of the old one
         if is_host_removed(s, side.node) and (changed := _with_successor_host(s, row, side)):
             return changed
-    other = row.other(row.home)
+    other = row.peer_of(row.home)
     if knowledge.hosts_allowed_primary(s, row) == (other,) and knowledge.copy_state(s, row, other).primary:
         return replace(row, home=other)
     return None
@@ -233,8 +233,8 @@ def _with_host_changes(s: MirrorsScope, row: Mirror) -> Mirror | None:
 def _with_successor_host(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
     """Return the row's next change after the removal of a host, or None. A member with room replaces a removed host, unless it
     has a copy that may be newer."""
-    survivor = row.other(gone.node)
-    if row.excludes(survivor) or is_host_removed(s, survivor):
+    survivor = row.peer_of(gone.node)
+    if row.excludes_copy_on(survivor) or is_host_removed(s, survivor):
         return None
     if row.home == gone.node:
         return replace(row, home=survivor)

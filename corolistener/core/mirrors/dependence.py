@@ -40,13 +40,13 @@ def will_be_whole(s: MirrorsScope, row: Mirror) -> bool:
 
 def needs_met_after_resync(s: MirrorsScope, node: NodeId) -> set[str]:
     """Return the needs that this host will meet when the copies have caught up."""
-    return {need_texts.mirror(name) for name, row in s.mirrors.rows.items() if node in row.hosts and will_be_whole(s, row)}
+    return {need_texts.mirror_need(name) for name, row in s.mirrors.rows.items() if node in row.hosts and will_be_whole(s, row)}
 
 
 def resyncs_awaited_by_drain(s: MirrorsScope, node: NodeId) -> list[str]:
     """Return the mirrors whose other copy must catch up before this host may go."""
     rows = (row for row in s.mirrors.rows.values() if node in row.hosts and will_be_whole(s, row))
-    return [row.name for row in rows if not knowledge.is_copy_current(s, row, row.other(node))]
+    return [row.name for row in rows if not knowledge.is_copy_current(s, row, row.peer_of(node))]
 
 
 def mirrors_in_use(s: MirrorsScope) -> Iterator[tuple[Mirror, Placed]]:
@@ -63,8 +63,8 @@ def vms_depending_on_host(s: MirrorsScope, node: NodeId) -> list[VmName]:
     for row, user in mirrors_in_use(s):
         if user.node == node or not knowledge.is_copy_current(s, row, node) or will_be_whole(s, row):
             continue
-        other = row.other(node)
-        if row.excludes(other) or (other in s.group.peers and not knowledge.is_copy_current(s, row, other)):
+        other = row.peer_of(node)
+        if row.excludes_copy_on(other) or (other in s.group.peers and not knowledge.is_copy_current(s, row, other)):
             found.add(user.vm.name)
     return sorted(found)
 
@@ -84,7 +84,7 @@ def vms_stalled_by_loss(s: MirrorsScope, lost: Collection[NodeId]) -> list[VmNam
     found = set()
     for row, user in mirrors_in_use(s):
         survives = user.node not in lost and knowledge.is_copy_current(s, row, user.node)
-        if survives and not row.sole and row.other(user.node) in lost:
+        if survives and not row.sole and row.peer_of(user.node) in lost:
             found.add(user.vm.name)
     return sorted(found)
 
@@ -100,4 +100,4 @@ def find_unserved_mirror(s: MirrorsScope, vm: Vm, without: Collection[NodeId] = 
 
 def may_count_after_report(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether only an awaited report keeps a copy from counting."""
-    return not row.excludes(node) and is_report_awaited(s, row, node)
+    return not row.excludes_copy_on(node) and is_report_awaited(s, row, node)

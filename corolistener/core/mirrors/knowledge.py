@@ -5,7 +5,7 @@ from corolistener.core.membership.facts import MessagesLost, ViewFormed
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors, need_texts, needs, upkeep
 from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost, MirrorStage
-from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.model.upkeep import Upkeep
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.mirrors import CopyReport, MirrorReport
@@ -35,7 +35,7 @@ def refresh_from_ledger(s: MirrorsScope) -> None:
 def is_row_committed(s: MirrorsScope, row: Mirror) -> bool:
     """Return whether the row is committed, and takes the last recovery into account."""
     changed = s.mirrors.changed[row.name]
-    index = changed.index if same_term(changed, s.replica.version) else 0
+    index = changed.index if is_same_term(changed, s.replica.version) else 0
     return replication.committed_index(s) >= index and row.recovery == s.replica.version.recovery
 
 
@@ -74,15 +74,15 @@ def copy_report(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyReport | None
 def copy_state(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyState:
     """Return the state of a member's copy. It is blank without a report, and if the copy is to be replaced."""
     report = copy_report(s, row, node)
-    return report.state if report is not None and report.state.serial == row.side(node).serial else CopyState(row.id)
+    return report.state if report is not None and report.state.serial == row.side_of(node).serial else CopyState(row.id)
 
 
 def last_resort_copy(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyState | None:
     """Return a member's whole copy that is still to be replaced, if the source of its replacement is away or has failed."""
     report = copy_report(s, row, node)
-    if report is None or report.state.serial >= row.side(node).serial or report.state.disk not in WHOLE:
+    if report is None or report.state.serial >= row.side_of(node).serial or report.state.disk not in WHOLE:
         return None
-    source = copy_state(s, row, row.other(node))
+    source = copy_state(s, row, row.peer_of(node))
     return None if source.disk in WHOLE and not source.failing else report.state
 
 
@@ -93,7 +93,7 @@ def mirror_capable_hosts(s: MirrorsScope) -> dict[NodeId, MirrorHost]:
 
 def is_copy_current(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether this member could become primary."""
-    if node not in row.hosts or row.excludes(node):
+    if node not in row.hosts or row.excludes_copy_on(node):
         return False
     state = copy_state(s, row, node)
     if state.failing:
@@ -131,7 +131,7 @@ def can_serve_vm(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def unmet_mirror_needs(s: MirrorsScope, node: NodeId) -> frozenset[str]:
     """Return the needs for mirrors that this member does not meet."""
-    return frozenset(need_texts.mirror(name) for name, row in s.mirrors.rows.items() if not can_serve_vm(s, row, node))
+    return frozenset(need_texts.mirror_need(name) for name, row in s.mirrors.rows.items() if not can_serve_vm(s, row, node))
 
 
 def is_catching_up(s: MirrorsScope, row: Mirror) -> bool:

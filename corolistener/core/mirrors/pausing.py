@@ -18,7 +18,7 @@ STEADY_MS = 60_000
 def track_breaks_and_pause(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Count the breaks, and begin or end a pause."""
     retries = knowledge.upkeep_of(s, f.row).retries
-    if retries != tending.breaks.retries or f.row.excludes(f.me):
+    if retries != tending.breaks.retries or f.row.excludes_copy_on(f.me):
         tending.breaks = Breaks(retries)
     breaks = tending.breaks
     if breaks.until is not None and now >= breaks.until:

@@ -46,11 +46,11 @@ class Facts:
 
     @property
     def made(self) -> bool:
-        return self.copy.serial == self.row.side(self.me).serial
+        return self.copy.serial == self.row.side_of(self.me).serial
 
     @property
     def other_made(self) -> bool:
-        return self.other is not None and self.other.state.serial == self.row.side(self.row.other(self.me)).serial
+        return self.other is not None and self.other.state.serial == self.row.side_of(self.row.peer_of(self.me)).serial
 
     @property
     def holds(self) -> bool:
@@ -63,7 +63,7 @@ class Facts:
 
 def must_avoid_peer(f: Facts) -> bool:
     """Return whether this host stays away from the other copy. It never does while that host may need this copy."""
-    if not (f.other_apart and f.made and f.copy.good) or f.row.excludes(f.me):
+    if not (f.other_apart and f.made and f.copy.good) or f.row.excludes_copy_on(f.me):
         return False
     if f.copy.failing and not f.row.sole:
         return False  # the guest needs the other copy
@@ -120,7 +120,7 @@ def stand_to_report(f: Facts) -> Stand:
     """Return what this host tells the master and its peer."""
     if f.holds:
         return Stand.NONE if may_give_up_sole_copy(f) else Stand.HOLDS
-    if f.row.excludes(f.me):
+    if f.row.excludes_copy_on(f.me):
         return Stand.NONE
     if f.copy.failing:
         return Stand.NONE  # the row would exclude the only copy that works
@@ -165,7 +165,7 @@ def _awaits_blank_copy(f: Facts) -> bool:
 
 def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     theirs = other.state
-    if f.row.excludes(f.me):
+    if f.row.excludes_copy_on(f.me):
         return other.stand is Stand.HOLDS and other.number == f.row.number and not (theirs.good and theirs.frozen)
     if f.holds:
         if f.copy.disk not in ATTACHED and (not f.copy.connected or theirs.peer_good):
@@ -195,19 +195,19 @@ def must_drop_link(f: Facts) -> bool:
 
 def may_blank_copy(f: Facts) -> bool:
     """Return whether this host may replace its copy by a blank one. The order may be weeks old, or from a recovered ledger."""
-    if f.copy.serial > f.row.side(f.me).serial:
+    if f.copy.serial > f.row.side_of(f.me).serial:
         return False
     if f.row.stage is MirrorStage.CREATING:
         return True
     if f.other is None or not f.other_made or f.other.state.failing:
         return False
     other_has_data = f.other.state.good or (f.row.accepted and f.other.state.disk in WHOLE)
-    return other_has_data and f.row.excludes(f.me) and not f.row.kept
+    return other_has_data and f.row.excludes_copy_on(f.me) and not f.row.kept
 
 
 def has_lost_source(f: Facts) -> bool:
     """Return whether the copy that should replace this host's old one is away, or has failed."""
-    if not 0 < f.copy.serial < f.row.side(f.me).serial or f.row.stage is MirrorStage.CREATING:
+    if not 0 < f.copy.serial < f.row.side_of(f.me).serial or f.row.stage is MirrorStage.CREATING:
         return False
     if f.other is None:
         return not f.other_here
@@ -219,7 +219,7 @@ def has_readable_source(f: Facts) -> bool:
     if f.row.stage is MirrorStage.CREATING:
         return True
     check = None if f.other is None else f.other.source
-    return check is not None and check.serial == f.row.side(f.me).serial and check.done and not check.unreadable
+    return check is not None and check.serial == f.row.side_of(f.me).serial and check.done and not check.unreadable
 
 
 def peer_is_secondary(f: Facts) -> bool:

@@ -61,7 +61,7 @@ def local_copy_state(s: MirrorsScope, row: Mirror) -> CopyState:
 
 def gather_facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
     """Gather the facts for the rules."""
-    other = row.other(s.me)
+    other = row.peer_of(s.me)
     tending = s.mirrors.tending.get(row.id, Tending())
     return Facts(
         me=s.me,
@@ -110,7 +110,7 @@ def _claim_to_be_primary(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClai
 
 def _update_tending_state(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Update what this process remembers. The peer must be seen UpToDate after the permit has gone."""
-    side = f.row.side(s.me)
+    side = f.row.side_of(s.me)
     if f.made and f.copy.disk in ATTACHED:
         tending.attached = (side.serial, side.repairs)
     if tending.done is not LAST_STEPS.get(f.row.stage):
@@ -149,7 +149,7 @@ def _due_steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Ins
 
 def _is_cut_off(f: Facts) -> bool:
     """Return whether this host neither has nor reaches data that counts."""
-    needs_peer = f.row.excludes(f.me) or f.copy.disk is Disk.DISKLESS
+    needs_peer = f.row.excludes_copy_on(f.me) or f.copy.disk is Disk.DISKLESS
     return needs_peer and not (f.made and f.copy.connected)
 
 
@@ -181,13 +181,13 @@ def _permit_steps(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
 
 def _volume_steps(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     """Yield the steps that make or attach this host's volume. An attach on a connection is a meeting."""
-    side = f.row.side(f.me)
+    side = f.row.side_of(f.me)
     if not f.made:
         yield from _blanking_steps(f)
     elif f.copy.disk is Disk.DOWN:
         yield MirrorStep.ATTACH
     elif f.copy.disk is Disk.DISKLESS and tending.attached != (side.serial, side.repairs):
-        if f.copy.primary and f.row.excludes(f.me) and not f.copy.peer_good:
+        if f.copy.primary and f.row.excludes_copy_on(f.me) and not f.copy.peer_good:
             return  # its guest needs the other copy first
         if f.copy.link is Link.ALONE or rules.may_connect(f):
             yield MirrorStep.ATTACH
@@ -286,7 +286,7 @@ def _build_step_action(s: MirrorsScope, row: Mirror, tending: Tending, step: Mir
         return ChangeMirror(ticket, step, row)
     if tending.spent == row.number:
         row = replace(row, sole=NO_NODE)  # the other copy may be named next, and only one may attach as the source
-    side = row.side(s.me)
+    side = row.side_of(s.me)
     if 0 < (serial := local_copy_state(s, row).serial) < side.serial:
         return ChangeMirror(ticket, step, replace(row, sides=row.sides_with(s.me, replace(side, serial=serial))))
     return ChangeMirror(ticket, step, row, repairs=tending.attached not in (None, (side.serial, side.repairs)))
@@ -307,7 +307,7 @@ def on_step_finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Ins
     count = tending.attempts[step].count + 1 if step in tending.attempts else 1
     tending.attempts[step] = StepAttempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
     if step is MirrorStep.ATTACH:
-        tending.attached = (row.side(s.me).serial, row.side(s.me).repairs)
+        tending.attached = (row.side_of(s.me).serial, row.side_of(s.me).repairs)
     if why:
         s.log_if_changed(f"mirror-{row.name}", NoteCode.MIRROR_FAILED, mirror=row.name, step=step.value, why=why)
         return True

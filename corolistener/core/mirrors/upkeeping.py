@@ -24,9 +24,9 @@ def next_upkeep_changes(s: MirrorsScope) -> Rows:
             or _end_scrub_if_over(s, row, found)
             or _with_schedule_started(s, row, found)
         ):
-            changes.append(upkeep.stored(changed))
+            changes.append(upkeep.to_ledger_row(changed))
     if not changes and (changed := _with_next_scrub_running(s)):
-        changes.append(upkeep.stored(changed))
+        changes.append(upkeep.to_ledger_row(changed))
     return Rows(extras=tuple(changes))
 
 

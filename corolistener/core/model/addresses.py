@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.vm import Vm
 
 MOST = 4
@@ -12,11 +12,11 @@ ALIVE, SILENT, UNKNOWN = "alive", "silent", "unknown"
 """What a ping shows about a VM. UNKNOWN: the VM has no address that could be pinged."""
 
 
-def stamped(vm: Vm, addresses: Sequence[str]) -> Vm:
+def with_addresses(vm: Vm, addresses: Sequence[str]) -> Vm:
     """Return the VM with these addresses."""
-    return replace(vm, later=changed(vm.later, addresses=tuple(addresses[:MOST])))
+    return replace(vm, later=with_fields(vm.later, addresses=tuple(addresses[:MOST])))
 
 
-def of(vm: Vm) -> tuple[str, ...]:
+def addresses_of(vm: Vm) -> tuple[str, ...]:
     """Return the addresses that the VM's node has reported; none if the format is unknown."""
     return vm.later.addresses or ()

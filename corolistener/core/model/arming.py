@@ -66,20 +66,20 @@ class Arming:
         return self.stage in (ArmingStage.DOWN, ArmingStage.BOOTED)
 
 
-def ordered(reason: str, by: str, at: str, version: Version) -> Panic:
+def build_disarm_row(reason: str, by: str, at: str, version: Version) -> Panic:
     """Return the row of an order that is appended to this version of the ledger."""
     return Panic(reason, f"disarmed by {by}, ledger {version}", at)
 
 
-def order_of(panic: Panic | None) -> Order | None:
+def disarm_order_of(panic: Panic | None) -> Order | None:
     """Return the order to disarm, or None if there is no panic, or an ordinary one."""
     found = _EVIDENCE.fullmatch(panic.evidence) if panic is not None else None
     return Order(*found.groups()) if found else None
 
 
-def is_panic(panic: Panic | None) -> bool:
+def is_ordinary_panic(panic: Panic | None) -> bool:
     """Return whether there is an ordinary panic."""
-    return panic is not None and order_of(panic) is None
+    return panic is not None and disarm_order_of(panic) is None
 
 
 def with_notice(known: Known, notice: Notice | None) -> Known:
@@ -96,14 +96,14 @@ def notice_of(known: Known | None) -> Notice | None:
     return Notice(*json.loads(text)[:2]) if text else None
 
 
-def stood_down(known: Known | None, panic: Panic | None) -> bool:
+def has_stood_down(known: Known | None, panic: Panic | None) -> bool:
     """Return whether a node's row says that the node has stood down for the order in force."""
-    notice, order = notice_of(known), order_of(panic)
+    notice, order = notice_of(known), disarm_order_of(panic)
     return notice is not None and order is not None and notice.token == order.token and notice.step in (DOWN, FED)
 
 
-def halted(panic: Panic) -> tuple[str, str]:
+def halt_reason_and_remedy(panic: Panic) -> tuple[str, str]:
     """Return for operators why no decisions are made, and the command that ends this."""
-    if order_of(panic) is not None:
+    if disarm_order_of(panic) is not None:
         return "the cluster is disarmed", "`corolistener arm`"
     return "the cluster is in panic mode", "`corolistener recover`"

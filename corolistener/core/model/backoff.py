@@ -10,6 +10,6 @@ class Backoff:
     first_ms: int
     most_ms: int
 
-    def pause_ms(self, failures: int) -> int:
+    def delay_ms(self, failures: int) -> int:
         """Return the delay (ms) after `failures` consecutive failures (at least 1)."""
         return int(min(self.most_ms, self.first_ms * 2 ** min(failures - 1, 16)))

@@ -59,7 +59,7 @@ class NodeEntry:
         return self.replication is not False
 
 
-def called(nodes: Iterable[NodeEntry], node: int) -> str:
+def node_display_name(nodes: Iterable[NodeEntry], node: int) -> str:
     """Return a node's name for operators. The fallback is the word `node` followed by the id."""
     return next((entry.name for entry in nodes if entry.id == node), "") or f"node {node}"
 
@@ -81,7 +81,7 @@ class Cluster:
     device: int = 0
     arbiter: bool = False
 
-    def node(self, node: NodeId) -> NodeEntry | None:
+    def find_node(self, node: NodeId) -> NodeEntry | None:
         """The entry with this id, or None."""
         return next((entry for entry in self.nodes if entry.id == node), None)
 
@@ -189,12 +189,12 @@ class Timing:
         """How long a service may take for a clean stop. The rest of `grace_ms` is reserved for killing the service."""
         return self.grace_ms - min(KILLING_MS, self.grace_ms // 4)
 
-    def pause_ms(self, failures: int, first_ms: int = 0) -> int:
+    def retry_delay_ms(self, failures: int, first_ms: int = 0) -> int:
         """Return the retry delay (ms) after `failures` consecutive failures (at least 1).
 
         The delay starts at `first_ms` (default: `retry_first_ms`) and doubles with each failure, up to `retry_most_ms`.
         """
-        return Backoff(first_ms or self.retry_first_ms, self.retry_most_ms).pause_ms(failures)
+        return Backoff(first_ms or self.retry_first_ms, self.retry_most_ms).delay_ms(failures)
 
     @property
     def doubt_ms(self) -> int:
@@ -213,7 +213,7 @@ class Timing:
         """The time between two heartbeats. They renew the leases of other nodes, whose settings may differ or change."""
         return min(self.heartbeat_ms, SEND_MOST_MS)
 
-    def feed_ms(self, watchdog_ms: int) -> int:
+    def feed_interval_ms(self, watchdog_ms: int) -> int:
         """Return the time between two feeds of a watchdog with this timeout. No setting may let it expire on a healthy node."""
         return min(self.heartbeat_ms, FEED_MOST_MS, watchdog_ms // 4 or FEED_MOST_MS)
 
@@ -384,11 +384,11 @@ class VmConfig:
     hold_ms: int | None = 0
     verify_days: int = 0
 
-    def locked_ms(self, storages: Collection[str]) -> int:
+    def lock_duration_ms(self, storages: Collection[str]) -> int:
         """Return how long a dead node's locks last on these storages."""
         return max((ms for storage, ms in self.lock_ms if storage in storages), default=0)
 
-    def locks(self, vm: Vm) -> bool:
+    def may_lock_disks(self, vm: Vm) -> bool:
         """Return whether an instance of this VM may keep another node from starting it. An undeclared storage may lock."""
         return not vm.storages or not vm.storages <= self.unlocked
 

@@ -86,7 +86,7 @@ class Server(NamedTuple):
     kept: int = 0
     refused: bool = False
 
-    def bare(self, system: str) -> bool:
+    def has_no_copy_of(self, system: str) -> bool:
         """Return whether the node is known to have no usable copy of the database `system`."""
         return self.state in (NO_DATA, COPYING) or self.system not in ("", system)
 
@@ -133,7 +133,7 @@ class Succession(NamedTuple):
     overruled: bool = False
 
 
-def fork(one: History, other: History) -> int:
+def fork_position(one: History, other: History) -> int:
     """Return the position up to which two histories are the same: END if they end in one branch, 0 if they share none."""
     for index in reversed(range(len(one))):
         if one[index] in other:
@@ -142,7 +142,7 @@ def fork(one: History, other: History) -> int:
     return 0
 
 
-def size(count: int) -> str:
+def format_bytes(count: int) -> str:
     """Return a number of bytes for people."""
     for unit, shift in (("GB", 30), ("MB", 20), ("kB", 10)):
         if count >> shift:
@@ -156,30 +156,31 @@ _ITEMS = {"history": Branch(), "streams": Stream(), "others": Server(), "out": 0
 
 def dumps(value: Server | Lineage | Succession) -> str:
     """Return the JSON text of a value. Fields with their default are left out."""
-    return json.dumps(plain(value), separators=(",", ":"))
+    return json.dumps(to_plain_data(value), separators=(",", ":"))
 
 
-def plain(value: Any) -> Any:
+def to_plain_data(value: Any) -> Any:
     """Return a value as dictionaries and lists."""
     if hasattr(value, "_fields"):
-        return {name: plain(each) for name, each in value._asdict().items() if each != value._field_defaults[name]}
-    return [plain(each) for each in value] if isinstance(value, tuple) else value
+        return {name: to_plain_data(each) for name, each in value._asdict().items() if each != value._field_defaults[name]}
+    return [to_plain_data(each) for each in value] if isinstance(value, tuple) else value
 
 
 def loads(text: str, default: Value) -> Value:
     """Read a value of the type of `default`. Unknown keys are ignored. Returns `default` if the text is anything else."""
     try:
-        found: Value = _typed(json.loads(text), default)
+        found: Value = _parse_like(json.loads(text), default)
     except (ValueError, RecursionError):
         return default
     return found
 
 
-def _typed(data: object, model: Any, name: str = "") -> Any:
+def _parse_like(data: object, model: Any, name: str = "") -> Any:
+    """Return JSON data as a value of the type of `model`. Raises ValueError if it has another form."""
     if hasattr(model, "_fields") and isinstance(data, dict):
-        return model._replace(**{key: _typed(data[key], getattr(model, key), key) for key in model._fields if key in data})
+        return model._replace(**{key: _parse_like(data[key], getattr(model, key), key) for key in model._fields if key in data})
     if model == () and isinstance(data, list):
-        return tuple(_typed(each, _ITEMS[name]) for each in data)
+        return tuple(_parse_like(each, _ITEMS[name]) for each in data)
     if type(data) is not type(model) or (isinstance(data, int) and not 0 <= data < END):
         raise ValueError(name)
     return data

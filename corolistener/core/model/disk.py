@@ -91,7 +91,7 @@ class Reading:
     file: bool = False
 
 
-def holders(cells: Iterable[Cell]) -> tuple[tuple[NodeId, ...], tuple[NodeId, ...]]:
+def winners_and_left_out(cells: Iterable[Cell]) -> tuple[tuple[NodeId, ...], tuple[NodeId, ...]]:
     """Return the nodes that have the arbiter's highest mark, and the nodes that it leaves out."""
     claims = {cell.node: cell.claim for cell in cells if cell.claim is not None and cell.claim.mark}
     mark = claims[max(claims, key=lambda node: (claims[node].marked, node))].mark if claims else ()

@@ -52,7 +52,7 @@ class StorageFailure:
     vm: VmName = VmName("")
     lies_on: str = ""
 
-    def strands(self, vm: Vm) -> bool:
+    def strands_vm(self, vm: Vm) -> bool:
         """Return whether this failure keeps the VM from working on the node."""
         return self.storage in vm.storages or (self.vm == vm.name and bool(self.lies_on))
 
@@ -92,7 +92,7 @@ class Health:
     findings: Findings | None = None
     tried: NeedsId = NeedsId("")
 
-    def cut_off(self, networks: Iterable[Network]) -> dict[str, str]:
+    def cut_off_needs(self, networks: Iterable[Network]) -> dict[str, str]:
         """Return the needs of VMs (core/model/needs) that lead to a device in `uplinks`, each with that device.
 
         One card of a network is enough, because libvirt chooses a card without regard to its carrier.
@@ -100,5 +100,5 @@ class Health:
         if not self.uplinks:
             return {}
         lost = dict(self.uplinks)
-        named = {need: device for device in lost for need in need_texts.of_link(device)}
+        named = {need: device for device in lost for need in need_texts.resources_for_device(device)}
         return named | {each.need: device for each in networks for device in each.devices if device in lost}

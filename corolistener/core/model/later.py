@@ -40,7 +40,7 @@ class Typed(Protocol):
 T = TypeVar("T", bound=Typed)
 
 
-def changed(later: T, **fields: object) -> T:
+def with_fields(later: T, **fields: object) -> T:
     """Return `later` with these fields set. Unlike `replace`, this drops the texts that were kept for them."""
     written = later.written
     if written.texts or written.pairs:
@@ -48,12 +48,12 @@ def changed(later: T, **fields: object) -> T:
     return replace(later, written=written, **fields)
 
 
-def has(later: Typed, field: str) -> bool:
+def has_stored_field(later: Typed, field: str) -> bool:
     """Return whether anything is stored for a field whose default is None, even a text that cannot be read."""
     return getattr(later, field) is not None or field in dict(later.written.texts)
 
 
-def inheriting(new: T, old: T, fields: Collection[str]) -> T:
+def with_inherited_fields(new: T, old: T, fields: Collection[str]) -> T:
     """Return `new` with these fields of `old`, and with the unknown keys that only `old` has."""
     written = new.written
     if any(written) or any(old.written):

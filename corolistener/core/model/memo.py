@@ -12,7 +12,7 @@ class Memo:
 
     inputs: object = None
 
-    def changed(self, inputs: object) -> bool:
+    def update_if_changed(self, inputs: object) -> bool:
         """Return whether the inputs differ from those of the last call. The caller must then do the work."""
         if inputs == self.inputs:
             return False
@@ -20,7 +20,7 @@ class Memo:
         return True
 
     def clear(self) -> None:
-        """Make the next call of `changed` return True."""
+        """Make the next call of `update_if_changed` return True."""
         self.inputs = None
 
 

@@ -89,14 +89,14 @@ class Mirror:
         """The addresses of both sides."""
         return " ".join(side.address for side in self.sides)
 
-    def side(self, node: NodeId) -> Side:
+    def side_of(self, node: NodeId) -> Side:
         return self.sides[self.hosts.index(node)]
 
-    def other(self, node: NodeId) -> NodeId:
+    def peer_of(self, node: NodeId) -> NodeId:
         """Return the peer of one of the two hosts."""
         return self.hosts[1 - self.hosts.index(node)]
 
-    def excludes(self, node: NodeId) -> bool:
+    def excludes_copy_on(self, node: NodeId) -> bool:
         return self.sole not in (NO_NODE, node)
 
     def sides_with(self, node: NodeId, side: Side) -> tuple[Side, ...]:
@@ -224,17 +224,17 @@ class MirrorHost:
         return bool(self.fingerprint) and self.fingerprint == other.fingerprint
 
 
-def one_group(group: str, hosts: str) -> str:
+def same_group_refusal(group: str, hosts: str) -> str:
     """Return the refusal of hosts whose groups have the same fingerprint."""
     clone = f"if one is only a clone of the other, run `vgchange --addtag corolistener.$(hostname) {group}` on it"
     return f"{hosts} see the same volume group {group}: give each a group on its own disks; {clone}"
 
 
-def path_of(name: str) -> str:
+def device_path_of(name: str) -> str:
     return f"{DIRECTORY}/{name}"
 
 
-def shares_of(vm: Vm) -> frozenset[str]:
+def non_mirror_storages(vm: Vm) -> frozenset[str]:
     """Return the VM's storages without that of its mirrors. A volume group may have the same name."""
     if DIRECTORY in vm.storages and mirrors_of(vm):
         return vm.storages - {DIRECTORY}
@@ -244,26 +244,26 @@ def shares_of(vm: Vm) -> frozenset[str]:
 def rows_of(ledger: Ledger) -> dict[str, Mirror]:
     """Return the mirrors by name, sorted."""
     names = sorted(key for kind, key in ledger.extras if kind == KIND)
-    return {name: _read(ledger.extras[KIND, name].text) for name in names}
+    return {name: _parse_row(ledger.extras[KIND, name].text) for name in names}
 
 
 def row_of(ledger: Ledger, name: str) -> Mirror | None:
     found = ledger.extras.get((KIND, name))
-    return None if found is None else _read(found.text)
+    return None if found is None else _parse_row(found.text)
 
 
-def stored(row: Mirror) -> Extra:
+def to_ledger_row(row: Mirror) -> Extra:
     return Extra(KIND, row.name, json.dumps(asdict(row) | {"stage": row.stage.value}, sort_keys=True))
 
 
 @lru_cache(maxsize=4 * MIRRORS_MOST)
-def _read(text: str) -> Mirror:
-    found = known_keys(Mirror, json.loads(text))
+def _parse_row(text: str) -> Mirror:
+    found = only_known_fields(Mirror, json.loads(text))
     found["stage"] = MirrorStage(found["stage"])
-    found["sides"] = tuple(Side(**known_keys(Side, each)) for each in found["sides"])
+    found["sides"] = tuple(Side(**only_known_fields(Side, each)) for each in found["sides"])
     return Mirror(**found)
 
 
-def known_keys(kind: type, values: dict[str, Any]) -> dict[str, Any]:
+def only_known_fields(kind: type, values: dict[str, Any]) -> dict[str, Any]:
     """Return the values for which a dataclass has fields."""
     return {each.name: values[each.name] for each in fields(kind) if each.name in values}

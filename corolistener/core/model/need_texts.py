@@ -51,7 +51,7 @@ _AROUND_DETAILS = {
 """The words before and after the `detail` of a tie."""
 
 
-def of(need: Need) -> str:
+def format_need(need: Need) -> str:
     """Return the text of a need."""
     if isinstance(need, str):
         return need
@@ -63,9 +63,9 @@ def of(need: Need) -> str:
     return before + need.detail + after
 
 
-def listed(needs: Iterable[Need], between: str = ", ") -> str:
+def join_needs(needs: Iterable[Need], between: str = ", ") -> str:
     """Return the texts of these needs for a message."""
-    return between.join(map(of, needs))
+    return between.join(map(format_need, needs))
 
 
 def kind_of(text: str) -> str:
@@ -77,7 +77,7 @@ def is_tie(text: str) -> bool:
     return kind_of(text) == _TIE
 
 
-def _tie(sentence: str) -> Tie:
+def _parse_tie(sentence: str) -> Tie:
     if sentence in _TIES:
         return _TIES[sentence]
     for (kind, cause), (before, after) in _AROUND_DETAILS.items():
@@ -87,76 +87,76 @@ def _tie(sentence: str) -> Tie:
     return Tie(next(kinds, TieKind.UNKNOWN), TieCause.UNKNOWN, sentence)
 
 
-def _after(beginning: str, texts: Iterable[str]) -> frozenset[str]:
+def _texts_after_prefix(beginning: str, texts: Iterable[str]) -> frozenset[str]:
     return frozenset(each.removeprefix(beginning) for each in texts if each.startswith(beginning))
 
 
-def read_needs(texts: Iterable[str]) -> Needs:
+def parse_needs(texts: Iterable[str]) -> Needs:
     found = frozenset(texts)
     ties = frozenset(filter(is_tie, found))
     return Needs(
         resources=frozenset(each for each in found - ties - {COPIES} if not each.startswith((_VOLUME, _MIRROR))),
-        volumes=_after(_VOLUME, found),
-        mirrors=_after(_MIRROR, found),
-        ties=frozenset(map(_tie, ties)),
+        volumes=_texts_after_prefix(_VOLUME, found),
+        mirrors=_texts_after_prefix(_MIRROR, found),
+        ties=frozenset(map(_parse_tie, ties)),
         copied=COPIES in found,
     )
 
 
-def of_needs(needs: Needs) -> list[str]:
+def format_needs(needs: Needs) -> list[str]:
     """Return the texts of all these needs, sorted."""
-    return sorted([*names_in(needs), *map(of, needs.ties)])
+    return sorted([*texts_without_ties(needs), *map(format_need, needs.ties)])
 
 
-def names_in(needs: Needs) -> frozenset[str]:
+def texts_without_ties(needs: Needs) -> frozenset[str]:
     """Return the texts of those needs that a node can lack: all but the ties."""
-    names = needs.resources.union(map(volume, needs.volumes), map(mirror, needs.mirrors))
+    names = needs.resources.union(map(volume_need, needs.volumes), map(mirror_need, needs.mirrors))
     return names | {COPIES} if needs.copied else names
 
 
-def read_losses(texts: Iterable[str]) -> Losses:
+def parse_losses(texts: Iterable[str]) -> Losses:
     found = frozenset(texts)
     ties = frozenset(filter(is_tie, found))
     return Losses(
-        media=_after(_MEDIUM, found),
-        consoles=_after(_CONSOLE, found),
-        overruled=frozenset(map(_tie, ties)),
+        media=_texts_after_prefix(_MEDIUM, found),
+        consoles=_texts_after_prefix(_CONSOLE, found),
+        overruled=frozenset(map(_parse_tie, ties)),
         unknown=frozenset(each for each in found - ties if not each.startswith((_MEDIUM, _CONSOLE))),
     )
 
 
-def of_losses(losses: Losses) -> list[str]:
+def format_losses(losses: Losses) -> list[str]:
     """Return the texts of all these losses, sorted."""
     media = (_MEDIUM + each for each in losses.media)
     consoles = (_CONSOLE + each for each in losses.consoles)
-    return sorted([*media, *consoles, *map(of, losses.overruled), *losses.unknown])
+    return sorted([*media, *consoles, *map(format_need, losses.overruled), *losses.unknown])
 
 
-def volume(path: str) -> str:
+def volume_need(path: str) -> str:
     return _VOLUME + path
 
 
-def mirror(name: str) -> str:
+def mirror_need(name: str) -> str:
     return _MIRROR + name
 
 
-def free_name(name: VmName) -> str:
+def free_name_need(name: VmName) -> str:
     """Return the need that no other VM on the node has this name. The master checks this for every VM and node."""
     return f"name {name}"
 
 
-def of_link(device: str) -> list[str]:
+def resources_for_device(device: str) -> list[str]:
     """Return the resources that name this network device."""
     return [each + device for each in _LINKS]
 
 
-def links_in(resources: Iterable[str]) -> set[str]:
+def network_devices_in(resources: Iterable[str]) -> set[str]:
     """Return the network devices that these resources name."""
     return {each.partition(" ")[2] for each in resources if each.startswith(_LINKS)}
 
 
 @lru_cache(maxsize=1 << 10)
-def of_cpu(cpu: str) -> frozenset[str]:
+def resources_for_cpu(cpu: str) -> frozenset[str]:
     """Return the resources for a CPU description (`MODEL -DISABLED +REQUIRED ...`).
 
     Each required feature is a separate resource, so that an error message can name the missing feature.

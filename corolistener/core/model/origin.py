@@ -9,7 +9,7 @@ without knowing the origin. The origin is then void.
 
 from dataclasses import replace
 
-from corolistener.core.model.later import changed, has
+from corolistener.core.model.later import has_stored_field, with_fields
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import Origin, VmLater
 from corolistener.ids import NodeId
@@ -18,33 +18,33 @@ SHORT = 16
 """The number of characters of a checksum that an origin keeps."""
 
 
-def seen(later: VmLater, disks: str) -> VmLater:
+def with_disks_fingerprint(later: VmLater, disks: str) -> VmLater:
     """Return `later` as a hypervisor reports it for a definition whose disks have the fingerprint `disks`."""
-    return changed(later, disks=disks)
+    return with_fields(later, disks=disks)
 
 
-def stamped(vm: Vm, node: NodeId, definition: str) -> Vm:
+def with_origin_at(vm: Vm, node: NodeId, definition: str) -> Vm:
     """Return a VM that the hypervisor of `node` has reported, with its origin. `definition`: what the VM's row will name."""
     disks = vm.later.disks
-    return vm if disks is None else _with(vm, Origin(node, definition[:SHORT], disks))
+    return vm if disks is None else _with_origin(vm, Origin(node, definition[:SHORT], disks))
 
 
 def with_any_disks(vm: Vm) -> Vm:
     """Return a VM that may start from its stored definition, even if the VM last had other disks."""
-    found = of(vm)
-    return vm if found is None else _with(vm, found._replace(disks=""))
+    found = valid_origin_of(vm)
+    return vm if found is None else _with_origin(vm, found._replace(disks=""))
 
 
-def _with(vm: Vm, origin: Origin) -> Vm:
-    return replace(vm, later=changed(vm.later, origin=origin, disks=None))
+def _with_origin(vm: Vm, origin: Origin) -> Vm:
+    return replace(vm, later=with_fields(vm.later, origin=origin, disks=None))
 
 
-def recorded(vm: Vm) -> bool:
+def is_recorded(vm: Vm) -> bool:
     """Return whether the VM has an origin, even a void one. The rows that only older daemons have reported have no origin."""
-    return has(vm.later, "origin")
+    return has_stored_field(vm.later, "origin")
 
 
-def of(vm: Vm) -> Origin | None:
+def valid_origin_of(vm: Vm) -> Origin | None:
     """Return the origin of the VM's definition, or None if the origin is unknown or void."""
     found = vm.later.origin
     return found if found is not None and found.definition == vm.definition[:SHORT] else None
@@ -52,11 +52,11 @@ def of(vm: Vm) -> Origin | None:
 
 def is_at(vm: Vm, node: NodeId) -> bool:
     """Return whether the definition in the hypervisor of `node` is at least as new as the ledger's."""
-    found = of(vm)
+    found = valid_origin_of(vm)
     return found is not None and found.node == node
 
 
 def is_elsewhere(vm: Vm, node: NodeId) -> bool:
     """Return whether the VM is known to have had its last instance on a node other than `node`."""
-    found = of(vm)
+    found = valid_origin_of(vm)
     return found is not None and found.node != node

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import Prefer, VmLater
 from corolistener.ids import NodeId
@@ -24,20 +24,20 @@ class Preferences(NamedTuple):
 NO_PREFERENCES = Preferences({}, False)
 
 
-def stamped(later: VmLater, scores: Iterable[tuple[NodeId, int]], failback: bool) -> VmLater:
+def with_preferences(later: VmLater, scores: Iterable[tuple[NodeId, int]], failback: bool) -> VmLater:
     """Return `later` with these preferences."""
-    return changed(later, prefer=Prefer(tuple(sorted(scores)), failback))
+    return with_fields(later, prefer=Prefer(tuple(sorted(scores)), failback))
 
 
-def of(vm: Vm) -> Preferences:
+def preferences_of(vm: Vm) -> Preferences:
     """Return the preferences of a VM; none if the format is unknown."""
     scores, failback = vm.later.prefer
     return Preferences(dict(scores), failback) if scores or failback else NO_PREFERENCES
 
 
-def score(vm: Vm, node: NodeId) -> int:
+def node_score(vm: Vm, node: NodeId) -> int:
     """Return how much the VM prefers this node."""
-    return of(vm).scores.get(node, 0)
+    return preferences_of(vm).scores.get(node, 0)
 
 
 class Marks(NamedTuple):

@@ -1,7 +1,7 @@
 """Decides whether a master's PostgreSQL server may become the primary (docs/reference/database.md, "Which server is promoted").
 
 The rule needs the positions of all servers after the former primary has stopped. The database hook reads them and calls
-`decide`, because a round trip through the daemon would double the time of a promotion. The simulator does the same.
+`decide_next_step`, because a round trip through the daemon would double the time of a promotion. The simulator does the same.
 """
 
 from collections.abc import Sequence
@@ -19,8 +19,8 @@ from corolistener.core.model.databases import (
     Lineage,
     Server,
     Succession,
-    fork,
-    size,
+    fork_position,
+    format_bytes,
 )
 
 SILENT_MS = 20_000
@@ -43,33 +43,35 @@ class Step(Enum):
 
 
 class Verdict(NamedTuple):
-    """The result of `decide`. `why` is a sentence for the operator."""
+    """The result of `decide_next_step`. `why` is a sentence for the operator."""
 
     step: Step
     why: str = ""
     source: Server = Server()
 
 
-def decide(me: Server, known: Succession) -> Verdict:
+def decide_next_step(me: Server, known: Succession) -> Verdict:
     """Return the next step for the server `me`. In `known.others`, only servers that have just answered have a position."""
-    if objection := identify(me, known):
+    if objection := identity_objection(me, known):
         return objection
     if not me.position:
         return Verdict(Step.WAIT, f"this server is {me.state}")
     lineage = known.lineage if known.lineage.system == me.system else Lineage()
     witnesses = [me, *(each for each in known.others if each.position and each.system == me.system)]
-    best = max(witnesses, key=lambda each: _rank(each, lineage))
+    best = max(witnesses, key=lambda each: _recency_key(each, lineage))
     for each in witnesses[1:]:
         if each.state == PRIMARY and (me.state != PRIMARY or best is not me):
             return Verdict(Step.WAIT, f"the server at {each.address} is still a primary")
-    if not known.overruled and (why := _ambiguity(best, witnesses, lineage) or _doubt(best, witnesses, lineage, known)):
+    if not known.overruled and (
+        why := _why_ambiguous(best, witnesses, lineage) or _why_newer_may_exist(best, witnesses, lineage, known)
+    ):
         return Verdict(Step.WAIT, why)
-    return _toward(me, best)
+    return _catch_up_verdict(me, best)
 
 
-def _toward(me: Server, best: Server) -> Verdict:
+def _catch_up_verdict(me: Server, best: Server) -> Verdict:
     """Return how `me` gets all that `best` has."""
-    shared = fork(me.history, best.history)
+    shared = fork_position(me.history, best.history)
     if me.history == best.history and me.position >= best.position:
         return Verdict(Step.PROMOTE)
     if me.replayed > shared:
@@ -83,38 +85,38 @@ def next_term(me: Server, known: Succession) -> int:
     return max(known.term, *(history[-1].term + 1 for history in histories if history))
 
 
-def identify(me: Server, known: Succession) -> Verdict | None:
+def identity_objection(me: Server, known: Succession) -> Verdict | None:
     """Return an objection if `me` is not, or may not be, a copy of the cluster's database. The server need not run."""
     system = known.lineage.system
     if me.state in (NO_DATA, COPYING):
         return Verdict(Step.REFUSE, "this node has no usable copy of the database")
     if not system:
-        return _first(me, known)
+        return _first_database_objection(me, known)
     lost = known.overruled and not any(each.system == system and each.state != FAILED for each in known.others)
-    return None if system == me.system or lost else _foreign(me, system)
+    return None if system == me.system or lost else _foreign_database_refusal(me, system)
 
 
-def _first(me: Server, known: Succession) -> Verdict | None:
+def _first_database_objection(me: Server, known: Succession) -> Verdict | None:
     """Return an objection to making this database the cluster's, which has none yet."""
     rival = next((each.system for each in known.others if each.system not in ("", me.system) and not each.empty), "")
     chosen = known.overruled or me.system in {each.system for each in known.others}
     if rival and (me.empty or not chosen):
-        return _foreign(me, rival)
-    if me.empty and not chosen and (unknown := list(filter(_unknown, known.others))):
-        return Verdict(Step.WAIT, f"this database is empty, and {_names(unknown)} may have the data; {OVERRULE}")
+        return _foreign_database_refusal(me, rival)
+    if me.empty and not chosen and (unknown := list(filter(_is_content_unknown, known.others))):
+        return Verdict(Step.WAIT, f"this database is empty, and {_format_server_names(unknown)} may have the data; {OVERRULE}")
     return None
 
 
-def _unknown(server: Server) -> bool:
+def _is_content_unknown(server: Server) -> bool:
     return not server.system and server.state != NO_DATA
 
 
-def _foreign(me: Server, system: str) -> Verdict:
+def _foreign_database_refusal(me: Server, system: str) -> Verdict:
     what = f"the {'empty ' * me.empty}database here is not the cluster's (system identifier {me.system}, not {system})"
     return Verdict(Step.REFUSE, f"{what}; {OVERRULE} of all rows")
 
 
-def _rank(server: Server, lineage: Lineage) -> tuple[int, bool, int, int]:
+def _recency_key(server: Server, lineage: Lineage) -> tuple[int, bool, int, int]:
     tip = server.history[-1]
     return tip.term, _has_last_promotion(server, lineage), tip.timeline, server.position
 
@@ -123,31 +125,34 @@ def _has_last_promotion(server: Server, lineage: Lineage) -> bool:
     return bool(lineage.history) and lineage.history[-1] in server.history
 
 
-def _ambiguity(best: Server, witnesses: Sequence[Server], lineage: Lineage) -> str:
+def _why_ambiguous(best: Server, witnesses: Sequence[Server], lineage: Lineage) -> str:
     """Return why `best` may not be the best of the witnesses. Promotions by other programs have no order."""
     for each in witnesses:
         siblings = best.history[-1] not in each.history and each.history[-1] not in best.history
-        if siblings and _rank(each, lineage)[:2] == _rank(best, lineage)[:2]:
-            return f"the histories of {_names([best, each])} have diverged, and it is unknown which is newer; {OVERRULE}"
+        if siblings and _recency_key(each, lineage)[:2] == _recency_key(best, lineage)[:2]:
+            return (
+                f"the histories of {_format_server_names([best, each])} have diverged, "
+                f"and it is unknown which is newer; {OVERRULE}"
+            )
     return ""
 
 
-def _doubt(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: Succession) -> str:
+def _why_newer_may_exist(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: Succession) -> str:
     """Return why a server with more than `best` may exist; '' if `best` is good enough."""
-    lineage = _applicable(recorded, best, witnesses[0])
-    missing = _missing(witnesses, lineage, known)
+    lineage = _applicable_lineage(recorded, best, witnesses[0])
+    missing = _missing_servers(witnesses, lineage, known)
     complete = known.holding or any(each.node == lineage.node and _has_last_promotion(each, lineage) for each in witnesses)
     # A confirmed commit is on the primary and on `sync` standbys. So any `sync` servers may be missing.
     holders = [] if complete else [each for each in missing if _may_have_confirmed(each, best.system, lineage)]
     safe = len(holders) <= lineage.sync > 0
-    if not known.holding and (awaited := _awaited(missing, best.system, known.waited_ms, safe)):
-        return f"waiting for {_names(awaited)}: committed rows may exist only there"
+    if not known.holding and (awaited := _servers_to_await(missing, best.system, known.waited_ms, safe)):
+        return f"waiting for {_format_server_names(awaited)}: committed rows may exist only there"
     if lineage.sync and not safe:
-        return f"confirmed rows may exist only on {_names(holders)}; {_loss(best, lineage)}; {OVERRULE}"
-    return "" if safe and not complete else _staleness(best, lineage, (*witnesses, *missing))
+        return f"confirmed rows may exist only on {_format_server_names(holders)}; {_describe_loss(best, lineage)}; {OVERRULE}"
+    return "" if safe and not complete else _why_stale(best, lineage, (*witnesses, *missing))
 
 
-def _missing(witnesses: Sequence[Server], lineage: Lineage, known: Succession) -> list[Server]:
+def _missing_servers(witnesses: Sequence[Server], lineage: Lineage, known: Succession) -> list[Server]:
     """Return the servers that have not answered. The recorded ones are among them even if their nodes were removed."""
     missing = [each for each in known.others if each not in witnesses]
     removed = {lineage.node, *lineage.standbys} - {0, known.node, *(each.node for each in known.others)}
@@ -155,39 +160,41 @@ def _missing(witnesses: Sequence[Server], lineage: Lineage, known: Succession) -
     return missing + [Server(node=node, name=names.get(node, ""), state=ABSENT) for node in sorted(removed)]
 
 
-def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:
+def _applicable_lineage(lineage: Lineage, best: Server, me: Server) -> Lineage:
     """Return the record, unless it has missed a promotion. Without a record, the master's own setting counts as `sync`."""
     last = lineage.history[-1] if lineage.history else None
-    if last is None or (best.history[-1] != last and _rank(best, lineage)[:2] >= (last.term, True)):
+    if last is None or (best.history[-1] != last and _recency_key(best, lineage)[:2] >= (last.term, True)):
         return Lineage(sync=max(lineage.sync, me.sync))
     return lineage
 
 
-def _staleness(best: Server, lineage: Lineage, servers: Sequence[Server]) -> str:
-    primary = _names([next((each for each in servers if each.node == lineage.node), Server(node=lineage.node))])
+def _why_stale(best: Server, lineage: Lineage, servers: Sequence[Server]) -> str:
+    primary = _format_server_names([next((each for each in servers if each.node == lineage.node), Server(node=lineage.node))])
     if lineage.history and not _has_last_promotion(best, lineage):
-        return f"no server that answers has followed the last primary, {primary}; {_loss(best, lineage)}; {OVERRULE}"
+        return f"no server that answers has followed the last primary, {primary}; {_describe_loss(best, lineage)}; {OVERRULE}"
     if best.position < lineage.floor:
-        return f"no server that answers is within max_lag of {primary}; {_loss(best, lineage)}; {OVERRULE}"
+        return f"no server that answers is within max_lag of {primary}; {_describe_loss(best, lineage)}; {OVERRULE}"
     return ""
 
 
 def _may_have_confirmed(server: Server, system: str, lineage: Lineage) -> bool:
     if not lineage.history:
-        return server.state != UNMANAGED and not server.bare(system)
-    return server.node not in lineage.out or not (server.state == ABSENT or server.bare(system))
+        return server.state != UNMANAGED and not server.has_no_copy_of(system)
+    return server.node not in lineage.out or not (server.state == ABSENT or server.has_no_copy_of(system))
 
 
-def _awaited(missing: Sequence[Server], system: str, waited_ms: int, safe: bool) -> list[Server]:
+def _servers_to_await(missing: Sequence[Server], system: str, waited_ms: int, safe: bool) -> list[Server]:
     """Return the members whose servers may still answer soon."""
-    coming = [each for each in missing if each.state not in (ABSENT, FAILED, UNMANAGED) and not each.bare(system)]
+    coming = [each for each in missing if each.state not in (ABSENT, FAILED, UNMANAGED) and not each.has_no_copy_of(system)]
     return [each for each in coming if waited_ms < (STARTING_MS if each.state == STARTING and not safe else SILENT_MS)]
 
 
-def _loss(best: Server, lineage: Lineage) -> str:
-    lacking = lineage.position - min(best.position, fork(best.history, lineage.history))
-    return f"{_names([best])} lacks " + (f"at least {size(lacking)} of WAL" if lacking > 0 else "an unknown amount")
+def _describe_loss(best: Server, lineage: Lineage) -> str:
+    lacking = lineage.position - min(best.position, fork_position(best.history, lineage.history))
+    return f"{_format_server_names([best])} lacks " + (
+        f"at least {format_bytes(lacking)} of WAL" if lacking > 0 else "an unknown amount"
+    )
 
 
-def _names(servers: Sequence[Server]) -> str:
+def _format_server_names(servers: Sequence[Server]) -> str:
     return ", ".join(each.name or each.address or f"node {each.node}" for each in servers)

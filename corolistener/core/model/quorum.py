@@ -25,41 +25,41 @@ class Whole:
     device: int = 0
 
     @staticmethod
-    def of_votes(votes: Mapping[NodeId, int], device: int) -> "Whole":
+    def from_votes(votes: Mapping[NodeId, int], device: int) -> "Whole":
         return Whole(tuple(sorted(votes.items())), device)
 
     @property
     def nodes(self) -> frozenset[NodeId]:
         return frozenset(node for node, _ in self.votes)
 
-    def most(self, nodes: Collection[NodeId], device: int) -> bool:
+    def is_majority_with_device(self, nodes: Collection[NodeId], device: int) -> bool:
         """Return whether these nodes, with `device` votes of the quorum device, have more than half of all votes."""
         more = min(device, self.device)
-        return 2 * (self.of(nodes) + more) > self.all + self.device
+        return 2 * (self.votes_of(nodes) + more) > self.total_votes + self.device
 
-    def kept(self, nodes: Collection[NodeId]) -> bool:
+    def is_node_majority(self, nodes: Collection[NodeId]) -> bool:
         """Return whether `nodes` have more than half of all node votes. The quorum device is ignored, because it cannot store
         the ledger."""
-        return 2 * self.of(nodes) > self.all
+        return 2 * self.votes_of(nodes) > self.total_votes
 
-    def met(self, nodes: Collection[NodeId]) -> bool:
+    def intersects_every_majority(self, nodes: Collection[NodeId]) -> bool:
         """Return whether every majority of nodes includes one of `nodes`. Half of all votes is enough for that."""
-        return 2 * self.of(nodes) >= self.all
+        return 2 * self.votes_of(nodes) >= self.total_votes
 
-    def backed(self, nodes: Collection[NodeId], left_out: frozenset[NodeId]) -> bool:
+    def has_arbiter_vote(self, nodes: Collection[NodeId], left_out: frozenset[NodeId]) -> bool:
         """Return whether the arbiter votes for `nodes`: they are a majority, or it has left all other nodes out."""
-        return self.kept(nodes) or self.nodes <= left_out.union(nodes)
+        return self.is_node_majority(nodes) or self.nodes <= left_out.union(nodes)
 
-    def of(self, nodes: Collection[NodeId]) -> int:
+    def votes_of(self, nodes: Collection[NodeId]) -> int:
         return sum(votes for node, votes in self.votes if node in nodes)
 
     @property
-    def all(self) -> int:
+    def total_votes(self) -> int:
         """The votes of all nodes."""
         return sum(votes for _, votes in self.votes)
 
 
-def wholes(
+def build_voter_lists(
     lists: Iterable[tuple["NodeEntry", ...]], known: Collection[frozenset[NodeId]], votes: Mapping[NodeId, int], device: int
 ) -> tuple[Whole, ...]:
     """Return the node lists that quorum is checked against: a quorum needs a majority of each list.
@@ -77,23 +77,23 @@ def wholes(
     for each in entries:
         every |= each
     ledger = {node: every[node] for nodes in known for node in nodes}
-    found = [Whole.of_votes(ledger | listed, device) for listed in entries]
-    alone = [Whole.of_votes({node: every[node] for node in nodes}, device) for nodes in known if nodes]
-    return tuple(dict.fromkeys([*found, *_additional(alone, found, device)]))
+    found = [Whole.from_votes(ledger | listed, device) for listed in entries]
+    alone = [Whole.from_votes({node: every[node] for node in nodes}, device) for nodes in known if nodes]
+    return tuple(dict.fromkeys([*found, *_lists_needing_own_check(alone, found, device)]))
 
 
-def _additional(alone: list[Whole], found: list[Whole], device: int) -> list[Whole]:
+def _lists_needing_own_check(alone: list[Whole], found: list[Whole], device: int) -> list[Whole]:
     """Return the node lists in `alone` that need a separate majority check. The checks of `found` cover the other lists."""
-    apart = [each for each in alone if not all(_meet(whole, each) for whole in found)]
+    apart = [each for each in alone if not all(_majorities_intersect(whole, each) for whole in found)]
     # In each additional list, the quorum device must have fewer votes than all nodes of the list together.
-    return [Whole(each.votes, min(device, each.all - 1)) for each in apart]
+    return [Whole(each.votes, min(device, each.total_votes - 1)) for each in apart]
 
 
-def _meet(whole: Whole, part: Whole) -> bool:
+def _majorities_intersect(whole: Whole, part: Whole) -> bool:
     """Return whether every majority of `whole`, counting the quorum device, shares a node with every majority of `part`."""
-    outside = whole.all - whole.of(part.nodes)
-    least = (whole.all + whole.device) // 2 + 1 - whole.device - outside
-    return least + part.all // 2 + 1 > part.all
+    outside = whole.total_votes - whole.votes_of(part.nodes)
+    least = (whole.total_votes + whole.device) // 2 + 1 - whole.device - outside
+    return least + part.total_votes // 2 + 1 > part.total_votes
 
 
 @dataclass(slots=True)
@@ -103,7 +103,7 @@ class Quorum:
     - `said`: True if votequorum reports that the ring is quorate.
     - `quorate`: True if `said` is True and the nodes of the ring have a majority of all votes.
     - `offered`: the votes that the quorum device could cast.
-    - `wholes`: the node lists of which a majority is required (see the function `wholes`); empty if no nodelist is known.
+    - `wholes`: the node lists of which a majority is required (see `build_voter_lists`); empty if no nodelist is known.
     """
 
     ring: RingId = NO_RING
@@ -138,14 +138,14 @@ class Quorum:
         """True while the vote of corosync-qdevice is still that of the former ring."""
         return bool(self.device) and self.left_out is None and self.counted_in != self.ring
 
-    def holds(self, nodes: Iterable[NodeId]) -> bool:
+    def is_reached_by(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether `nodes` have quorum and also a majority of all votes, which rules out a second quorate partition (see
-        `most`). The quorum device counts if it votes for this partition."""
+        `is_in_sync_majority`). The quorum device counts if it votes for this partition."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
-        device = self.cast(nodes)
-        return self._reaches(nodes, device) and self.most(nodes, device)
+        device = self.device_votes_for(nodes)
+        return self._reaches_threshold(nodes, device) and self.is_in_sync_majority(nodes, device)
 
-    def cast(self, nodes: Collection[NodeId]) -> int:
+    def device_votes_for(self, nodes: Collection[NodeId]) -> int:
         """Return the votes that the quorum device casts for these nodes.
 
         The arbiter votes for every majority, and for a half that has won. corosync's report is not used for that, because
@@ -154,32 +154,32 @@ class Quorum:
         """
         if self.left_out is None:
             return self.device if self.said or not self.without else 0
-        return int(all(whole.backed(nodes, self.left_out) for whole in self.wholes))
+        return int(all(whole.has_arbiter_vote(nodes, self.left_out) for whole in self.wholes))
 
-    def trusts(self, nodes: Iterable[NodeId]) -> bool:
+    def is_reached_without_device(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether `nodes` have quorum without the quorum device. If so, they overlap with every earlier primary view."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
-        return self._reaches(nodes, 0) and self.most(nodes, 0)
+        return self._reaches_threshold(nodes, 0) and self.is_in_sync_majority(nodes, 0)
 
-    def most(self, nodes: Collection[NodeId], device: int) -> bool:
+    def is_in_sync_majority(self, nodes: Collection[NodeId], device: int) -> bool:
         """Return whether `nodes`, plus `device` votes of the quorum device, have a majority of every node list, so that no
         other partition can have a majority. Always True for two_node.
 
         Only the nodes that are in sync count, and all of them together are enough (safety rule 25).
         """
         if not self.without:
-            return self._most(nodes, device)
+            return self._is_majority_of_every_list(nodes, device)
         every = {node for whole in self.wholes for node, votes in whole.votes if votes}
         parts = ((every - out, (every - out).intersection(nodes)) for out in self.without)
-        return all(here and (here == voters or self._most(here, device)) for voters, here in parts)
+        return all(here and (here == voters or self._is_majority_of_every_list(here, device)) for voters, here in parts)
 
-    def _most(self, nodes: Collection[NodeId], device: int) -> bool:
-        return not self.exclusive or all(whole.most(nodes, device) for whole in self.wholes)
+    def _is_majority_of_every_list(self, nodes: Collection[NodeId], device: int) -> bool:
+        return not self.exclusive or all(whole.is_majority_with_device(nodes, device) for whole in self.wholes)
 
-    def _reaches(self, nodes: Iterable[NodeId], device: int) -> bool:
+    def _reaches_threshold(self, nodes: Iterable[NodeId], device: int) -> bool:
         """Return whether the votes reach votequorum's threshold. It is ignored while nodes are out of sync."""
-        return bool(self.needed) and (bool(self.without) or self._of(nodes) + device >= self.needed)
+        return bool(self.needed) and (bool(self.without) or self._votes_of(nodes) + device >= self.needed)
 
-    def _of(self, nodes: Iterable[NodeId]) -> int:
+    def _votes_of(self, nodes: Iterable[NodeId]) -> int:
         """Return the votes of these nodes. This function must be fast, because it runs for every heartbeat."""
         return sum(map(self.votes.__getitem__, self.votes.keys() & nodes))

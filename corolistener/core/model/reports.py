@@ -203,7 +203,7 @@ class Inventory:
     def instance_of(self, vm: Vm) -> Report | None:
         """Return the sender's instance of this VM, or None. The instance may have a different name on the sender's node."""
         report = self.by_name.get(vm.name)
-        if report is not None and vm.is_same(report.vm.uuid):
+        if report is not None and vm.matches_uuid(report.vm.uuid):
             return report
         return self.by_uuid.get(vm.uuid) if vm.uuid else None
 
@@ -230,7 +230,7 @@ class InventoryChange:
         gone = tuple(name for name in old.by_name if name not in new.by_name)
         return InventoryChange(old.number, replace(new, instances=changed), gone)
 
-    def applied(self, old: Inventory) -> Inventory:
+    def applied_to(self, old: Inventory) -> Inventory:
         """Return the sender's new inventory. If `old` is not the base, return it as incomplete: it then rules out nothing."""
         if old.number != self.base or self.base <= 0:
             return replace(old, complete=False, number=MISSED)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from corolistener.core.model import needs
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.later import AsWritten, Extra, Later, has
+from corolistener.core.model.later import AsWritten, Extra, Later, has_stored_field
 from corolistener.core.model.preferences import Marks
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.wish import TermWish
@@ -55,7 +55,7 @@ class Version:
         return self.seq % RINGS
 
 
-def same_term(one: Version, other: Version) -> bool:
+def is_same_term(one: Version, other: Version) -> bool:
     """Return whether both versions belong to the same term, so that their indices can be compared."""
     return (one.seq, one.term, one.opener) == (other.seq, other.term, other.opener)
 
@@ -76,7 +76,7 @@ class UserJob(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RowLater:
-    """The type of `Placed.later`. Set fields with `later.changed`, not with `replace`.
+    """The type of `Placed.later`. Set fields with `later.with_fields`, not with `replace`.
 
     - `wish`: what an operator wants of the VM (core/ledger/wishes).
     - `adopted`: the ledger version to which the row was added, until the VM's node has stored that (core/ledger/adopted).
@@ -223,13 +223,13 @@ class Rows:
         return self != EMPTY
 
     @staticmethod
-    def together(changes: Iterable["Rows"]) -> "Rows":
+    def merge(changes: Iterable["Rows"]) -> "Rows":
         """Merge several changes into one, for a single write. Later changes win."""
         ledger, calm = Ledger(), False
         gone, voided, recalled, dismissed = set[VmName](), set[NodeId](), set[NodeId](), set[NodeId]()
         extras = dict[tuple[str, str], Extra]()
         for rows in changes:
-            ledger.take(rows)
+            ledger.apply_rows(rows)
             gone = (gone | set(rows.forgotten)) - {each.vm.name for each in rows.placed}
             voided = (voided | set(rows.voided)) - {each.node for each in rows.proven}
             recalled = (recalled | set(rows.recalled)) - {each.node for each in rows.maintenance}
@@ -237,7 +237,7 @@ class Rows:
             calm = rows.calm or (calm and rows.panic is None)
             extras |= {(each.kind, each.key): each for each in rows.extras}
         return replace(
-            ledger.rows(),
+            ledger.all_rows(),
             forgotten=tuple(sorted(gone)),
             voided=tuple(sorted(voided)),
             recalled=tuple(sorted(recalled)),
@@ -292,7 +292,7 @@ class Ledger:
     def row_of(self, vm: Vm) -> Placed | None:
         """Return the row with this VM's UUID, even if the name differs. If either UUID is unknown, match by name."""
         row = self.placements.get(vm.name)
-        if row is not None and row.vm.is_same(vm.uuid):
+        if row is not None and row.vm.matches_uuid(vm.uuid):
             return row
         name = self.names.get(vm.uuid)
         return self.placements.get(name) if name is not None else None
@@ -302,13 +302,13 @@ class Ledger:
         """True if some VMs must start before others."""
         return len(self.orders) > 1
 
-    def take(self, rows: Rows) -> None:
+    def apply_rows(self, rows: Rows) -> None:
         """Apply a change."""
         for name in (*rows.forgotten, *(each.vm.name for each in rows.placed)):
-            self._forget(name)
-        self._take_nodes(rows)
+            self._remove_placement(name)
+        self._apply_node_rows(rows)
         for each in rows.placed:
-            self._place(each)
+            self._add_placement(each)
         if rows.panic is not None or rows.calm:
             self.panic = rows.panic
         self.cluster, self.owned = rows.cluster or self.cluster, self.owned or rows.owned
@@ -317,7 +317,7 @@ class Ledger:
             if extra.text:
                 self.extras[extra.kind, extra.key] = extra
 
-    def _take_nodes(self, rows: Rows) -> None:
+    def _apply_node_rows(self, rows: Rows) -> None:
         """Apply the part of a change that is about nodes: first the removals, then the new rows."""
         for node in rows.dismissed:
             self.known.pop(node, None)
@@ -331,13 +331,13 @@ class Ledger:
         self.known.update({each.node: each for each in rows.known})
         self.proofs.update({each.node: each for each in rows.proven})
 
-    def _place(self, row: Placed) -> None:
+    def _add_placement(self, row: Placed) -> None:
         """Add this placement and its index entries."""
         name = row.vm.name
         self.placements[name] = row
         if row.vm.uuid:
             self.names[row.vm.uuid] = name
-        self._ordered(row, 1)
+        self._count_start_order(row, 1)
         for node in row.holders:
             self.at.setdefault(node, set()).add(name)
         if row.frozen:
@@ -346,14 +346,14 @@ class Ledger:
             self.moving.add(name)
         if row.vm.later.prefer.failback or row.later.marks.home:
             self.returning.add(name)
-        if has(row.vm.later, "copy"):
+        if has_stored_field(row.vm.later, "copy"):
             self.copied.add(name)
-        if has(row.later, "wish"):
+        if has_stored_field(row.later, "wish"):
             self.wished.add(name)
-        if needs.of_holds(row.vm):
+        if needs.hold_ties_of(row.vm):
             self.drifted.add(name)
 
-    def _forget(self, name: VmName) -> None:
+    def _remove_placement(self, name: VmName) -> None:
         """Remove the placement of this VM and its index entries."""
         gone = self.placements.pop(name, None)
         if gone is None:
@@ -366,17 +366,17 @@ class Ledger:
         self.drifted.discard(name)
         if self.names.get(gone.vm.uuid) == name:
             del self.names[gone.vm.uuid]
-        self._ordered(gone, -1)
+        self._count_start_order(gone, -1)
         for node in gone.holders:
             self.at[node].discard(name)
 
-    def _ordered(self, row: Placed, more: int) -> None:
+    def _count_start_order(self, row: Placed, more: int) -> None:
         order = row.vm.start_order
         self.orders[order] = self.orders.get(order, 0) + more
         if not self.orders[order]:
             del self.orders[order]
 
-    def rows(self) -> Rows:
+    def all_rows(self) -> Rows:
         """Return the whole content, sorted."""
         return Rows(
             placed=tuple(self.placements[name] for name in sorted(self.placements)),
@@ -389,15 +389,15 @@ class Ledger:
             extras=tuple(self.extras[key] for key in sorted(self.extras)),
         )
 
-    def proven(self, node: NodeId) -> Proven | None:
+    def proof_about(self, node: NodeId) -> Proven | None:
         """Return the proof that a node runs nothing, if the proof is about the node's latest known boot; else None."""
         proof, known = self.proofs.get(node), self.known.get(node)
         return proof if proof is not None and (known is None or proof.boot == known.boot) else None
 
-    def on(self, node: NodeId) -> tuple[Placed, ...]:
+    def placements_on(self, node: NodeId) -> tuple[Placed, ...]:
         """Return the placements of all VMs whose memory may be on this node, sorted by name."""
         return tuple(self.placements[name] for name in sorted(self.at.get(node, ())))
 
-    def holders(self) -> tuple[NodeId, ...]:
+    def nodes_with_vms(self) -> tuple[NodeId, ...]:
         """Return every node that may have a VM, sorted."""
         return tuple(sorted(node for node, names in self.at.items() if names))

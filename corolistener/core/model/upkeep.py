@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from functools import lru_cache
 
 from corolistener.core.model.later import Extra, OpenEnum
-from corolistener.core.model.mirrors import MIRRORS_MOST, known_keys
+from corolistener.core.model.mirrors import MIRRORS_MOST, only_known_fields
 from corolistener.core.model.rows import NO_NODE, Ledger
 from corolistener.ids import NodeId
 
@@ -56,15 +56,15 @@ class Upkeep:
 def rows_of(ledger: Ledger) -> dict[str, Upkeep]:
     """Return the rows by the mirror's id, sorted."""
     keys = sorted(key for kind, key in ledger.extras if kind == KIND)
-    return {key: _read(ledger.extras[KIND, key].text) for key in keys}
+    return {key: _parse_row(ledger.extras[KIND, key].text) for key in keys}
 
 
-def stored(row: Upkeep) -> Extra:
+def to_ledger_row(row: Upkeep) -> Extra:
     return Extra(KIND, row.id, json.dumps(asdict(row) | {"scrub": row.scrub.value}, sort_keys=True))
 
 
 @lru_cache(maxsize=4 * MIRRORS_MOST)
-def _read(text: str) -> Upkeep:
-    found = known_keys(Upkeep, json.loads(text))
+def _parse_row(text: str) -> Upkeep:
+    found = only_known_fields(Upkeep, json.loads(text))
     found["scrub"] = ScrubStage(found["scrub"])
     return Upkeep(**found)

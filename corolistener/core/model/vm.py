@@ -36,7 +36,7 @@ class Vm:
     uuid: str = ""
     later: VmLater = NOTHING
 
-    def is_same(self, uuid: str) -> bool:
+    def matches_uuid(self, uuid: str) -> bool:
         """Return whether an instance with this UUID can be this VM. An unknown UUID matches any VM."""
         return not self.uuid or not uuid or self.uuid == uuid
 

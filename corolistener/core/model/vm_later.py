@@ -78,11 +78,12 @@ class Copy:
 
 @dataclass(frozen=True, slots=True)
 class VmLater:
-    """The type of `Vm.later`. None means that nothing is stored. Set fields with `later.changed`, not with `replace`.
+    """The type of `Vm.later`. None means that nothing is stored. Set fields with `later.with_fields`, not with `replace`.
 
     - `cpu`: the CPU of the running instance, as `MODEL -DISABLED +REQUIRED ...`. Only a live migration requires it: with
       libvirt's `host-model`, a fresh start uses the CPU model of the new node.
-    - `disks`: the fingerprint of the definition's disks, as a hypervisor reports it. `origin.stamped` turns it into an origin.
+    - `disks`: the fingerprint of the definition's disks, as a hypervisor reports it. `origin.with_origin_at` turns it into an
+      origin.
     - `copy`: only the master writes it; no report changes it.
     - `addresses`: where the VM witness pings the VM.
     """

@@ -29,7 +29,7 @@ class Wish(NamedTuple):
         """True if the present instance must end."""
         return self.goal is not Goal.RUN
 
-    def is_about(self, label: int, asked: bool) -> bool:
+    def applies_to_instance(self, label: int, asked: bool) -> bool:
         """Return whether the wish is about an instance with this generation label. A user's later start has none.
 
         `asked`: its shutdown has begun. A revert, and a reboot on Xen, lose the label but call nothing off.

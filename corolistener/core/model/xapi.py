@@ -170,7 +170,7 @@ class StateFile:
     slots: tuple[HostSlot, ...] = ()
     diskless: bool = False
 
-    def slot(self, node: NodeId) -> HostSlot:
+    def slot_of(self, node: NodeId) -> HostSlot:
         return next((each for each in self.slots if each.node == node), HostSlot(node))
 
 
@@ -182,7 +182,7 @@ class Latency:
     most: int = -1
     least: int = -1
 
-    def plus(self, ms: int) -> "Latency":
+    def with_sample(self, ms: int) -> "Latency":
         return Latency(ms, max(self.most, ms), ms if self.least < 0 else min(self.least, ms))
 
 
@@ -249,6 +249,6 @@ class Guard:
     timeout_ms: int = 0
     patience_ms: int = 0
 
-    def starves(self, leased: bool) -> bool:
+    def must_starve_watchdog(self, leased: bool) -> bool:
         """Return whether the watchdog must not be fed. Only a reset ends the VMs of xapi."""
         return self.doomed or (self.bound and not leased)

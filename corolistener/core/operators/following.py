@@ -51,7 +51,7 @@ def watch(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Non
         report = (
             member_reports.instance_report(s, name, source) if member_reports.has_seen_current_row(s, name, source) else None
         )
-        why = moves.cancelled(row) or (report.stuck if report else "")
+        why = moves.cancellation_text(row) or (report.stuck if report else "")
         each.moving[name] = row.to, why or each.moving.get(name, (row.to, ""))[1]
         if member_reports.move_would_fail_anywhere(s, row, report):
             each.final.add(name)

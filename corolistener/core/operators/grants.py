@@ -6,7 +6,7 @@ The master sends its grant before the change. If it failed in between, an earlie
 from typing import assert_never
 
 from corolistener.core.ledger import member_reports, replication, wishes
-from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.model.wish import Goal
 from corolistener.core.operators.following import UNSTORED
 from corolistener.core.operators.pending import Unconfirmed
@@ -89,7 +89,7 @@ def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
     each.applied = each.applied or shown
     if not replication.is_committed(s, each.request.name, replication.committed_index(s)):
         return
-    if shown or (each.applied and same_term(each.at, s.replica.version)):
+    if shown or (each.applied and is_same_term(each.at, s.replica.version)):
         _pass_on(s, grant)
     elif isinstance(each.request, PolicyRequest):
         pass  # the master has not read the node's report yet

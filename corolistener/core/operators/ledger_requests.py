@@ -58,7 +58,7 @@ def _alarm(event: AlarmAsked) -> Alarm:
 
 
 def _against_panic(s: OperatorsScope, alarm: Alarm) -> str:
-    if arming.order_of(s.replica.ledger.panic) is not None:
+    if arming.disarm_order_of(s.replica.ledger.panic) is not None:
         return "the cluster is disarmed, which includes a panic: `corolistener arm` ends both"
     if relocation.would_change_panic(alarm, s.replica.ledger.panic):
         return ""
@@ -73,7 +73,7 @@ def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
         return why
     if not s.quorate or s.me not in s.group.peers:
         return "this node has no quorum: ask on another node, or see `corolistener status`"
-    if alarm.calm and arming.is_panic(s.replica.ledger.panic):
+    if alarm.calm and arming.is_ordinary_panic(s.replica.ledger.panic):
         return "the cluster is not disarmed, but in panic mode: `corolistener recover` ends that"
     return ""
 
@@ -132,7 +132,7 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
     match event:
         case ConfirmAsked(node=node):
             needed = {*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s), *s.guard.live}
-            return node not in needed or s.replica.ledger.proven(node) is not None
+            return node not in needed or s.replica.ledger.proof_about(node) is not None
         case AlarmAsked():
             return not relocation.would_change_panic(_alarm(event), s.replica.ledger.panic)
         case LedgerAsked():

@@ -53,7 +53,7 @@ def prospect(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[Nod
         source=min((node for node in found if found[node] == version), default=s.me),
         version=version,
         newer=tuple(node for node in sorted(nodes) if _heard_newer(s, node, version)),
-        vms=tuple(sorted({row.vm.name for node in nodes for row in ledger.on(node) if row.on})),
+        vms=tuple(sorted({row.vm.name for node in nodes for row in ledger.placements_on(node) if row.on})),
         wait_ms=max(0, s.group.ring_since + delay_ms - now),
     )
 
@@ -115,7 +115,7 @@ def _needless(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     if not s.quorate or not replication.can_commit(s, s.group.present):
         return ""
     waiting = _waiting_mirrors(s, nodes) if s.replica.open else []
-    if any(_has_unconfirmed_copy(s, row, row.other(gone)) for row, gone in waiting):
+    if any(_has_unconfirmed_copy(s, row, row.peer_of(gone)) for row, gone in waiting):
         return ""
     if waiting:
         return _way_to_mirror(s, *waiting[0])
@@ -133,19 +133,19 @@ def _waiting_mirrors(s: OperatorsScope, nodes: Collection[NodeId]) -> list[tuple
         if row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
             continue
         for gone in set(row.hosts).intersection(nodes):
-            if row.other(gone) in s.group.peers and not knowledge.is_copy_current(s, row, row.other(gone)):
+            if row.peer_of(gone) in s.group.peers and not knowledge.is_copy_current(s, row, row.peer_of(gone)):
                 found.append((row, gone))
     return found
 
 
 def _has_unconfirmed_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> bool:
     state = knowledge.copy_state(s, row, node)
-    return state.disk in WHOLE and not state.failing and not row.excludes(node)
+    return state.disk in WHOLE and not state.failing and not row.excludes_copy_on(node)
 
 
 def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
     """Return why a recovery would not help this mirror, and what does."""
-    survivor = row.other(gone)
+    survivor = row.peer_of(gone)
     copy = f"the copy of {row.name} on {presence.node_name(s, survivor)}"
     back = f"bring {presence.node_name(s, gone)} back"
     report = knowledge.copy_report(s, row, survivor)
@@ -158,7 +158,7 @@ def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
         return f"no recovery can help, because {copy} has failed or is missing: {back}, or {mend}"
     word = presence.command_argument(s, gone)
     discard = f"`corolistener mirror discard {row.name} --on {word}`"
-    if s.replica.ledger.proven(gone) is None:
+    if s.replica.ledger.proof_about(gone) is None:
         discard = f"`corolistener fence --confirm {word}` and then {discard}"
     return f"no recovery can help, because {copy} is stale: {back}, or LOSE its newer writes by {discard}"
 

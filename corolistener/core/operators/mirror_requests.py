@@ -25,7 +25,7 @@ def refusal(s: OperatorsScope, request: MirrorRequest) -> str:
     if answer is not None:
         return dict(answer.fields)["why"]
     if s.replica.ledger.panic is not None:
-        return "{}: run {} first".format(*arming.halted(s.replica.ledger.panic))
+        return "{}: run {} first".format(*arming.halt_reason_and_remedy(s.replica.ledger.panic))
     try:
         decided(replace(s, out=Out()), request)
     except Refusal as refused:
@@ -37,9 +37,9 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
     """Return the change for a request. Raises Refusal."""
     row = s.mirrors.rows.get(request.name)
     if row is None and request.verb is MirrorVerb.CREATE:
-        made = [mirrors.stored(_created(s, request))]
+        made = [mirrors.to_ledger_row(_created(s, request))]
         if request.snapshots:
-            made.append(upkeep.stored(upkeep.Upkeep(request.id, snapshots=request.snapshots)))
+            made.append(upkeep.to_ledger_row(upkeep.Upkeep(request.id, snapshots=request.snapshots)))
         return Rows(extras=tuple(made))
     if row is None or (row.id != request.id and request.verb is not MirrorVerb.CREATE):
         raise Refusal("refused", f"there is no mirror {request.name}; `corolistener mirror list` shows all")
@@ -49,9 +49,9 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
         raise Refusal("refused", f"{row.name} is being removed{_awaited_by_removal(s, row)}")
     extras = []
     if (changed := _changed(s, row, request)) != row:
-        extras.append(mirrors.stored(changed))
+        extras.append(mirrors.to_ledger_row(changed))
     if (tended := upkeep_requests.changed(s, row, request)) != knowledge.upkeep_of(s, row):
-        extras.append(upkeep.stored(tended))
+        extras.append(upkeep.to_ledger_row(tended))
     return Rows(extras=tuple(extras))
 
 
@@ -107,7 +107,7 @@ def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
     first, second = hosts.values()
     one, other = (presence.node_name(s, node) for node in hosts)
     if first.shares_group(second):
-        raise Refusal("refused", mirrors.one_group(first.group, f"{one} and {other}"))
+        raise Refusal("refused", mirrors.same_group_refusal(first.group, f"{one} and {other}"))
     if first.sector != second.sector:
         sizes = f"{first.sector} bytes on {one}, and {second.sector} on {other}"
         raise Refusal("refused", f"the disks have sectors of {sizes}; use disks with the same logical sector size")
@@ -123,7 +123,7 @@ def _is_down(s: OperatorsScope, node: NodeId) -> bool:
 
 def _last_address(s: OperatorsScope, node: NodeId) -> str:
     """The master corrects the row when that host reports."""
-    known = (row.side(node).address for row in s.mirrors.rows.values() if node in row.hosts)
+    known = (row.side_of(node).address for row in s.mirrors.rows.values() if node in row.hosts)
     entry = s.nodelist_entry(node)
     return next(known, "" if entry is None else entry.address)
 
@@ -172,7 +172,7 @@ def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
             "refused", f"{row.name} exists, and may be in use on {presence.node_name(s, row.home)}{_or_confirm(s, row.home)}"
         )
     row = replace(row, home=request.node)
-    other = row.other(request.node)
+    other = row.peer_of(request.node)
     begins_alone = row.sole == request.node and row.accepted
     if request.degraded and row.stage is MirrorStage.CREATING and not begins_alone and _is_down(s, other):
         return replace(deciding.name_sole_copy(s, _blanked(row, other), request.node), accepted=True)  # both have only zeros
@@ -188,7 +188,7 @@ def _has_same_content(s: OperatorsScope, row: Mirror, request: MirrorRequest) ->
 
 
 def _is_off(s: OperatorsScope, node: NodeId) -> bool:
-    return deciding.is_host_removed(s, node) or s.replica.ledger.proven(node) is not None
+    return deciding.is_host_removed(s, node) or s.replica.ledger.proof_about(node) is not None
 
 
 def _or_confirm(s: OperatorsScope, node: NodeId) -> str:
@@ -254,7 +254,9 @@ def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:
     for side in row.sides:
         if knowledge.copy_state(s, row, side.node).disk is not Disk.DISKLESS:
             continue
-        replaceable = row.excludes(side.node) and not row.kept and knowledge.is_copy_current(s, row, row.other(side.node))
+        replaceable = (
+            row.excludes_copy_on(side.node) and not row.kept and knowledge.is_copy_current(s, row, row.peer_of(side.node))
+        )
         if replaceable:
             row = _blanked(row, side.node)
         else:
@@ -263,7 +265,7 @@ def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:
 
 
 def _blanked(row: Mirror, node: NodeId) -> Mirror:
-    side = row.side(node)
+    side = row.side_of(node)
     return replace(row, sides=row.sides_with(node, replace(side, serial=side.serial + 1)))
 
 
@@ -271,13 +273,13 @@ def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     name = presence.node_name(s, node)
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
-    other = row.other(node)
+    other = row.peer_of(node)
     staying = knowledge.last_resort_copy(s, row, other) or knowledge.copy_state(s, row, other)
     if staying.disk not in WHOLE or staying.failing:
         raise Refusal(
             "refused", f"{presence.node_name(s, other)} has no usable copy of {row.name} now, so nothing would be left"
         )
-    if knowledge.is_catching_up(s, row) and row.excludes(node):
+    if knowledge.is_catching_up(s, row) and row.excludes_copy_on(node):
         return row
     if staying.peer_good:
         raise Refusal("refused", f"the copies of {row.name} are connected, and that on {name} is current")

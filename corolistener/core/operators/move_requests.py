@@ -86,7 +86,7 @@ def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
         return "its storage hangs"
     if report.unkept or report.vm.definition != row.vm.definition:
         return f"the other nodes lack its newest definition; {instead}"
-    if needs.own(row.vm, needs.TPM_STATE):
+    if needs.ties_of(row.vm, needs.TPM_STATE):
         return f"its TPM state has no current copy, and libvirt may delete it; {instead}"
     return ""
 

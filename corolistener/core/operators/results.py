@@ -17,7 +17,7 @@ from corolistener.core.mirrors import dependence
 from corolistener.core.model import arming, needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
-from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.model.wish import Goal
 from corolistener.core.operators import node_results
 from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
@@ -102,11 +102,11 @@ def _result(s: OperatorsScope, each: Followed) -> Result:
         result = _vm(s, each, request)
     if isinstance(result, Done):
         # "Done" must outlast a loss of power, so it waits for the commit of the change that shows it.
-        each.done_at = each.done_at if each.done_at and same_term(each.done_at, s.replica.version) else s.replica.version
+        each.done_at = each.done_at if each.done_at and is_same_term(each.done_at, s.replica.version) else s.replica.version
         return result if replication.committed_index(s) >= each.done_at.index else None
     each.done_at = None
     if result is None and s.replica.ledger.panic is not None and stored(s, each):
-        return "{}: the work continues after {}".format(*arming.halted(s.replica.ledger.panic))
+        return "{}: the work continues after {}".format(*arming.halt_reason_and_remedy(s.replica.ledger.panic))
     return result
 
 
@@ -249,7 +249,7 @@ def _not_stopped(s: OperatorsScope, row: Placed) -> Result:
 
 def _cancelled(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     name = row.vm.name
-    if row.to and not moves.cancelled(row):
+    if row.to and not moves.cancellation_text(row):
         return f"the migration of {name} was not cancelled: another has begun, or {UNSTORED}"
     if row.to:
         return f"the migration of {name} has not ended: {why}" if (why := hung(s, row)) else None
@@ -268,11 +268,11 @@ def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
     if row.to:
         return None
     if not presence.is_present(s, row.node):
-        owed = inputs.choose(s, [row]).owed if s.replica.ledger.proven(row.node) is not None else ()
+        owed = inputs.choose(s, [row]).owed if s.replica.ledger.proof_about(row.node) is not None else ()
         return (
             f"{name} does not run: {where} is lost, and no node can take it: {inputs.shown(owed[0].refusals)}" if owed else None
         )
-    if needs.own(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
+    if needs.ties_of(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
         return f"{name} is not started: {holds.advice(row.vm, where)}"
     return _given_up(s, row)
 

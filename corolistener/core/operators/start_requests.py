@@ -43,10 +43,10 @@ def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admissio
     """Return the row that lets a VM migrate back into the cluster. It keeps its mark until it runs on `to`. Raises Refusal."""
     if not outside.has_left(before):
         raise Refusal("refused", f"{before.vm.name} has not left the cluster")
-    row = _started(s, replace(before, vm=needs.migrating(before.vm)), to)
+    row = _started(s, replace(before, vm=needs.for_live_migration(before.vm)), to)
     admission.start(before, row)
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
-    return homes.with_operator_hold(s, replace(row, vm=outside.marked(before.vm, outside.Mark.LEFT), on=False))
+    return homes.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
 
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
@@ -96,7 +96,7 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
         use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
-    code = "saved" if needs.own(row.vm, needs.SAVED) else "disks" if needs.own(row.vm, needs.LAST_DISKS) else ""
+    code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
     if code or _would_lack_data(s, row, away):
         raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
     return row
@@ -113,7 +113,7 @@ def _forced(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
 def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
     """Return whether the VM would have to boot without data that only its node has. `away`: another node is asked for."""
     if away:
-        return bool(needs.own(row.vm))
+        return bool(needs.ties_of(row.vm))
     return needs.has_drifted(row.vm) and not presence.is_present(s, row.node) and not _may_run_unseen(s, row)
 
 
@@ -156,7 +156,7 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
             mend = commands.about_vm("start --on NODE", name)
             raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
         return anew  # the master relocates the VM after a proof that the lost node runs nothing
-    if s.replica.ledger.proven(anew.node) is None:
+    if s.replica.ledger.proof_about(anew.node) is None:
         why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing; see `corolistener status`"
         raise Refusal("no-proof", why)
     for other in s.group.present:

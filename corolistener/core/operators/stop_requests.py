@@ -59,9 +59,11 @@ def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission
     node = presence.node_name(s, row.node)
     if not _may_run(s, row):
         return start_requests.decided(s, row, StartRequest(name), admission)
-    if disks := needs.own(row.vm, needs.LAST_DISKS):
+    if disks := needs.ties_of(row.vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', name)}` on {node}"
-        raise Refusal("disks", f"{name} would not start again, because its definition lacks {need_texts.listed(disks)}: {mend}")
+        raise Refusal(
+            "disks", f"{name} would not start again, because its definition lacks {need_texts.join_needs(disks)}: {mend}"
+        )
     if any(not each.vm for each in storage.lost(s, row.vm, row.node)):
         mend = f"`{commands.about_vm('relocate', name)}` restarts it on another node"
         raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")

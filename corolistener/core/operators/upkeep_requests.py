@@ -37,8 +37,8 @@ def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upk
         raise Refusal("refused", f"{row.name} is unfinished; repeat the command that creates it")
     if found.offline == node:
         return found
-    other = presence.node_name(s, row.other(node))
-    if found.offline or not knowledge.is_copy_current(s, row, row.other(node)):
+    other = presence.node_name(s, row.peer_of(node))
+    if found.offline or not knowledge.is_copy_current(s, row, row.peer_of(node)):
         raise Refusal("refused", f"{other} has no current copy of {row.name} to go on with; see `corolistener status`")
     if node in knowledge.hosts_allowed_primary(s, row):
         user = knowledge.vm_using_mirror(s, row)

@@ -115,4 +115,4 @@ def _cancelled(s: OperatorsScope, row: Placed, by: str) -> Placed:
         raise Refusal("not-live", f"{name} is being shut down for a restart elsewhere; only a live migration can be cancelled")
     if not s.config.vms.migration.watched:
         raise Refusal("unsupported", f"the migration of {name} cannot be cancelled: this hypervisor cannot abort a migration")
-    return moves.cancel(voluntary.row_after_cancel(s, row), by)
+    return moves.with_cancellation(voluntary.row_after_cancel(s, row), by)

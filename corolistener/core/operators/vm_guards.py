@@ -35,7 +35,7 @@ def refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | Non
         return None
     if row.frozen and not _works_while_frozen(s, request, row):
         return Refusal("frozen", f"{name} is frozen: it {row.frozen}")
-    if row.to and not (isinstance(request, MoveRequest) and request.job and moves.yields_to_user(row, request.to)):
+    if row.to and not (isinstance(request, MoveRequest) and request.job and moves.may_user_job_take_over(row, request.to)):
         way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
     return _by_mark(s, request, row) or _by_node(s, request, row)

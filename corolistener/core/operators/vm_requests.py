@@ -218,7 +218,7 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
         changes = request.paused not in (None, bool(health.paused_by(s)))
         return Rows(extras=(health.pause_row(bool(request.paused), message.by),)) if changes else EMPTY, s.me
     if s.replica.ledger.panic is not None:
-        raise Refusal("panic", "{}: run {} first".format(*arming.halted(s.replica.ledger.panic)))
+        raise Refusal("panic", "{}: run {} first".format(*arming.halt_reason_and_remedy(s.replica.ledger.panic)))
     if isinstance(request, MirrorRequest):
         return mirror_requests.decided(s, request), s.me
     if isinstance(request, FenceRequest):

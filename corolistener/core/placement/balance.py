@@ -96,13 +96,13 @@ def _returns(board: Board, work: int) -> Iterator[None]:
 
 
 def _may_wish(resident: Resident) -> bool:
-    return bool(resident.home) or preferences.of(resident.vm).failback
+    return bool(resident.home) or preferences.preferences_of(resident.vm).failback
 
 
 def _wishes(part: list[Resident]) -> dict[NodeId, tuple[int, bool]]:
     """Return the nodes to which a part wants to move, each with its score and whether it is the part's home."""
     home = min((each.home for each in part if each.home), default=None)
-    failback = any(preferences.of(each.vm).failback for each in part) and not any(each.held for each in part)
+    failback = any(preferences.preferences_of(each.vm).failback for each in part) and not any(each.held for each in part)
     if home is None and not failback:
         return {}
     scores = scoring.preferred([each.vm for each in part])
@@ -159,6 +159,6 @@ def _evening(board: Board, parts: list[int], source: NodeId, to: NodeId, gap: fl
     board.work += len(parts)
     for _, part in sorted((abs(size - ideal), part) for size, part in sizes if 0 < size <= 1.5 * ideal):
         members = board.parts[part]
-        loses = sum(preferences.score(each.vm, source) - preferences.score(each.vm, to) for each in members) > 0
+        loses = sum(preferences.node_score(each.vm, source) - preferences.node_score(each.vm, to) for each in members) > 0
         if not loses and not any(each.rests or each.home for each in members) and board.obstacle(part, to) is None:
             yield part

@@ -11,8 +11,8 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from corolistener.core.model.need_texts import free_name, mirror
-from corolistener.core.model.needs import first_lacking, lacking, mirrors_of, needs_of, own
+from corolistener.core.model.need_texts import free_name_need, mirror_need
+from corolistener.core.model.needs import first_unmet_need, mirrors_of, needs_of, ties_of, unmet_needs
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import Need
 from corolistener.core.placement.obstacles import Obstacle
@@ -90,7 +90,7 @@ class Allowed(Constraint[tuple[frozenset[NodeId], ...]]):
 
     def wants(self, vms: Sequence[Vm]) -> tuple[frozenset[NodeId], ...]:
         # `Needs` excludes every node for a VM whose data is on its own node, and names that data.
-        lists = [vm.nodes for vm in vms if vm.nodes is not None and not own(vm)]
+        lists = [vm.nodes for vm in vms if vm.nodes is not None and not ties_of(vm)]
         return (frozenset.intersection(*lists),) if lists else ()
 
     def excludes(self, wants: tuple[frozenset[NodeId], ...], room: Room) -> str | None:
@@ -106,10 +106,10 @@ class NameFree(Constraint[tuple[VmName, ...]]):
         self._lacks = frozenset[str]().union(*(each.lacks for each in nodes))
 
     def wants(self, vms: Sequence[Vm]) -> tuple[VmName, ...]:
-        return tuple(vm.name for vm in vms if free_name(vm.name) in self._lacks) if self._lacks else ()
+        return tuple(vm.name for vm in vms if free_name_need(vm.name) in self._lacks) if self._lacks else ()
 
     def excludes(self, wants: tuple[VmName, ...], room: Room) -> str | None:
-        return next((name for name in wants if free_name(name) in room.lacks), None)
+        return next((name for name in wants if free_name_need(name) in room.lacks), None)
 
 
 class Storage(Constraint[frozenset[str]]):
@@ -133,7 +133,7 @@ class Mirrored(Constraint[frozenset[str]]):
         return frozenset[str]().union(*map(mirrors_of, vms))
 
     def excludes(self, wants: frozenset[str], room: Room) -> str | None:
-        return min((name for name in wants if mirror(name) in room.lacks), default=None)
+        return min((name for name in wants if mirror_need(name) in room.lacks), default=None)
 
 
 class Needs(Constraint[frozenset[Need]]):
@@ -145,10 +145,10 @@ class Needs(Constraint[frozenset[Need]]):
         self._lacks = frozenset[str]().union(*(each.lacks for each in nodes))
 
     def wants(self, vms: Sequence[Vm]) -> frozenset[Need]:
-        return frozenset[Need]().union(*(lacking(needs_of(vm), self._lacks) for vm in vms))
+        return frozenset[Need]().union(*(unmet_needs(needs_of(vm), self._lacks) for vm in vms))
 
     def excludes(self, wants: frozenset[Need], room: Room) -> str | None:
-        return first_lacking(wants, room.lacks)
+        return first_unmet_need(wants, room.lacks)
 
 
 class Trial(Constraint[frozenset[tuple[NodeId, str]]]):

@@ -19,15 +19,15 @@ def advice(vm: Vm, node: str) -> str:
     force = f"`{commands.about_vm('start --force', vm.name)}`"
     if (mark := outside.mark_of(vm)) is not None:
         return about_leaving(vm, mark)
-    if last := needs.own(vm, needs.LAST_DISKS):
+    if last := needs.ties_of(vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', vm.name)}` on {node}, or {force} starts it as defined"
-        return f"its definition does not have {need_texts.listed(last)}: {mend}"
-    if needs.own(vm, needs.SAVED):
+        return f"its definition does not have {need_texts.join_needs(last)}: {mend}"
+    if needs.ties_of(vm, needs.SAVED):
         use = commands.virsh("start", vm.name)
-        saved = need_texts.of(Tie(needs.SAVED))
+        saved = need_texts.format_need(Tie(needs.SAVED))
         return f"only {node} has {saved}: there, `{use}` continues with it; {force} discards it and boots the VM"
-    if data := needs.own(vm):
-        return f"only {node} has {need_texts.listed(data)}: bring {node} back, or {_way_out(vm, force)}"
+    if data := needs.ties_of(vm):
+        return f"only {node} has {need_texts.join_needs(data)}: bring {node} back, or {_way_out(vm, force)}"
     return ""
 
 
@@ -47,27 +47,27 @@ def _way_out(vm: Vm, force: str) -> str:
         return f"`{commands.about_vm('start --blank-state', vm.name)}` starts it {blank}"
     if needs.has_drifted(vm):
         return f"{force} starts it as it was defined before the hold, perhaps from outdated disks or state"
-    if all(each.kind in needs.STATE for each in needs.own(vm)):
+    if all(each.kind in needs.STATE for each in needs.ties_of(vm)):
         return f"{force} starts it from the last copy, which may be outdated"
     return f"{force} starts it from its last stored definition, whose disks may be outdated"
 
 
 def blank_state(vm: Vm) -> str:
     """Return what a start on another node means for a VM whose state has no copy, or ''."""
-    if copy_of(vm) is not None or not needs.state_of(vm):
+    if copy_of(vm) is not None or not needs.state_kinds_of(vm):
         return ""
-    state = need_texts.listed(map(Tie, needs.state_of(vm)), " and ")
+    state = need_texts.join_needs(map(Tie, needs.state_kinds_of(vm)), " and ")
     return f"with blank state in place of {state}; an encrypted disk may stay locked"
 
 
 def overruled(vm: Vm, blank: bool = False) -> Vm:
     """Return the VM without the needs that only its node meets. The next node that reports the VM sets all needs anew."""
-    nodes = None if needs.own(vm, needs.LOCAL_DISK) else vm.nodes
+    nodes = None if needs.ties_of(vm, needs.LOCAL_DISK) else vm.nodes
     if blank:
         vm = with_copy(vm, None)
-    freed = needs.migrating(vm)
-    if copy_of(vm) is not None and needs.is_copied(vm):
-        freed = needs.with_copied(freed, needs.state_of(vm))
+    freed = needs.for_live_migration(vm)
+    if copy_of(vm) is not None and needs.is_state_copied(vm):
+        freed = needs.with_copied_state(freed, needs.state_kinds_of(vm))
     if needs.has_drifted(vm):
-        freed = needs.losing(freed, needs.DRIFTED)
+        freed = needs.with_overruled_tie(freed, needs.DRIFTED)
     return replace(origin.with_any_disks(freed), nodes=nodes)

@@ -64,20 +64,20 @@ def _cut_off(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
 
 
 def _taken(s: MirrorsScope, said: Inventory, quick: bool) -> frozenset[str]:
-    """Return the VM names that are already in use on a member, each as the unmet requirement `need_texts.free_name`.
+    """Return the VM names that are already in use on a member, each as the unmet requirement `need_texts.free_name_need`.
 
     A name from the ledger is in use if a different VM with that name runs or is defined on the member."""
     rows = s.replica.ledger.placements
     running = () if quick else (each.vm for each in said.instances)
-    taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.is_same(vm.uuid)}
-    return frozenset(map(need_texts.free_name, taken.union(name for name, _ in said.blocked)))
+    taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.matches_uuid(vm.uuid)}
+    return frozenset(map(need_texts.free_name_need, taken.union(name for name, _ in said.blocked)))
 
 
 def occupied(s: MirrorsScope, without: Collection[VmName] = ()) -> list[Placement]:
     """Return each VM with every node on which it uses or will use memory. A moving VM is listed for both nodes."""
     rows = s.replica.ledger.placements
     there = [row for name, row in sorted(rows.items()) if row.on and name not in without]
-    away = {node for node in s.replica.ledger.holders() if leaves(s, node)}
+    away = {node for node in s.replica.ledger.nodes_with_vms() if leaves(s, node)}
     free = {row.vm.name: replace(row.vm, together=NONE) for row in there if row.vm.together}
     return [Placement(free.get(row.vm.name, row.vm) if node in away else row.vm, node) for row in there for node in row.holders]
 
@@ -183,7 +183,7 @@ def leaving(s: MirrorsScope, row: Placed) -> Vm:
     # Ignore CPU features that the VM's current node reports as missing. The VM runs on that node, so the report is wrong:
     # libvirt cannot detect these features reliably.
     home = s.group.peers[row.node].capacity
-    return needs.migrating(row.vm, needs.live_needs(row.vm) - (home.lacks if home is not None else NONE))
+    return needs.for_live_migration(row.vm, needs.live_migration_needs(row.vm) - (home.lacks if home is not None else NONE))
 
 
 def fits(s: MirrorsScope, vm: Vm, node: NodeId, there: bool = False) -> str:

@@ -9,7 +9,7 @@ def obstacle(vm: Vm, latched: bool) -> str:
     """Return why a VM that its user has paused cannot migrate, or ''. `latched`: the hypervisor has the latch."""
     if not latched:
         return "this hypervisor migrates only running VMs"
-    if needs.VARIABLES in needs.state_of(vm):
+    if needs.VARIABLES in needs.state_kinds_of(vm):
         return "its firmware variables would reach the target's disk only at a resume"
     return ""
 

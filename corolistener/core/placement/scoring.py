@@ -34,7 +34,7 @@ def preferred(vms: Sequence[Vm], mates: Mates = ()) -> Mapping[NodeId, int]:
     """A node scores the sum of the VMs' preferences for it."""
     found = Counter[NodeId]()
     for vm in vms:
-        found.update(preferences.of(vm).scores)
+        found.update(preferences.preferences_of(vm).scores)
     return found
 
 

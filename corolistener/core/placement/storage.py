@@ -15,12 +15,12 @@ def failures(s: LedgerScope, node: NodeId) -> tuple[StorageFailure, ...]:
 
 def lost(s: LedgerScope, vm: Vm, node: NodeId) -> list[StorageFailure]:
     """Return the VM's storages that have failed on this member."""
-    return [each for each in failures(s, node) if each.strands(vm)]
+    return [each for each in failures(s, node) if each.strands_vm(vm)]
 
 
 def stranded(s: LedgerScope, node: NodeId) -> list[Placed]:
     """Return the VMs that should run on this member, although one of their storages has failed there."""
-    rows = s.replica.ledger.on(node) if failures(s, node) else ()
+    rows = s.replica.ledger.placements_on(node) if failures(s, node) else ()
     return [row for row in rows if row.on and row.node == node and lost(s, row.vm, node)]
 
 

@@ -664,7 +664,7 @@ class CastVote:
 
     def votes_for(self, ring: Collection[NodeId]) -> bool:
         """Return whether the device votes for this ring. The answer needs no step of the core, so a ring change never waits."""
-        return self.nodes is not None and self.nodes.backed(ring, self.left_out)
+        return self.nodes is not None and self.nodes.has_arbiter_vote(ring, self.left_out)
 
 
 @dataclass(frozen=True, slots=True)

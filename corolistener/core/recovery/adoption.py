@@ -15,7 +15,7 @@ from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs, origin
-from corolistener.core.model.config import NodeEntry, called
+from corolistener.core.model.config import NodeEntry, node_display_name
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -55,7 +55,7 @@ class Draft:
     def row_of(self, vm: Vm) -> Placed | None:
         """Return the row of this VM, including the changes of this draft, or None. A renamed VM is found by its UUID."""
         row = self.row_by_name(vm.name)
-        if row is not None and row.vm.is_same(vm.uuid):
+        if row is not None and row.vm.matches_uuid(vm.uuid):
             return row
         name = self.names.get(vm.uuid) or self.s.replica.ledger.names.get(vm.uuid)
         return self.row_by_name(name) if name is not None else None
@@ -123,7 +123,7 @@ def missed_mark_changes(s: RecoveryScope, halted: bool) -> Rows:
         epoch=s.group.epoch,
         news=s.group.news,
     )
-    if not s.planning.marks_read.changed(key):
+    if not s.planning.marks_read.update_if_changed(key):
         return EMPTY
     rows = (_with_reported_mark(s, ledger.placements[name]) for name in sorted(names))
     return Rows(placed=tuple(filter(None, rows)))
@@ -141,7 +141,7 @@ def _with_reported_mark(s: RecoveryScope, row: Placed) -> Placed | None:
     for report in said.edited:
         if report.vm.name == row.vm.name and member_reports.has_seen_current_row(s, row.vm.name, row.node):
             mark = outside.mark_of(report.vm) or mark
-    return None if mark is outside.mark_of(row.vm) else replace(row, vm=outside.marked(row.vm, mark))
+    return None if mark is outside.mark_of(row.vm) else replace(row, vm=outside.with_mark(row.vm, mark))
 
 
 def _pop_unread_vm_names(draft: Draft, node: NodeId) -> set[VmName] | None:
@@ -223,7 +223,7 @@ def _vm_as_edited(row: Placed, node: NodeId, report: Report) -> Vm | None:
     newer = origin.is_at(row.vm, node) or report.vm.definition == row.vm.definition
     if row.node != node or row.to or row.frozen or not newer:
         return None
-    return replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
+    return replace(report.vm, later=needs.updated_from_report(row.vm.later, report.vm.later))
 
 
 def is_edit_pending(s: RecoveryScope, row: Placed) -> bool:
@@ -290,7 +290,7 @@ def _on_vm_renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> N
         return
     if node == row.node and draft.row_by_name(name) is None and row.vm.name not in s.group.peers[node].inventory.by_name:
         draft.forget_row(row, f"it is called {name} now")
-        vm = replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
+        vm = replace(report.vm, later=needs.updated_from_report(row.vm.later, report.vm.later))
         draft.put_row(replace(row, vm=vm, on=row.on or report.state is VmState.RUNNING))
     elif node not in row.holders and report.state is VmState.RUNNING:
         _put_row_and_log_freeze(draft, row, replace(row, frozen=f"runs as {name} on {presence.node_name(s, node)}"))
@@ -301,7 +301,7 @@ def _row_updated_from_report(
 ) -> Placed:
     """Return the placement, updated from a member's report about its instance. `nodes`: the nodelist."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
-        return replace(row, on=True, frozen=f"was started by hand on {called(nodes, node)}")
+        return replace(row, on=True, frozen=f"was started by hand on {node_display_name(nodes, node)}")
     if node not in row.holders:
         return row
     row = adopted.without_adoption_mark(row) if report.generation else row
@@ -310,14 +310,14 @@ def _row_updated_from_report(
     # would make the row change back and forth forever.
     if node == row.node and not _may_report_be_outdated(row, node, report):
         vm = report.vm if report.vm.definition and not report.unmanaged else replace(report.vm, definition=row.vm.definition)
-        vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=needs.updated(row.vm.later, vm.later))
+        vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=needs.updated_from_report(row.vm.later, vm.later))
     return row if on is row.on and vm == row.vm else replace(row, vm=vm, on=on)
 
 
 def _may_report_be_outdated(row: Placed, node: NodeId, report: Report) -> bool:
     """Return whether the report may describe an earlier instance, whose definition is older than the row's."""
     if report.state is None:
-        return origin.recorded(row.vm)
+        return origin.is_recorded(row.vm)
     unlabelled = not report.generation and report.state is VmState.SUSPENDED
     return (unlabelled or 0 < report.generation < row.generation) and origin.is_elsewhere(row.vm, node)
 
@@ -398,7 +398,7 @@ def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) 
     instance. So the master first asks for new reports, as it does at the end of any move.
     """
     s = draft.s
-    lost = {each for each in row.holders if s.replica.ledger.proven(each) is not None and not presence.is_present(s, each)}
+    lost = {each for each in row.holders if s.replica.ledger.proof_about(each) is not None and not presence.is_present(s, each)}
     free = all(member_reports.has_released_or_is_off(s, row, each, lost) for each in row.holders if each != node)
     if not free or not (report.brought or _may_boot(s, row, node)):
         return
@@ -412,7 +412,7 @@ def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) 
         return
     here = replace(wishes.without_wish(row), node=node, to=NodeId(0), live=True, asked=False)
     if outside.mark_of(row.vm):
-        here = replace(here, vm=outside.marked(row.vm, None))  # it has migrated to a member without the hook
+        here = replace(here, vm=outside.with_mark(row.vm, None))  # it has migrated to a member without the hook
     draft.put_row(replace(here, frozen="", tried=(), generation=row.generation + 1))
     why = "its user started it there"
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)
@@ -429,12 +429,12 @@ def _vm_as_found(row: Placed, report: Report) -> Vm:
 
 def _may_boot(s: RecoveryScope, row: Placed, node: NodeId) -> bool:
     """Return whether a VM may boot from its row on the node where its user started it."""
-    if needs.state_of(row.vm) and are_elsewhere(row.vm, node):
+    if needs.state_kinds_of(row.vm) and are_elsewhere(row.vm, node):
         return False  # the instance has blank or outdated state, which would replace the copy
-    vm = needs.migrating(row.vm)  # ignore local-data requirements, because the user chose this node
+    vm = needs.for_live_migration(row.vm)  # ignore local-data requirements, because the user chose this node
     return row.on and not inputs.fits(s, vm, node, there=True)
 
 
 def _is_name_contested(row: Placed, reports: Iterable[Report]) -> bool:
     """Return whether a member reports a different VM that has the same name and is also eligible for adoption."""
-    return any(not row.vm.is_same(each.vm.uuid) and each.state is not None and not each.unmanaged for each in reports)
+    return any(not row.vm.matches_uuid(each.vm.uuid) and each.state is not None and not each.unmanaged for each in reports)

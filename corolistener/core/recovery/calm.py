@@ -59,7 +59,7 @@ def restart_hold_off_on_change(s: RecoveryScope, halted: bool, now: Instant) -> 
         health=[_member_health(s.group.peers[node]) for node in s.group.present],
         without_disk=tuple(s.disk.apart),
     )
-    if pacing.members.changed(key):
+    if pacing.members.update_if_changed(key):
         pacing.calm_since, pacing.waived = now, False
 
 
@@ -114,7 +114,7 @@ def _is_start_awaited(s: RecoveryScope, row: Placed) -> bool:
     if report is not None and report.state is not None and member_reports.is_inventory_complete(s, row.node):
         return False
     if row.node not in s.group.present:
-        return s.replica.ledger.proven(row.node) is None
+        return s.replica.ledger.proof_about(row.node) is None
     troubles = s.group.peers[row.node].inventory.troubles
     given_up = any(each.name == row.vm.name and each.given_up == row.generation for each in troubles)
-    return not given_up and not needs.own(row.vm, needs.LAST_DISKS)
+    return not given_up and not needs.ties_of(row.vm, needs.LAST_DISKS)

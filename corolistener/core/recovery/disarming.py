@@ -23,14 +23,14 @@ from corolistener.ids import Instant, NodeId
 def restore_stage_from_ledger(s: RecoveryScope) -> None:
     """Continue where the former process has stood down. It stored the end of the order before it announced any timeout."""
     ledger, row = s.replica.ledger, s.replica.ledger.known.get(s.me)
-    if row is not None and arming.stood_down(row, ledger.panic) and not s.replica.doubt and s.config.xapi is None:
+    if row is not None and arming.has_stood_down(row, ledger.panic) and not s.replica.doubt and s.config.xapi is None:
         s.arming.stage = ArmingStage.DOWN if row.boot == s.config.boot else ArmingStage.BOOTED
         s.arming.notice = arming.notice_of(row)
 
 
 def follow_arming_order(s: RecoveryScope, now: Instant) -> None:
     """Follow the order in the ledger. xapi mode never stands down, because only xapi may end its fencing."""
-    order = arming.order_of(s.replica.ledger.panic)
+    order = arming.disarm_order_of(s.replica.ledger.panic)
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING) or s.config.xapi is not None:
         return
     if order is not None:
@@ -74,7 +74,7 @@ def _announce_notice(s: RecoveryScope, notice: Notice | None) -> None:
 def rows_for_missing_nodes(s: RecoveryScope) -> tuple[Known, ...]:
     """Return the rows with which `arm` rules out a timeout about each absent node, whatever that node has announced."""
     ledger = s.replica.ledger
-    absent = (row for node, row in sorted(ledger.known.items()) if _counts_as_missing(s, node) and not ledger.proven(node))
+    absent = (row for node, row in sorted(ledger.known.items()) if _counts_as_missing(s, node) and not ledger.proof_about(node))
     return tuple(arming.with_notice(row, Notice(arming.MISSING)) for row in absent if arming.notice_of(row) is None)
 
 
@@ -101,7 +101,7 @@ def awaited_nodes(s: RecoveryScope, armed: bool) -> list[NodeId]:
 def _are_vms_at_risk(s: RecoveryScope, node: NodeId) -> bool:
     """Return whether work on the network could still stop VMs that run on a node, now or under its next daemon."""
     row = s.replica.ledger.known.get(node)
-    down = arming.stood_down(row, s.replica.ledger.panic)
+    down = arming.has_stood_down(row, s.replica.ledger.panic)
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
             return not (down and adopted.has_stored_term(s, node))

@@ -10,7 +10,7 @@ from corolistener.core.fencing import holds
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model import needs, origin
-from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift, vm_name_tag
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.model.ties import Tie
 from corolistener.core.recovery import adoption
@@ -21,7 +21,7 @@ from corolistener.ids import Instant, NodeId
 def next_tie_changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return the change that ties or frees VMs. It must precede every decision that starts a VM."""
     ledger = s.replica.ledger
-    drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.is_present(s, node)}
+    drifts = {node: holds.drift_of(s, node, now) for node in ledger.nodes_with_vms() if not presence.is_present(s, node)}
     heard = {node for node in drifts if holds.is_held(s, node, now)}
     names = {name for node in drifts if node in heard or drifts[node] != NO_DRIFT for name in ledger.at[node]}
     names.update(name for node, drift in s.hold.report.drifts if drift.astray for name in ledger.at.get(node, ()))
@@ -31,15 +31,15 @@ def next_tie_changes(s: RecoveryScope, now: Instant) -> Rows:
 
 def _row_with_new_ties(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: set[NodeId]) -> Placed | None:
     """Return the row with other ties, or None. `heard`: the nodes whose drift is current."""
-    if needs.DRIFTED in needs.loses(row.vm).overruled:
+    if needs.DRIFTED in needs.losses_of(row.vm).overruled:
         return _row_after_forced_start(s, row)
     nodes = _absent_data_holders(s, row)
     if not nodes:
         return _row_after_node_returned(s, row)
     ties = {tie for node in nodes if (tie := _tie_for_drift(row, node, drifts[node]))}
-    before = needs.OF_HOLDS.intersection(needs.own(row.vm))
+    before = needs.OF_HOLDS.intersection(needs.ties_of(row.vm))
     ties |= before & {needs.ENDED_ASTRAY}
-    if needs.ASTRAY in before and any(tag_of(row.vm.name) in drifts[node].stopped for node in nodes):
+    if needs.ASTRAY in before and any(vm_name_tag(row.vm.name) in drifts[node].stopped for node in nodes):
         ties = {needs.ASTRAY} | (ties - {needs.DRIFTED})  # the keeper forgets the disks of an ended instance that is tied
     if not heard.issuperset(row.holders):
         ties |= before  # an earlier master may have heard more
@@ -49,14 +49,14 @@ def _row_with_new_ties(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift
 
 
 def _with_ties(row: Placed, ties: Collection[Tie]) -> Placed:
-    return replace(row, vm=needs.extended(needs.attended(row.vm), ties))
+    return replace(row, vm=needs.with_ties(needs.without_hold_ties(row.vm), ties))
 
 
 def _row_after_forced_start(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row without the mark of `vm start --force`; None while the VM waits to leave a node that is off."""
     if presence.is_present(s, row.node):
         return _with_ties(row, ())
-    if row.on and s.replica.ledger.proven(row.node) is not None:
+    if row.on and s.replica.ledger.proof_about(row.node) is not None:
         return None
     return _with_ties(row, {needs.DRIFTED})
 
@@ -65,7 +65,7 @@ def _row_after_node_returned(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row with other ties, or None, if the VM's node is back and has no instance."""
     if row.node not in s.group.present or member_reports.instance_report(s, row.vm.name, row.node) is not None:
         return None
-    ties = needs.of_holds(row.vm)
+    ties = needs.hold_ties_of(row.vm)
     if needs.ENDED_ASTRAY in ties:
         return None
     if needs.ASTRAY in ties or holds.has_undefined_disks(s, row):
@@ -92,7 +92,7 @@ def _absent_data_holders(s: RecoveryScope, row: Placed) -> list[NodeId]:
 
 def _tie_for_drift(row: Placed, node: NodeId, drift: Drift) -> Tie | None:
     """Return the tie that follows from a node's drift, or None."""
-    tag = tag_of(row.vm.name)
+    tag = vm_name_tag(row.vm.name)
     if tag not in drift.changed:
         return needs.UNWATCHED if drift.unknown else None
     if tag in drift.astray:

@@ -44,7 +44,7 @@ def _row_after_wish(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]
 
 def _leaves_nothing_to_do(report: Report, wish: Wish) -> bool:
     if wish.ends:
-        return report.state is VmState.RUNNING and not wish.is_about(report.generation, report.ending)
+        return report.state is VmState.RUNNING and not wish.applies_to_instance(report.generation, report.ending)
     if report.state is VmState.SUSPENDED:
         return report.pause not in (Pause.USER.value, Pause.OTHER.value)
     return report.state is VmState.RUNNING and report.pause != Pause.ASLEEP.value

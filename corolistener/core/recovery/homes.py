@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from corolistener.core.model import preferences
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.preferences import Marks
 from corolistener.core.model.rows import Placed
 from corolistener.core.recovery.scope import RecoveryScope
@@ -16,7 +16,7 @@ STAY = ("stay", "true")
 
 def with_marks(row: Placed, marks: Marks) -> Placed:
     """Return the row with these marks."""
-    return row if marks == row.later.marks else replace(row, later=changed(row.later, marks=marks))
+    return row if marks == row.later.marks else replace(row, later=with_fields(row.later, marks=marks))
 
 
 def with_home_if_drained(s: RecoveryScope, row: Placed) -> Placed:
@@ -35,7 +35,7 @@ def with_home_if_drained(s: RecoveryScope, row: Placed) -> Placed:
 
 def with_operator_hold(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM that an operator sends to another node. No automatic move may undo that."""
-    scores, failback = preferences.of(row.vm)
+    scores, failback = preferences.preferences_of(row.vm)
     second_best = failback and scores.get(row.to or row.node, 0) < max(scores.values(), default=0)
     held = second_best or s.config.vms.voluntary.balance == "memory"
     return with_marks(row, Marks(held=held))
@@ -58,7 +58,7 @@ def rows_clearing_stale_homes(s: RecoveryScope) -> tuple[Placed, ...]:
     for name in sorted(s.replica.ledger.returning):
         row = s.replica.ledger.placements[name]
         home, held, failures = row.later.marks
-        better = not held and preferences.score(row.vm, row.node) > preferences.score(row.vm, home)
+        better = not held and preferences.node_score(row.vm, row.node) > preferences.node_score(row.vm, home)
         if home and not row.to and (home == row.node or better or s.nodelist_entry(home) is None):
             found.append(with_marks(row, Marks(held=held and home == row.node, failures=failures)))
     return tuple(found)

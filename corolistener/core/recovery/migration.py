@@ -57,7 +57,7 @@ def conclude_moves(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[Vm
     s.planning.spare_attempts = {name: left for name, left in s.planning.spare_attempts.items() if name in ledger.placements}
     rows = {name: ledger.placements[name] for name in sorted(ledger.moving)}
     found = {name: _conclude_move(s, row, lost, now) for name, row in rows.items() if not row.frozen}
-    return {name: row if row.to else moves.cleared(row) for name, row in found.items() if row is not None}
+    return {name: row if row.to else moves.without_move_marks(row) for name, row in found.items() if row is not None}
 
 
 def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
@@ -75,7 +75,7 @@ def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instan
     if ending is Ending.WAIT:
         return None
     if ending is Ending.AT_TARGET:
-        return _log_move_and_clear_retries(s, replace(_with_move_ended_on(row, row.to), vm=needs.attended(row.vm)))
+        return _log_move_and_clear_retries(s, replace(_with_move_ended_on(row, row.to), vm=needs.without_hold_ties(row.vm)))
     if destination is Destination.SUSPENDED:
         return _resolve_suspended_on_target(s, row, lost, now)
     if source is Source.GONE and (tied := _restart_if_state_uncopied(s, row, lost, now)) is not None:
@@ -99,7 +99,7 @@ def _end_cold_move_if_target_lost(
 
 def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the row that restarts a VM on its node, if it was shut down for a move and its last state cannot be copied."""
-    if row.live or row.node in lost or not needs.state_of(row.vm):
+    if row.live or row.node in lost or not needs.state_kinds_of(row.vm):
         return None
     why = dict(s.group.peers[row.node].inventory.belongings.failed).get(row.vm.name)
     return _record_failed_move(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now) if why else None
@@ -107,7 +107,7 @@ def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId],
 
 def _record_failed_move(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost: set[NodeId], now: Instant) -> Placed:
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
-    why = moves.cancelled(row) or here.stuck or f"{presence.node_name(s, row.to)} is lost"
+    why = moves.cancellation_text(row) or here.stuck or f"{presence.node_name(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.live and ending is Ending.BOOT:
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
@@ -160,7 +160,7 @@ def _resolve_suspended_on_target(s: RecoveryScope, row: Placed, lost: set[NodeId
 
 def _is_paused_by_later_job(s: RecoveryScope, row: Placed, there: Report) -> bool:
     """Return whether a job keeps the instance paused after a user's migration has succeeded, such as a snapshot."""
-    if not moves.job_of(row) or there.pause not in PASSING:
+    if not moves.user_job_of(row) or there.pause not in PASSING:
         return False
     return member_reports.has_handed_over(s, row)
 
@@ -170,13 +170,13 @@ def _abandon_move(s: RecoveryScope, row: Placed) -> Placed:
     target = presence.node_name(s, row.to)
     why = f"{target} must destroy its suspended instance"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
-    return moves.abandon(row)
+    return moves.with_abandonment(row)
 
 
 def _place_vanished_vm(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed:
     """Return the new row of a moving VM of which neither node has an instance."""
     off = _was_shut_down_by_user(s, row)
-    if off and needs.own(row.vm) and row.to not in lost and restarts.may_boot_on_target(s, row):
+    if off and needs.ties_of(row.vm) and row.to not in lost and restarts.may_boot_on_target(s, row):
         return replace(_with_move_ended_on(row, row.to), on=False)
     if off or row.node in lost:
         return replace(_with_move_ended_on(row, row.node), on=not off)
@@ -243,7 +243,11 @@ def begin_move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     live = live and instance is not None and can_migrate(instance) and not storage.hangs(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
     return replace(
-        moves.cleared(homes.with_home_if_drained(s, wishes.without_wish(row))), to=to, live=live, asked=False, tried=()
+        moves.without_move_marks(homes.with_home_if_drained(s, wishes.without_wish(row))),
+        to=to,
+        live=live,
+        asked=False,
+        tried=(),
     )
 
 
@@ -300,7 +304,7 @@ def _pending_failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
     """Return the lost nodes whose VMs await a proof, each with the time until which drains wait."""
     if not s.replica.ledger.maintenance:
         return {}
-    unproven = (node for node in proofs.nodes_awaiting_recovery(s) if s.replica.ledger.proven(node) is None)
+    unproven = (node for node in proofs.nodes_awaiting_recovery(s) if s.replica.ledger.proof_about(node) is None)
     return {node: _drain_waits_until(s, node) for node in unproven if node in s.fencing.gone}
 
 

@@ -96,7 +96,7 @@ def _retired_node_cleanup(s: RecoveryScope, listed: set[NodeId]) -> Rows:
     """
     ledger = s.replica.ledger
     for node in sorted(s.changes.retired - listed):
-        if presence.is_present(s, node) or (node in ledger.known and ledger.proven(node) is None):
+        if presence.is_present(s, node) or (node in ledger.known and ledger.proof_about(node) is None):
             continue
         recalled = (node,) if node in ledger.maintenance else ()
         if rows := Rows(recalled=recalled, extras=drill_results.rows_to_remove_node(ledger, node)):
@@ -129,7 +129,7 @@ def _plan_vm_changes(s: RecoveryScope, now: Instant) -> Rows:
         expired_timers=[at for at in (*migration.recheck_times(s), *outages.expiry_times(s)) if now >= at],
         without_disk=tuple(s.disk.apart),
     )
-    if s.planning.considered.changed(key):
+    if s.planning.considered.update_if_changed(key):
         lost = _proven_lost_nodes(s, proven)
         fulfilled = fulfilment.rows_of_fulfilled_wishes(s, lost)
         placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed
@@ -155,7 +155,7 @@ def _move_most_urgent_vms(s: RecoveryScope, lost: set[NodeId], now: Instant) -> 
 
 def _proven_lost_nodes(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:
     """Return the lost nodes that run nothing, according to a proof in the ledger or a new proof in `proven`."""
-    old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proven(node) is not None}
+    old = {node for node in s.replica.ledger.proofs if s.replica.ledger.proof_about(node) is not None}
     return {node for node in old | {each.node for each in proven} if not presence.is_present(s, node)}
 
 
@@ -183,10 +183,10 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
         ledger_version=s.replica.version,
         epoch=s.group.epoch,
         lost=lost,
-        leaving={node for node in s.replica.ledger.holders() if inputs.leaves(s, node)},
+        leaving={node for node in s.replica.ledger.nodes_with_vms() if inputs.leaves(s, node)},
         takers=inputs.takers(s, quick=True),
     )
-    if not s.planning.roomless.changed(key):
+    if not s.planning.roomless.update_if_changed(key):
         return {}
     planned = inputs.choose(s, owed_vms.values())
     if planned.placements:
@@ -215,15 +215,15 @@ def _pending_panic_change(s: RecoveryScope) -> Rows:
     if alarm.calm:
         return Rows(calm=True, known=disarming.rows_for_missing_nodes(s) if alarm.by else ())
     if alarm.by:
-        return Rows(panic=arming.ordered(alarm.reason, alarm.by, alarm.at, s.replica.version))
+        return Rows(panic=arming.build_disarm_row(alarm.reason, alarm.by, alarm.at, s.replica.version))
     return Rows(panic=Panic(alarm.reason, "", alarm.at))
 
 
 def would_change_panic(alarm: Alarm, panic: Panic | None) -> bool:
     """Return whether the request changes the ledger. `disarm` replaces a panic, and only `arm` ends it."""
     if alarm.by:
-        return alarm.calm == (arming.order_of(panic) is not None)
-    return arming.is_panic(panic) if alarm.calm else panic is None
+        return alarm.calm == (arming.disarm_order_of(panic) is not None)
+    return arming.is_ordinary_panic(panic) if alarm.calm else panic is None
 
 
 def on_alarm_delivered(s: RecoveryScope, message: Alarm) -> None:
@@ -244,9 +244,9 @@ def on_view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
 
 def log_and_clear_alarm(s: RecoveryScope, rows: Rows, before: Panic | None) -> None:
     """If this ledger change begins or ends a panic, log that and clear the pending request."""
-    if rows.panic is not None and (order := arming.order_of(rows.panic)) is not None:
+    if rows.panic is not None and (order := arming.disarm_order_of(rows.panic)) is not None:
         s.out.note(NoteCode.DISARMED, by=order.by, reason=rows.panic.reason, at=rows.panic.at)
-    elif rows.calm and arming.order_of(before) is not None:
+    elif rows.calm and arming.disarm_order_of(before) is not None:
         s.out.note(NoteCode.ARMED, by=s.planning.alarm.by if s.planning.alarm is not None else "")
     elif rows.panic is not None:
         s.out.note(NoteCode.PANIC, reason=rows.panic.reason, at=rows.panic.at)

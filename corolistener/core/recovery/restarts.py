@@ -1,6 +1,6 @@
 """Where a VM may boot after a move in which its memory was lost (moves.md, "Moves").
 
-The planner gives no other node a VM with data that only its node has (`needs.own`). But it has chosen the target of a move
+The planner gives no other node a VM with data that only its node has (`needs.ties_of`). But it has chosen the target of a move
 earlier, and perhaps for a live migration, which would have carried that data.
 """
 
@@ -14,7 +14,7 @@ from corolistener.core.vms import move_table
 
 def has_node_bound_data(row: Placed) -> bool:
     """Return whether it matters to the VM's data on which node it boots."""
-    return bool(needs.own(row.vm) or needs.state_of(row.vm))
+    return bool(needs.ties_of(row.vm) or needs.state_kinds_of(row.vm))
 
 
 def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
@@ -23,7 +23,7 @@ def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
         return True
     if row.node in s.group.present and move_table.has_never_run_on_target(s, row):
         return False  # the source's files are newer than any copy, and QEMU writes the variables only when it resumes
-    return not needs.own(row.vm) or _is_handed_over(s, row)
+    return not needs.ties_of(row.vm) or _is_handed_over(s, row)
 
 
 def has_source_deleted_tpm_state(s: RecoveryScope, row: Placed) -> bool:
@@ -31,7 +31,7 @@ def has_source_deleted_tpm_state(s: RecoveryScope, row: Placed) -> bool:
 
     A completed migration deletes it on a source with a libvirt before 8.9, and for a transient VM.
     """
-    if not needs.own(row.vm, needs.TPM_STATE) or not _is_handed_over(s, row):
+    if not needs.ties_of(row.vm, needs.TPM_STATE) or not _is_handed_over(s, row):
         return False
     return row.vm.name not in s.group.peers[row.node].inventory.tpm_kept
 
@@ -41,5 +41,5 @@ def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
     if not row.live or row.node not in s.group.present:
         return False
     reported = row.vm.name in s.group.peers[row.node].inventory.migrated
-    succeeded = reported and not moves.job_of(row)  # an older source only guesses the result of a user's job
+    succeeded = reported and not moves.user_job_of(row)  # an older source only guesses the result of a user's job
     return succeeded or row.node not in member_reports.nodes_with_dormant_vm(s, row)

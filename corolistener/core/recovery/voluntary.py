@@ -67,7 +67,7 @@ def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
         vms_backing_off=len(pacing.back_off),
         vms_resting=len(pacing.rests),
     )
-    if not pacing.looked.changed(key):
+    if not pacing.looked.update_if_changed(key):
         return EMPTY
     found = _plan_or_begin_move(s, agenda, keeps, now)
     if not found:
@@ -112,7 +112,7 @@ def _may_find_moves(s: RecoveryScope) -> bool:
     """Return False if an automatic plan would certainly be empty. This is much cheaper than the plan."""
     for name in s.replica.ledger.returning:
         row = s.replica.ledger.placements[name]
-        scores = preferences.of(row.vm).scores
+        scores = preferences.preferences_of(row.vm).scores
         if row.vm.together or row.later.marks.home or scores.get(row.node, 0) < max(scores.values(), default=0):
             return True
     return s.config.vms.voluntary.balance != "off"

@@ -10,7 +10,7 @@ from corolistener.ids import VmName
 def candidates_of(s: StatusScope, name: VmName) -> list[Candidate]:
     """Evaluate each other node as a destination for this VM. Return the results sorted by node id."""
     row = s.replica.ledger.placements[name]
-    leaving = {each.vm.name: each.vm for each in s.replica.ledger.on(row.node) if each.on or each is row}
+    leaving = {each.vm.name: each.vm for each in s.replica.ledger.placements_on(row.node) if each.on or each is row}
     account = Account(inputs.takers(s, {row.node}))
     account.hold([(each.vm, each.node) for each in inputs.occupied(s, leaving)])
     unit = account.unit(next(part for part in planner.parts(leaving) if row.vm in part))

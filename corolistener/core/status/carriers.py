@@ -34,7 +34,7 @@ def carriers_of(s: StatusScope) -> list[Carrier]:
     names = {entry.id: entry.name for entry in s.in_force.nodes}
     # `fence --confirm` must find a node that was removed
     awaited = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
-    nodes = sorted({*names, *awaited, *s.replica.ledger.holders(), *s.replica.ledger.maintenance})
+    nodes = sorted({*names, *awaited, *s.replica.ledger.nodes_with_vms(), *s.replica.ledger.maintenance})
     return [_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
 
 

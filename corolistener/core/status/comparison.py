@@ -82,7 +82,7 @@ def _astray(s: StatusScope, node: NodeId) -> Iterator[tuple[Discrepancy, VmName,
 
 
 def _proof(s: StatusScope, node: NodeId) -> str:
-    if s.replica.ledger.proven(node) is not None:
+    if s.replica.ledger.proof_about(node) is not None:
         return "proven"
     master = s.elected.master
     fences = master is not None and master in s.group.peers and node in side.nodes_fenceable_by(s, master)

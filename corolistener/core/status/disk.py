@@ -3,7 +3,7 @@
 from corolistener.answers.status import Arbiter, Node
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter, beats
-from corolistener.core.model.disk import holders
+from corolistener.core.model.disk import winners_and_left_out
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
 
@@ -51,5 +51,5 @@ def arbiter_of(s: StatusScope, now: Instant) -> Arbiter | None:
     else:
         why = arbiter.why_not_ready_for_split(s)
         state = "not-ready" if why else "ready"
-    winners, without = holders(s.disk.cells.values())
+    winners, without = winners_and_left_out(s.disk.cells.values())
     return {"state": state, "why": why, "holders": list(winners), "without": list(without)}

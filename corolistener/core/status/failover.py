@@ -160,9 +160,9 @@ def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     if s.arbitrated:
         return replace(
             quorum, left_out=arbiter.NOBODY if arbiter.why_not_ready_for_split(s) else arbiter.all_voters(s) - rest
-        ).holds(rest)
+        ).is_reached_by(rest)
     votes = _device_votes(s) if quorum.device or quorum.unserved else 0
-    return replace(quorum, device=votes if rest.isdisjoint(quorum.unserved) else 0).holds(rest)
+    return replace(quorum, device=votes if rest.isdisjoint(quorum.unserved) else 0).is_reached_by(rest)
 
 
 def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
@@ -181,7 +181,7 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
         if any(dependence.may_count_after_report(s, row, node) for node in rest):
             awaited |= rest
         else:
-            needed.update(node for node in row.hosts if node in lost and not row.excludes(node))
+            needed.update(node for node in row.hosts if node in lost and not row.excludes_copy_on(node))
     if needed:
         return [_gap(Lack.MIRROR, needed)]
     return [_gap(Lack.UNKNOWN, awaited)] if awaited else []
@@ -213,7 +213,7 @@ def _broken_standbys(database: Database | None) -> frozenset[NodeId]:
 def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
     """Return the gaps in votes, proofs and replicas. The others do not keep `[vms] tolerate` from guarding the room for VMs."""
     rest = frozenset(s.group.present) - lost
-    if arming.order_of(s.replica.ledger.panic) is not None:
+    if arming.disarm_order_of(s.replica.ledger.panic) is not None:
         return [_gap(Lack.DISARMED)]
     found = verdict_after(s, lost, any_time)
     if not isinstance(found, NeedsOperator):
@@ -250,7 +250,7 @@ def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half
     spared = (
         half and not s.arbitrated and peer is not None and uplink.is_public_link_dead(s, peer.health.uplinks, peer.networks)
     )
-    unproven = (node for node in nodes if s.replica.ledger.proven(node) is None)
+    unproven = (node for node in nodes if s.replica.ledger.proof_about(node) is None)
     return [replace(side.absence_facts(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
 
 
@@ -277,8 +277,8 @@ def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Ga
 def unanswered(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that have not yet examined what the VMs need."""
     vms = [row.vm for row in s.replica.ledger.placements.values()]
-    examined = ("", needs.id_of(needs.of_all(vms)))
-    tried = ("", needs.id_of_definitions(vms))
+    examined = ("", needs.checksum_of(needs.all_need_texts(vms)))
+    tried = ("", needs.checksum_of_definitions(vms))
     reports = {node: s.group.peers[node].health for node in s.group.present}
     return frozenset(node for node, report in reports.items() if report.examined not in examined or report.tried not in tried)
 
@@ -287,7 +287,7 @@ def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent
     """Return why these VMs might not start although the planner gives them to these members. `silent`: `unanswered`."""
     found = []
     config = s.config.vms
-    if not config.releases and any(config.locked_ms(vm.storages) == UNTIL_BOOT for vm in vms):
+    if not config.releases and any(config.lock_duration_ms(vm.storages) == UNTIL_BOOT for vm in vms):
         found.append(_gap(Lack.LOCKS))
     if lacking := _without_definition(s, vms):
         found.append(_gap(Lack.DEFINITION, lacking))
@@ -318,7 +318,7 @@ def hold_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
 
 
 def _device_helps(s: StatusScope, rest: frozenset[NodeId]) -> bool:
-    return replace(s.quorum, device=_device_votes(s), left_out=None).holds(rest)
+    return replace(s.quorum, device=_device_votes(s), left_out=None).is_reached_by(rest)
 
 
 def _device_votes(s: StatusScope) -> int:
@@ -328,7 +328,9 @@ def _device_votes(s: StatusScope) -> int:
 def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
     """Return whether VMs or the service would wait for a proof about the node (core/mastership/possible_holders)."""
     peer = s.group.peers.get(node)
-    hosts = any(row.on for row in s.replica.ledger.on(node)) or (any_time and peer is not None and peer.capacity is not None)
+    hosts = any(row.on for row in s.replica.ledger.placements_on(node)) or (
+        any_time and peer is not None and peer.capacity is not None
+    )
     serves = any_time or node in s.holders.possible
     return hosts or (
         serves and (s.config.serving.promotes or database_hosts.has_cluster_a_database(s) or not s.quorum.exclusive)

@@ -48,4 +48,4 @@ def _may_get(s: StatusScope, node: NodeId, vm: Vm) -> bool:
         return False
     if vm.nodes is not None and node not in vm.nodes:
         return False
-    return vm.storages <= capacity.storages and not needs.lacking(needs.needs_of(vm), capacity.lacks)
+    return vm.storages <= capacity.storages and not needs.unmet_needs(needs.needs_of(vm), capacity.lacks)

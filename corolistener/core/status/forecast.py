@@ -23,7 +23,7 @@ from corolistener.ids import NodeId
 
 def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
     """Return the forecast. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
-    known = {*(entry.id for entry in s.in_force.nodes), *s.replica.ledger.holders()}
+    known = {*(entry.id for entry in s.in_force.nodes), *s.replica.ledger.nodes_with_vms()}
     if strange := sorted(nodes - known):
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     failover.refuse_without_ledger(s)
@@ -118,7 +118,7 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
 def _rivals(s: StatusScope) -> list[Placed]:
     """Return the VMs of lost nodes. They need room too."""
     lost = set(proofs.nodes_awaiting_recovery(s)) - held_nodes(s)
-    return [row for node in sorted(lost) for row in s.replica.ledger.on(node) if row.relocatable]
+    return [row for node in sorted(lost) for row in s.replica.ledger.placements_on(node) if row.relocatable]
 
 
 def _placement(placement: planner.Placement, source: NodeId) -> Placement:
@@ -135,5 +135,5 @@ def _placement(placement: planner.Placement, source: NodeId) -> Placement:
 
 
 def _loses(vm: Vm) -> list[str]:
-    losses = needs.loses(vm)
-    return need_texts.of_losses(losses._replace(overruled=losses.overruled - {needs.DRIFTED}))
+    losses = needs.losses_of(vm)
+    return need_texts.format_losses(losses._replace(overruled=losses.overruled - {needs.DRIFTED}))

@@ -7,7 +7,7 @@ from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorScrub, 
 from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import checking, deciding, dependence, knowledge, tending
-from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorHost, MirrorStage, path_of
+from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorHost, MirrorStage, device_path_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.upkeep import DAY_S, ScrubStage
 from corolistener.core.protocol.mirrors import CopyReport, MirrorStep
@@ -24,7 +24,7 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
     return {
         "name": row.name,
         "id": row.id,
-        "path": path_of(row.name),
+        "path": device_path_of(row.name),
         "slot": row.slot,
         "port": FIRST_PORT + row.slot,
         "size": row.size,
@@ -68,14 +68,14 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
     state = said.state
     source = state.resyncing and state.good
     host = knowledge.mirror_capable_hosts(s).get(node) or MirrorHost("", "")
-    other = knowledge.copy_report(s, row, row.other(node))
+    other = knowledge.copy_report(s, row, row.peer_of(node))
     pause_s = 0 if other is None else other.pause_s
     word = _word(s, row, node, report)
     if word == "missing" and host.why and said.failed is None:  # the source is not read for it, so it does not try
         said = replace(said, failed=MirrorStep.MAKE, why=host.why)
     return {
         "node": node,
-        "address": row.side(node).address,
+        "address": row.side_of(node).address,
         "state": word,
         "disk": state.disk.value,
         "reported": report is not None,
@@ -88,7 +88,7 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "size": state.device_size,
         "percent": None if source else state.percent,
         "left_s": None if source else state.left_s,
-        "renewals": row.side(node).serial - 1 + row.side(node).repairs,
+        "renewals": row.side_of(node).serial - 1 + row.side_of(node).repairs,
         "step": "" if said.failed is None else said.failed.value,
         "why": said.why,
         "apart": _apart(s, row, node, pause_s),
@@ -124,12 +124,12 @@ def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) 
     if row.kept == node:
         return "kept"
     if report is None:
-        return "behind" if row.excludes(node) else "unknown"
-    if report.state.serial != row.side(node).serial:
+        return "behind" if row.excludes_copy_on(node) else "unknown"
+    if report.state.serial != row.side_of(node).serial:
         return "missing" if knowledge.last_resort_copy(s, row, node) is None else "behind"
     if report.state.disk is Disk.DISKLESS or report.state.failing:
         return "failed"
-    if row.excludes(node) or report.state.disk is Disk.INCONSISTENT:
+    if row.excludes_copy_on(node) or report.state.disk is Disk.INCONSISTENT:
         return "behind"
     return "current" if report.state.good or knowledge.is_copy_current(s, row, node) else "unconfirmed"
 

@@ -215,7 +215,7 @@ def _panic(s: StatusScope) -> Panic | None:
     if (row := s.replica.ledger.panic) is None:
         return None
     panic: Panic = {"reason": row.reason, "evidence": row.evidence, "at": row.at}
-    if (order := arming.order_of(row)) is not None:
+    if (order := arming.disarm_order_of(row)) is not None:
         panic["disarmed_by"] = order.by
     return panic
 
@@ -264,10 +264,10 @@ def _ledger(s: StatusScope) -> Ledger:
 
 
 def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
-    proof = s.replica.ledger.proven(node)
+    proof = s.replica.ledger.proof_about(node)
     debt: Debt = {
         "node": node,
-        "vms": sum(row.on for row in s.replica.ledger.on(node)),
+        "vms": sum(row.on for row in s.replica.ledger.placements_on(node)),
         "proof": proof.kind.value if proof is not None else None,
         "agent_waits_ms": start_grace.remaining_ms(s, node, now) if proof is None else 0,
     }

@@ -18,7 +18,7 @@ def endured(s: StatusScope) -> Endurance | None:
 
 def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
     """Return the figures for the running VMs of these members; None if they have no such VM."""
-    rows = [row for node in sorted(nodes) if node in s.group.present for row in s.replica.ledger.on(node) if row.on]
+    rows = [row for node in sorted(nodes) if node in s.group.present for row in s.replica.ledger.placements_on(node) if row.on]
     hosts = sorted({row.node for row in rows}.intersection(s.replica.ledger.known))
     return _of(s, hosts, {storage for row in rows for storage in row.vm.storages})
 
@@ -32,10 +32,10 @@ def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endur
     vms, locks = s.config.vms, _locks(s)
     if not hosts:
         return None
-    lasting = {each for each in storages if vms.locked_ms([each])}
+    lasting = {each for each in storages if vms.lock_duration_ms([each])}
     reports = bool(lasting) and all(nfs_locks.would_members_end_locks(s, node, lasting) for node in hosts)
     return endurance.cluster_endurance(
-        [_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases, reports
+        [_means(s, node, locks) for node in hosts], vms.lock_duration_ms(storages), vms.releases, reports
     )
 
 
@@ -54,4 +54,4 @@ def _locks(s: StatusScope) -> bool:
     storages = vms.capacity.storages if vms.capacity is not None else frozenset()
     if not storages or not storages <= vms.unlocked:
         return True
-    return any(vms.locks(row.vm) for row in s.replica.ledger.placements.values())
+    return any(vms.may_lock_disks(row.vm) for row in s.replica.ledger.placements.values())

@@ -80,7 +80,7 @@ class Roster:
 
     def called(self, node: NodeId) -> str:
         """Return a node's name for operators."""
-        return config.called((seat.entry for seat in self.seats.values()), node)
+        return config.node_display_name((seat.entry for seat in self.seats.values()), node)
 
     def having(self, presence: Presence) -> list[NodeId]:
         """Return the nodes in this state."""
@@ -134,7 +134,7 @@ def _seat(s: StatusScope, entry: NodeEntry) -> Seat:
 def _awaits(s: StatusScope, node: NodeId) -> str:
     if not s.quorum.quorate:
         return "quorum"
-    if arming.is_panic(s.replica.ledger.panic):
+    if arming.is_ordinary_panic(s.replica.ledger.panic):
         return "recover"
     if not eviction.outdated_instances(s, node):
         return "verdict"
@@ -158,4 +158,4 @@ def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
     if drain and movable:
         return []
     here = {name for name, each in s.instances.vms.items() if each.state is not None and not (each.foreign or each.rogue)}
-    return sorted(here | {row.vm.name for row in s.replica.ledger.on(s.me) if row.on})
+    return sorted(here | {row.vm.name for row in s.replica.ledger.placements_on(s.me) if row.on})

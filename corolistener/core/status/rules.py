@@ -19,7 +19,7 @@ from corolistener.ids import NodeId, VmName
 
 def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
     """Return where a VM would like to run. `found`: the rules against which it runs."""
-    scores, failback = preferences.of(row.vm)
+    scores, failback = preferences.preferences_of(row.vm)
     marks = row.later.marks
     return {
         "prefer": [{"node": node, "score": scores[node]} for node in sorted(scores, key=lambda node: -scores[node])],

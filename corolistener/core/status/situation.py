@@ -151,7 +151,7 @@ def boot_of(s: StatusScope, node: NodeId) -> str:
 
 def vms_lost_with(s: StatusScope, node: NodeId) -> list[VmName]:
     """Return the VMs that should run on a node, except those that are only moving there, or already run at their target."""
-    return [row.vm.name for row in s.replica.ledger.on(node) if row.on and row.node == node and not _arrived(s, row)]
+    return [row.vm.name for row in s.replica.ledger.placements_on(node) if row.on and row.node == node and not _arrived(s, row)]
 
 
 def _arrived(s: StatusScope, row: Placed) -> bool:

@@ -93,7 +93,7 @@ def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
     if trouble is None and not _may_hang(s, row, node):
         return ""
     waits = f"{'may wait' if trouble is None else 'waits'} for the server to release {name}'s lock"
-    lock_ms = s.config.vms.locked_ms(row.vm.storages)
+    lock_ms = s.config.vms.lock_duration_ms(row.vm.storages)
     if lock_ms == UNTIL_BOOT:
         return f"{waits}, which NFSv3 does only when {name} has booted"
     if node not in s.locks.proven_since:
@@ -113,7 +113,7 @@ def _is_being_ended(s: StatusScope, row: Placed, node: NodeId) -> bool:
 
 def _may_hang(s: StatusScope, row: Placed, node: NodeId) -> bool:
     """Return whether a start that has not failed may hang on a delegation. A node that has given its VMs up has none."""
-    proof = s.replica.ledger.proven(node)
+    proof = s.replica.ledger.proof_about(node)
     if proof is None or proof.kind is ProofKind.DISK:
         return False
     return bool(image_locks.remaining_lock_ms(s, row, node, s.pace.last_step))

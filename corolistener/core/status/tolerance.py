@@ -25,7 +25,7 @@ def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     layout, bearable = layout_of(s), failover.bearable(s, len(s.group.present), failover.gaps)
     takers, silent = {each.node for each in layout.takers}, failover.unanswered(s)
     for node in s.group.present if bearable.losses else ():
-        vms = [row.vm for row in s.replica.ledger.on(node) if row.on]
+        vms = [row.vm for row in s.replica.ledger.placements_on(node) if row.on]
         if gaps := failover.start_gaps(s, vms, takers - {node}, silent) + failover.finding_gaps(s, (node,), vms):
             return layout, failover.Bearable(0, (node,), tuple(gaps))
     return layout, bearable
@@ -64,7 +64,7 @@ def kept(s: StatusScope, change: Rows) -> bool:
 def reason_not_to_start(s: StatusScope, name: VmName, uuid: str) -> str:
     """Return why a user must not start this VM with libvirt, or ''. Only a managed VM that is off here can be judged."""
     row = s.replica.ledger.placements.get(s.replica.ledger.names.get(uuid, name))
-    if row is None or row.on or row.node != s.me or not row.vm.is_same(uuid) or not s.quorate or not s.replica.open:
+    if row is None or row.on or row.node != s.me or not row.vm.matches_uuid(uuid) or not s.quorate or not s.replica.open:
         return ""
     found = objection(s, Rows(placed=(replace(row, on=True),)))
     if found is None or not found.binding:

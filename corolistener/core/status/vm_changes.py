@@ -72,7 +72,7 @@ def changed(old: Sources, new: Sources) -> set[VmName] | None:
     names = {row.vm.name for row in rows}
     for node, said in new.inventories.items():
         for name, uuid in _reported(old.inventories[node], said):
-            if uuid and (name not in new.rows or not new.rows[name].vm.is_same(uuid)):  # perhaps a VM with a new name
+            if uuid and (name not in new.rows or not new.rows[name].vm.matches_uuid(uuid)):  # perhaps a VM with a new name
                 names.update(row.vm.name for row in new.rows.values() if row.vm.uuid == uuid)
             names.add(name)
             if len(names) > MOST:

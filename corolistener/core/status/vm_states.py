@@ -10,8 +10,8 @@ from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
 from corolistener.core.model import arming
 from corolistener.core.model.migration import outside
-from corolistener.core.model.mirrors import shares_of
-from corolistener.core.model.needs import LAST_DISKS, first_lacking, lacking, needs_of, own
+from corolistener.core.model.mirrors import non_mirror_storages
+from corolistener.core.model.needs import LAST_DISKS, first_unmet_need, needs_of, ties_of, unmet_needs
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
@@ -86,7 +86,7 @@ def _plain(s: StatusScope, members: MemberReports) -> set[VmName]:
         report = reports.get(row.node) if len(reports) == 1 else None
         if report is None or report.state is not running or report.unkept or report.stuck or report.unmanaged or row.frozen:
             continue
-        if row.vm.storages <= shared and not (row.vm.later.needs and lacking(needs_of(row.vm), lacks)):
+        if row.vm.storages <= shared and not (row.vm.later.needs and unmet_needs(needs_of(row.vm), lacks)):
             found.add(name)
     return found - members.troubles.keys() - members.others.keys() - members.failed_trials.keys()
 
@@ -153,7 +153,7 @@ def lacks_of(row: Placed, members: MemberReports) -> list[Lack]:
     failed = members.failed_trials.get(row.vm.name, {})
     if not needs and not failed:
         return []
-    others = ((node, first_lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
+    others = ((node, first_unmet_need(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
     found: list[Lack] = []
     for node, missing in others:
         if missing is not None:
@@ -234,10 +234,10 @@ def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], 
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
     ended = ended or wishes.goal_of(s, row) is Goal.STOP
-    waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS) or _without_storage(s, row)
+    waits = row.frozen or ended or _given_up(row, members) or ties_of(row.vm, LAST_DISKS) or _without_storage(s, row)
     if not row.on or not s.quorate or waits:
         return "none"
-    unproven = not presence.is_present(s, row.node) and s.replica.ledger.proven(row.node) is None  # the source of a move
+    unproven = not presence.is_present(s, row.node) and s.replica.ledger.proof_about(row.node) is None  # the source of a move
     return "lost" if unproven else "starting"
 
 
@@ -257,7 +257,7 @@ def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) ->
     if not row.on or not (stuck or state in ("lost", "none")):
         return "", ()
     if ledger.panic is not None:
-        return "panic" if arming.is_panic(ledger.panic) else "disarmed", ()
+        return "panic" if arming.is_ordinary_panic(ledger.panic) else "disarmed", ()
     if row.frozen:
         return "frozen", ()
     if outside.mark_of(row.vm):
@@ -269,7 +269,7 @@ def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) ->
 
 def _not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
     """Like `why_down`, for the VM of a lost node."""
-    if any(s.replica.ledger.proven(node) is None for node in row.holders):
+    if any(s.replica.ledger.proof_about(node) is None for node in row.holders):
         return "no-proof", ()
     if dependence.find_unserved_mirror(s, row.vm):
         return "mirror", ()
@@ -285,7 +285,7 @@ def _not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
         return "no-quorum"
     if _without_storage(s, row):
         return "mirror" if dependence.find_unserved_mirror(s, row.vm) else "storage"
-    return "disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
+    return "disks" if ties_of(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
 
 
 def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
@@ -294,7 +294,9 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     All VMs of lost nodes are planned together, so that they compete for capacity as they do in the master's plan.
     """
     ledger = s.replica.ledger
-    lost = {node for node in ledger.holders() if not presence.is_present(s, node) and ledger.proven(node) is not None}
+    lost = {
+        node for node in ledger.nodes_with_vms() if not presence.is_present(s, node) and ledger.proof_about(node) is not None
+    }
     rows = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and set(row.holders) <= lost]
     return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
 
@@ -302,5 +304,5 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
 def unshared(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
     """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
     alone = members.carriers > 1 and row.vm.storages and not storage.lost(s, row.vm, row.node)
-    storages = shares_of(row.vm)  # a mirror has two hosts, even while one is away
+    storages = non_mirror_storages(row.vm)  # a mirror has two hosts, even while one is away
     return sorted(each for each in storages if members.storages[each] < 2) if alone else []

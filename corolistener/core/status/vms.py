@@ -15,7 +15,7 @@ from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.model import addresses
 from corolistener.core.model.migration import outside
-from corolistener.core.model.needs import LAST_DISKS, SAVED, own
+from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, networks
@@ -144,7 +144,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "agent_said": _first(agents.last_fence_error(s, node) for node in row.holders) if why == "no-proof" else "",
         "witness": vm_witness.why_agents_wait(s, row.node),
         "volumes": [{"path": path, "active": list(nodes)} for path, nodes in activation.active_nodes_by_volume(s, row)],
-        "addresses": list(addresses.of(vm)),
+        "addresses": list(addresses.addresses_of(vm)),
         "bound": bound_by(row, members, lacks),
         "advice": lock or _hindrance(s, row, why, state),
         "storage_problem": storages.problem_of(s, row),
@@ -207,7 +207,7 @@ def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
 
 def _advice(s: StatusScope, row: Placed, why: str) -> str:
     """Return the advice for a VM that waits for its data, or that would wait at its next start."""
-    waits = why == "given-up" or not presence.is_present(s, row.node) or own(row.vm, LAST_DISKS) or own(row.vm, SAVED)
+    waits = why == "given-up" or not presence.is_present(s, row.node) or ties_of(row.vm, LAST_DISKS) or ties_of(row.vm, SAVED)
     return holds.advice(row.vm, presence.node_name(s, row.node)) if waits else ""
 
 

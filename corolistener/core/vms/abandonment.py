@@ -25,7 +25,9 @@ def is_node_abandoned(s: VmsScope, now: Instant) -> bool:
 
 def must_give_up_vm(s: VmsScope, vm: Vm) -> bool:
     """Return whether an abandoned node gives this VM up: for a poison request, or to free a lock that it can reach."""
-    return s.disk.promise.since is not None or (s.config.vms.locks(vm) and not outages.may_storage_be_down_for_all(s, vm))
+    return s.disk.promise.since is not None or (
+        s.config.vms.may_lock_disks(vm) and not outages.may_storage_be_down_for_all(s, vm)
+    )
 
 
 def node_abandoned_at(s: VmsScope) -> Instant | None:

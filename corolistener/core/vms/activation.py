@@ -60,7 +60,7 @@ def blocking_nodes(s: VmsScope, row: Placed) -> Iterator[Blocker]:
         elif held and presence.is_present(s, node):
             why = dict(report.failed).get(held)
             yield Blocker(node, f"{held} is still active on {name}" + f": {why}" * bool(why), bool(why))
-        elif held and s.replica.ledger.proven(node) is None and s.nodelist_entry(node) is not None:
+        elif held and s.replica.ledger.proof_about(node) is None and s.nodelist_entry(node) is not None:
             yield Blocker(node, f"{held} may still be active on {name}, which is not proven to be off", True)
 
 
@@ -147,7 +147,7 @@ def reconcile_volumes(s: VmsScope, young: bool, now: Instant) -> None:
     volumes.claims = {name: at for name, at in volumes.claims.items() if now < at and not _has_instance(s, name)}
     volumes.moves = {name: at for name, at in volumes.moves.items() if name in ledger.moving}
     leased = admission.may_run_vms(s, now)
-    rows = [row for row in ledger.on(s.me) if _needs_volumes_here(s, row)] if leased or young else []
+    rows = [row for row in ledger.placements_on(s.me) if _needs_volumes_here(s, row)] if leased or young else []
     action = _prepare_next_action(s, rows, leased, now) if volumes.asked is None else None
     # before the action, so that the members learn of an activation before they learn of its consequences
     _send_report_if_changed(s, rows)
@@ -193,10 +193,10 @@ def _volumes_to_activate(s: VmsScope, rows: list[Placed], active: frozenset[str]
 def _volumes_to_deactivate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the active volumes that belong to managed VMs, and that no VM needs here."""
     ledger, volumes = s.replica.ledger, s.volumes
-    if volumes.listed.changed(s.replica.version):
+    if volumes.listed.update_if_changed(s.replica.version):
         volumes.managed = frozenset(each for row in ledger.placements.values() for each in volumes_of(row.vm))
     there = [each.vm for each in s.instances.vms.values() if each.may_exist]
-    unsure = [] if s.instances.known else list(ledger.on(s.me))
+    unsure = [] if s.instances.known else list(ledger.placements_on(s.me))
     kept = {each for vm in (*there, *(row.vm for row in (*rows, *unsure))) for each in volumes_of(vm)}
     return set(active & volumes.managed) - kept
 
@@ -257,7 +257,11 @@ def _demand_proofs(s: VmsScope) -> None:
         for node in s.volumes.reports[member].awaits:
             if holds.may_still_renew(s, node) and holds.may_run_unprotected_vms(s, node):
                 continue  # no other node would start those VMs
-            if not presence.is_present(s, node) and ledger.proven(node) is None and not any(row.on for row in ledger.on(node)):
+            if (
+                not presence.is_present(s, node)
+                and ledger.proof_about(node) is None
+                and not any(row.on for row in ledger.placements_on(node))
+            ):
                 s.fencing.request_fence(node)
 
 

@@ -75,7 +75,7 @@ def may_resume_arrived_vm(s: VmsScope, instance: Instance, row: Placed | None, n
 def on_instance_observed(s: VmsScope, observed: ObservedInstance) -> None:
     """Take note of an instance that `Instances` has just recorded. In a user's move, it may run from now on."""
     row = s.replica.ledger.row_of(observed.vm)
-    if row is not None and row.to == s.me and moves.job_of(row):
+    if row is not None and row.to == s.me and moves.user_job_of(row):
         s.instances.vms[observed.vm.name].move.mark_arrival_by_user()
         if observed.vm.name in s.instances.unresumed:
             record_resume_attempt(s, observed.vm.name)
@@ -84,7 +84,7 @@ def on_instance_observed(s: VmsScope, observed: ObservedInstance) -> None:
 def on_arrival_ended(s: VmsScope, event: ArrivalEnded, now: Instant) -> None:
     """Take note of whether the instance of a user's move has run before its end. No report need have shown a short run."""
     row = s.replica.ledger.placements.get(event.name)
-    if row is None or row.to != s.me or not moves.job_of(row):
+    if row is None or row.to != s.me or not moves.user_job_of(row):
         return
     if not event.ran:
         _mark_unresumed_again(s, event.name)

@@ -57,7 +57,7 @@ def _enter_leaving_mode(s: VmsScope, now: Instant) -> None:
 
 def _runs_by_hold_alone(s: VmsScope, now: Instant) -> bool:
     """Return whether the VMs run by the hold alone, because this daemon has just started, or other nodes have none."""
-    if not s.hold.covers(now) or s.lease.is_valid(now):
+    if not s.hold.is_valid_at(now) or s.lease.is_valid(now):
         return False
     return not s.group.formed_once or not all(node in s.group.peers for node in s.group.reached)
 
@@ -143,7 +143,7 @@ def _is_migrating_vm_away(s: VmsScope, now: Instant) -> bool:
     """
     if s.departure.emptying is not None and now >= s.departure.emptying + EMPTYING_MS:
         return False
-    return any(row.to in s.group.present and row.live and not row.frozen for row in s.replica.ledger.on(s.me))
+    return any(row.to in s.group.present and row.live and not row.frozen for row in s.replica.ledger.placements_on(s.me))
 
 
 def is_emptying_over(s: VmsScope, now: Instant) -> bool:
@@ -185,7 +185,7 @@ def has_no_move_target(s: VmsScope) -> bool:
     rebooting = (node for node, at in s.group.rebooting.items() if at > since)
     hosts = (node for node in s.group.present if s.group.peers[node].capacity is not None)
     able = any(_is_open_for_vms(s, node) for node in (*hosts, *rebooting))
-    return s.me in s.replica.ledger.maintenance and not able and not any(row.to for row in s.replica.ledger.on(s.me))
+    return s.me in s.replica.ledger.maintenance and not able and not any(row.to for row in s.replica.ledger.placements_on(s.me))
 
 
 def _is_open_for_vms(s: VmsScope, node: NodeId) -> bool:
@@ -240,7 +240,7 @@ def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
     leaving, peers = _other_leaving_members(s), s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
-    stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.holds(rest)
+    stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.is_reached_by(rest)
     s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None
     return stays
 

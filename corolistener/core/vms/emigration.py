@@ -77,7 +77,7 @@ def on_migrated_away(s: VmsScope, event: MigratedAway) -> None:
 def _record_hand_over(s: VmsScope, row: Placed, event: MigratedAway) -> None:
     """Record that the migration of a move between members has succeeded. A migration that this process has begun itself counts
     when its call returns."""
-    if row.node != s.me or not row.vm.is_same(event.uuid) or event.generation != row.generation:
+    if row.node != s.me or not row.vm.matches_uuid(event.uuid) or event.generation != row.generation:
         return
     instance = s.instances.vms.setdefault(event.name, Instance(row.vm, definition=row.vm.definition))
     if not instance.may_run_by_operation and not instance.move.handed_over:
@@ -131,8 +131,8 @@ def _is_job_outside_move(s: VmsScope, instance: Instance, row: Placed) -> bool:
     job = instance.job
     if job is None or job.id == UNKNOWN_JOB:
         return False
-    if moves.job_of(row):
-        return job.id != moves.job_of(row)
+    if moves.user_job_of(row):
+        return job.id != moves.user_job_of(row)
     return not job.paused
 
 
@@ -205,7 +205,7 @@ def mark_for(s: VmsScope, row: Placed) -> Mark | None:
     if row.node != s.me or (recorded is None and stage is None):
         return recorded
     instance = s.instances.vms.get(row.vm.name)
-    if instance is None or not instance.vm.is_same(row.vm.uuid):
+    if instance is None or not instance.vm.matches_uuid(row.vm.uuid):
         instance = Instance(row.vm)
     if recorded is Mark.LEFT:
         back = instance.state is VmState.RUNNING and instance.generation == row.generation
@@ -222,7 +222,7 @@ def mark_for(s: VmsScope, row: Placed) -> Mark | None:
 def _last_emigration_stage(s: VmsScope, row: Placed) -> Passage | None:
     """Return the stage of the VM's last migration from here; None if the VM has been started since."""
     known = s.instances.emigrations.get(row.vm.name)
-    if known is None or not row.vm.is_same(known.uuid):
+    if known is None or not row.vm.matches_uuid(known.uuid):
         return None
     current = row.on and known.generation == row.generation and not origin.is_elsewhere(row.vm, s.me)
     return known.stage if current or outside.mark_of(row.vm) else None
@@ -269,7 +269,7 @@ def report_with_mark(s: VmsScope, report: Report) -> Report:
     mark = mark_for(s, row)
     if mark is None and outside.mark_of(row.vm) is None and outside.mark_of(report.vm) is None:
         return report
-    return replace(report, vm=outside.marked(report.vm, mark))
+    return replace(report, vm=outside.with_mark(report.vm, mark))
 
 
 def inventory_with_marks(s: VmsScope, said: Inventory) -> Inventory:
@@ -283,8 +283,8 @@ def inventory_with_marks(s: VmsScope, said: Inventory) -> Inventory:
         row = rows[name]
         mark = mark_for(s, row)
         if mark is not outside.mark_of(row.vm) and said.instance_of(row.vm) is None:
-            vm = needs.attended(row.vm) if mark is Mark.LEFT else row.vm
-            changes[name] = Report(outside.marked(vm, mark), None)
+            vm = needs.without_hold_ties(row.vm) if mark is Mark.LEFT else row.vm
+            changes[name] = Report(outside.with_mark(vm, mark), None)
     edited = (report_with_mark(s, each) for each in said.edited if each.vm.name not in changes)
     return replace(
         said,

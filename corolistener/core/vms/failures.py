@@ -123,7 +123,7 @@ def _end_or_refuse_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 def postpone_destroy_during_move(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
     """Return the desired state `target`, but delay destroying an incoming instance, because its migration may be complete."""
-    if row is not None and row.node == s.me and moves.job_of(row):
+    if row is not None and row.node == s.me and moves.user_job_of(row):
         return user_moves.decide_source_target(instance, target, now)
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
         instance.move.cancel_destroy()
@@ -168,7 +168,7 @@ def _why_migration_ended(instance: Instance, row: Placed) -> str:
     """Return why this move's migration was aborted, cancelled or interrupted, or ''."""
     move, transfer = (row.generation, row.to), instance.transfer
     aborted = transfer.why if transfer is not None and transfer.move == move else ""
-    return aborted or moves.cancelled(row) or ("it was interrupted" if instance.move.has_tried(row) else "")
+    return aborted or moves.cancellation_text(row) or ("it was interrupted" if instance.move.has_tried(row) else "")
 
 
 def _why_target_unavailable(s: VmsScope, row: Placed) -> str:

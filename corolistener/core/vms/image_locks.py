@@ -10,7 +10,7 @@ from corolistener.core.membership import admission, presence
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
-from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.protocol.actions import FreeDisks, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -65,12 +65,12 @@ def _would_keep_image_locked(s: VmsScope, name: VmName, instance: Instance) -> b
 def lost_lock_holder(s: VmsScope, row: Placed) -> NodeId | None:
     """Return the lost node whose lock this VM may have to wait for on its new node."""
     node = s.locks.holders.get(row.vm.name)
-    return node if node not in row.holders and s.config.vms.locked_ms(row.vm.storages) else None
+    return node if node not in row.holders and s.config.vms.lock_duration_ms(row.vm.storages) else None
 
 
 def remaining_lock_ms(s: VmsScope, row: Placed, node: NodeId, now: Instant) -> int | None:
     """Return about how long the storage still keeps the lock of that node; None if it keeps it until the node boots."""
-    lock_ms = s.config.vms.locked_ms(row.vm.storages)
+    lock_ms = s.config.vms.lock_duration_ms(row.vm.storages)
     since = schedule.timeouts_start_at(s, node) if node in s.fencing.gone else now
     return None if lock_ms == UNTIL_BOOT else max(0, since + lock_ms - now)
 
@@ -104,21 +104,21 @@ def track_and_free_lost_locks(s: VmsScope, now: Instant) -> None:
 
 def _track_lock_holders(s: VmsScope, now: Instant) -> None:
     locks, ledger = s.locks, s.replica.ledger
-    for node in ledger.holders():
+    for node in ledger.nodes_with_vms():
         if not presence.is_present(s, node):
-            locks.holders.update((row.vm.name, node) for row in ledger.on(node) if row.on)
+            locks.holders.update((row.vm.name, node) for row in ledger.placements_on(node) if row.on)
     locks.holders = {
         name: node for name, node in locks.holders.items() if name in ledger.placements and _is_lost_without_farewell(s, node)
     }
     holders = {*locks.holders.values(), *(node for node in s.drill.struck if _is_lost_without_farewell(s, node))}
-    proven = (node for node in sorted(holders) if ledger.proven(node) is not None)
+    proven = (node for node in sorted(holders) if ledger.proof_about(node) is not None)
     locks.proven_at = {node: locks.proven_at.get(node, s.replica.version) for node in proven}
     locks.proven_since = {node: locks.proven_since.get(node, now) for node in locks.proven_at}
 
 
 def _is_lost_without_farewell(s: VmsScope, node: NodeId) -> bool:
     """A node that has said farewell has ended its instances, and may still use the storage."""
-    proof = s.replica.ledger.proven(node)
+    proof = s.replica.ledger.proof_about(node)
     return not presence.is_present(s, node) and (proof is None or proof.kind is not ProofKind.FAREWELL)
 
 
@@ -153,7 +153,7 @@ def is_proof_committed(s: VmsScope, node: NodeId) -> bool:
     proven_at = s.locks.proven_at.get(node)
     if proven_at is None or node in s.group.ring_nodes:
         return False
-    return replication.committed_index(s) >= (proven_at.index if same_term(proven_at, s.replica.version) else 0)
+    return replication.committed_index(s) >= (proven_at.index if is_same_term(proven_at, s.replica.version) else 0)
 
 
 def on_free_disks_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

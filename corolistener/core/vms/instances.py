@@ -111,7 +111,7 @@ class Instances:
 
     def begin_sweep_if_needed(self, inputs: object) -> bool:
         """Return whether this pass must examine all instances, and if so, mark them. `inputs` are those that concern all."""
-        if not self.swept.changed(inputs) and self.turn == self.explained:
+        if not self.swept.update_if_changed(inputs) and self.turn == self.explained:
             return False
         self.explained = self.turn
         self.restless = set(self.vms)
@@ -206,7 +206,7 @@ class Instances:
         - `steady`: True if this node has no reason to suspend its VMs.
         """
         instance = self.vms.setdefault(observed.vm.name, Instance(observed.vm))
-        if not instance.vm.is_same(observed.vm.uuid):
+        if not instance.vm.matches_uuid(observed.vm.uuid):
             self._replace_with_namesake(instance, observed.vm, now)
         self.stopped_in.pop(observed.vm.name, None)
         was, before = instance.state, instance.observed_fields

@@ -23,7 +23,7 @@ from corolistener.core.model.reports import (
     Trouble,
     VmState,
 )
-from corolistener.core.model.rows import Ledger, Placed, Version, same_term
+from corolistener.core.model.rows import Ledger, Placed, Version, is_same_term
 from corolistener.core.placement import paused
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.vms import emigration, latches, unlisted, written
@@ -67,7 +67,7 @@ def send_if_changed(s: VmsScope, now: Instant) -> None:
         refused_definitions=dict(s.definitions.refused),
         requested_definitions=s.definitions.requested,
     )
-    if not instances.compared.changed(inputs):
+    if not instances.compared.update_if_changed(inputs):
         return
     told = instances.told
     for name in instances.vms if s.definitions.refused else instances.names_to_examine():
@@ -88,7 +88,7 @@ def _has_placement_changed_since(s: VmsScope, told: Inventory) -> bool:
     mine = [
         name for name in ledger.at.get(s.me, ()) if name in troubled or rows[name].to or rows[name].frozen or not rows[name].on
     ]
-    old = not same_term(told.at, version)
+    old = not is_same_term(told.at, version)
     return any(old or told.at.index < changed.get(name, 0) for name in mine)
 
 
@@ -134,7 +134,7 @@ def resolve_message(s: VmsScope, sender: NodeId, message: Inventory | InventoryC
         return message
     if (old := s.group.inventory_of(sender)) is None:
         return None
-    new = message.applied(old)
+    new = message.applied_to(old)
     s.out.hello = s.out.hello or new.number == MISSED
     return new
 
@@ -236,7 +236,7 @@ def build_inventory(
 
 def _with_ip_addresses(report: Report, instances: Instances) -> Report:
     found = instances.addresses.get(report.vm.name)
-    return report if found is None else replace(report, vm=addresses.stamped(report.vm, found))
+    return report if found is None else replace(report, vm=addresses.with_addresses(report.vm, found))
 
 
 def _unmanaged_instances(instances: Instances, ledger: Ledger) -> list[Instance]:
@@ -345,7 +345,7 @@ def _dormant_and_conflicting_vms(
         if (instance := instances.vms.get(name)) is not None and instance.may_exist:
             continue
         row, known = ledger.placements.get(name), ledger.names.get(uuid)
-        if row is not None and row.vm.is_same(uuid):
+        if row is not None and row.vm.matches_uuid(uuid):
             dormant.add(name)
             continue
         if known is not None:

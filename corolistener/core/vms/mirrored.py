@@ -37,7 +37,7 @@ def _mirrors_in_use(s: VmsScope) -> tending.Uses:
     """Return the mirrors that instances on this node have open. While the hypervisor is silent, each VM that should run here
     may do so."""
     there = [each for each in s.instances.vms.values() if each.may_exist]
-    unseen = [] if s.instances.known else [row.vm for row in s.replica.ledger.on(s.me) if row.on]
+    unseen = [] if s.instances.known else [row.vm for row in s.replica.ledger.placements_on(s.me) if row.on]
     opened = {name for vm in (*unseen, *(each.vm for each in there)) for name in mirrors_of(vm)}
     arrived = {name for each in there if not _is_arriving(each) for name in mirrors_of(each.vm)}
     return tending.Uses(opened, arrived, s.departure.host_stops)
@@ -67,7 +67,7 @@ def _is_mirror_usable(s: VmsScope, row: Mirror, arrives: bool) -> bool:
     f = tending.gather_facts(s, row, MirrorClaim.OWNS)
     if not (f.copy.writable and f.copy.published) or s.me not in knowledge.hosts_allowed_primary(s, row):
         return False
-    if row.excludes(s.me) and not f.copy.peer_good:
+    if row.excludes_copy_on(s.me) and not f.copy.peer_good:
         return False
     if f.copy.peer_disk is Disk.CONSISTENT:  # until the resync begins, DRBD writes alone and may not record that in its UUIDs
         return False
@@ -129,7 +129,7 @@ def must_destroy_arrival(s: VmsScope, instance: Instance, placed: Placed | None)
 def why_target_lost_mirror(s: VmsScope, placed: Placed) -> str:
     """Return why the target of a live migration could not use one of the VM's mirrors, or ''."""
     for row in knowledge.mirrors_of_vm(s, placed.vm) if s.mirrors.host is not None else ():
-        if row.excludes(placed.to) or not tending.local_copy_state(s, row).connected:
+        if row.excludes_copy_on(placed.to) or not tending.local_copy_state(s, row).connected:
             return f"{presence.node_name(s, placed.to)} has lost its current copy of the mirror {row.name}"
     return ""
 
@@ -139,9 +139,9 @@ def storage_failures(s: VmsScope) -> Iterator[StorageFailure]:
     for row in tending.local_mirrors(s) if s.mirrors.host is not None else ():
         copy = tending.local_copy_state(s, row)
         user = knowledge.vm_using_mirror(s, row)
-        if row.excludes(s.me) and not copy.writable and user is not None and user.on and user.node == s.me:
+        if row.excludes_copy_on(s.me) and not copy.writable and user is not None and user.on and user.node == s.me:
             why = f"only the copy on {presence.node_name(s, row.sole)} is current"
-            yield StorageFailure(mirrors.path_of(row.name), why, copy.frozen, user.vm.name, mirrors.DIRECTORY)
+            yield StorageFailure(mirrors.device_path_of(row.name), why, copy.frozen, user.vm.name, mirrors.DIRECTORY)
 
 
 def delays_farewell(s: VmsScope, now: Instant) -> bool:

@@ -94,7 +94,7 @@ def has_never_run_on_target(s: LedgerScope, row: Placed) -> bool:
 
 def has_run_on_target(row: Placed, there: Report) -> bool:
     """Return whether the VM is known to have run on the target, so that the source's memory and state are outdated."""
-    return there.state is VmState.RUNNING or (there.has_run and bool(moves.job_of(row)))
+    return there.state is VmState.RUNNING or (there.has_run and bool(moves.user_job_of(row)))
 
 
 def _has_arrived(row: Placed, there: Report) -> bool:

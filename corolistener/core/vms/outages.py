@@ -106,7 +106,7 @@ def expiry_times(s: VmsScope) -> list[Instant]:
 
 def has_failed_storage(s: VmsScope, vm: Vm) -> bool:
     """Return whether a storage of the VM has failed on this node."""
-    return any(each.strands(vm) for each in s.storages.failed)
+    return any(each.strands_vm(vm) for each in s.storages.failed)
 
 
 def may_storage_be_down_for_all(s: VmsScope, vm: Vm) -> bool:
@@ -116,7 +116,7 @@ def may_storage_be_down_for_all(s: VmsScope, vm: Vm) -> bool:
 
 def has_hanging_storage(s: VmsScope, vm: Vm) -> bool:
     """Return whether a storage of the VM hangs on this node."""
-    return any(each.hangs and each.strands(vm) for each in s.storages.failed)
+    return any(each.hangs and each.strands_vm(vm) for each in s.storages.failed)
 
 
 def must_kill_instance(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> bool:

@@ -110,7 +110,7 @@ def _count_failure_pause(instance: Instance, now: Instant, timing: Timing) -> No
         instance.failures.delay_next_run(Instant(now + SPACE_MS))
     else:
         pause.set_unlogged(True)
-        instance.failures.delay_next_run(Instant(now + timing.pause_ms(pause.troubles)))
+        instance.failures.delay_next_run(Instant(now + timing.retry_delay_ms(pause.troubles)))
     instance.failures.set_reason(TROUBLES[pause.cause])
 
 

@@ -33,7 +33,7 @@ def obey_request(s: VmsScope, now: Instant) -> None:
 
 def is_left_behind(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has neither a lease nor a hold, and is not about to get a lease."""
-    return not s.lease.is_valid(now) and not s.hold.covers(now) and all(now >= at for at in _rejoin_deadlines(s))
+    return not s.lease.is_valid(now) and not s.hold.is_valid_at(now) and all(now >= at for at in _rejoin_deadlines(s))
 
 
 def _rejoin_deadlines(s: VmsScope) -> list[Instant]:

@@ -230,7 +230,7 @@ def reconcile_instances(s: VmsScope, now: Instant) -> None:
         instances_turn=instances.turn,
         waiting=_waiting_inputs(s, upto, now) if instances.waiting else None,
     )
-    changed = instances.looked.changed(inputs)
+    changed = instances.looked.update_if_changed(inputs)
     if changed or any(now >= at for at in (*_all_recheck_times(s), *s.volumes.moves.values(), *s.volumes.promotions.values())):
         sweep_inputs = SweepInputs(
             common=common,
@@ -265,7 +265,7 @@ def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Inst
         panic=s.replica.ledger.panic is not None,
         stored_definitions=len(s.definitions.on_disk),
         sweeping_definitions=s.definitions.sweeping is not None,
-        astray=s.hold.report.drift(s.me).astray,
+        astray=s.hold.report.drift_of(s.me).astray,
         mirrors_turn=s.mirrors.turn,
         reports_behind=arrivals.may_lag_behind_source(s, now),
         outage_timers_expired=[now >= at for at in outages.expiry_times(s)],
@@ -311,7 +311,7 @@ def _seems_quarantined(s: VmsScope) -> bool:
 
 def _track_lease_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
     """Record since when this node has neither a lease nor a hold."""
-    if may_run or s.hold.covers(now):
+    if may_run or s.hold.is_valid_at(now):
         s.instances.since = None
     elif s.instances.since is None:
         s.instances.since = now
@@ -319,7 +319,7 @@ def _track_lease_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
 
 def _runs_by_hold_alone(s: VmsScope, now: Instant) -> bool:
     """Return True if only the hold keeps the VMs from being suspended."""
-    return s.instances.unadmitted and s.hold.covers(now)
+    return s.instances.unadmitted and s.hold.is_valid_at(now)
 
 
 @dataclass(frozen=True, slots=True)
@@ -430,7 +430,7 @@ def _step_toward_target(
     s: VmsScope, name: VmName, instance: Instance, row: Placed | None, target: Target, now: Instant
 ) -> None:
     """Begin the next operation toward the target, if one is due."""
-    if target is Target.MOVE and row is not None and moves.job_of(row):
+    if target is Target.MOVE and row is not None and moves.user_job_of(row):
         if _check_operation_may_begin(s, instance, Operation.MIGRATE, row, now):
             user_moves.consent_to_job(s, instance, row)
         return

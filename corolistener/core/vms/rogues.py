@@ -45,8 +45,8 @@ def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = 
 def _untrack_replaced_vm(s: VmsScope, name: VmName, instance: Instance) -> None:
     """Stop tracking a VM that a user replaced, if the VM need no longer run here, or if `instance` is that VM again."""
     row, uuid = s.replica.ledger.placements.get(name), s.instances.replaced[name]
-    if row is not None and row.on and s.me in row.holders and row.vm.is_same(uuid):
-        if not instance.vm.is_same(uuid):
+    if row is not None and row.on and s.me in row.holders and row.vm.matches_uuid(uuid):
+        if not instance.vm.matches_uuid(uuid):
             return
         instance.ended = instance.state is None
     del s.instances.replaced[name]
@@ -61,7 +61,7 @@ def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bo
     """
     ledger, upto = s.replica.ledger, replication.committed_index(s)
     row = ledger.placements.get(name)
-    if row is not None and instance.state is None and not row.vm.is_same(instance.vm.uuid):
+    if row is not None and instance.state is None and not row.vm.matches_uuid(instance.vm.uuid):
         instance.reuse_for_vm(row.vm)
     if instance.state is None or ledger.row_of(instance.vm) is not None:
         instance.foreign = False
@@ -98,7 +98,7 @@ def on_definition_seen(s: VmsScope, event: DefinitionSeen) -> None:
     elif was and was not in instances.defined.values():  # otherwise the VM was renamed
         ledger = s.replica.ledger
         row = ledger.placements.get(ledger.names.get(was, name))
-        if row is not None and row.node == s.me and not row.to and row.vm.is_same(was):
+        if row is not None and row.node == s.me and not row.to and row.vm.matches_uuid(was):
             instances.undefined.add(row.vm.name)
 
 
@@ -141,7 +141,7 @@ def fresh_memory_generation(s: VmsScope, instance: Instance, row: Placed | None)
         return row.generation if row is not None else 1
     if row is None or row.frozen or row.generation != instance.fresh:
         return 0
-    here = row.node == s.me or (row.to == s.me and bool(moves.job_of(row)))
+    here = row.node == s.me or (row.to == s.me and bool(moves.user_job_of(row)))
     return instance.fresh if here else 0
 
 

@@ -58,7 +58,7 @@ def _fence_times_of_stuck_vms(s: VmsScope) -> dict[VmName, Instant]:
     for name, instance in s.instances.vms.items() if tested else ():
         row = s.replica.ledger.row_of(instance.vm) if instance.killed_at is not None else None
         since = outages.reached_by_others_since(s, row.vm, s.me) if row is not None and row.to else None
-        if since is not None and instance.killed_at is not None and any(each.strands(instance.vm) for each in tested):
+        if since is not None and instance.killed_at is not None and any(each.strands_vm(instance.vm) for each in tested):
             found[name] = Instant(max(since, instance.killed_at) + STUCK_MS)
     return found
 
@@ -67,7 +67,7 @@ def why_cannot_self_fence(s: VmsScope, node: NodeId) -> str:
     """Return why a member cannot have itself fenced; '' if it can."""
     others, accepted = [each for each in s.group.present if each != node], proofs.accepted_kinds(s, node)
     if s.replica.ledger.panic is not None:
-        return arming.halted(s.replica.ledger.panic)[0]
+        return arming.halt_reason_and_remedy(s.replica.ledger.panic)[0]
     if not _would_have_quorum(s, others):
         return "the other members would have no quorum"
     if ProofKind.SUSPEND in accepted:
@@ -82,10 +82,10 @@ def _would_have_quorum(s: VmsScope, others: Collection[NodeId]) -> bool:
 
     This node's own path to the disk does not matter, and may have failed with the storage.
     """
-    if s.quorum.holds(others):
+    if s.quorum.is_reached_by(others):
         return True
     bids = s.arbitrated and any(s.disk.works.get(node) for node in others) and not arbiter.is_any_claim_missing(s)
-    return bids and replace(s.quorum, left_out=arbiter.all_voters(s).difference(others)).holds(others)
+    return bids and replace(s.quorum, left_out=arbiter.all_voters(s).difference(others)).is_reached_by(others)
 
 
 def _request_or_end_drain(s: VmsScope, now: Instant) -> None:
@@ -113,7 +113,11 @@ def _may_step_aside(s: VmsScope, since: Instant, now: Instant) -> bool:
 
 def _has_no_vm_left_to_move(s: VmsScope) -> bool:
     """Return whether no other VM is leaving this node, or could leave it."""
-    rows = [row for row in s.replica.ledger.on(s.me) if row.on and not row.frozen and not outages.has_failed_storage(s, row.vm)]
+    rows = [
+        row
+        for row in s.replica.ledger.placements_on(s.me)
+        if row.on and not row.frozen and not outages.has_failed_storage(s, row.vm)
+    ]
     return not any(row.to for row in rows) and not inputs.choose(s, rows, {s.me}, live=True).placements
 
 
@@ -126,7 +130,7 @@ def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:
         mine.aside_since = mine.fencing_since = None
         mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
         mine.declared.clear()
-    elif s.me in s.group.peers and mine.declared.changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
+    elif s.me in s.group.peers and mine.declared.update_if_changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
 
 

@@ -33,7 +33,7 @@ def reason_not_to_start(
     """
     rows = s.replica.ledger.placements
     row = rows.get(s.replica.ledger.names.get(uuid, name))
-    if row is not None and not row.vm.is_same(uuid):
+    if row is not None and not row.vm.matches_uuid(uuid):
         if not member_reports.is_name_reusable(s, row):
             return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}: {_advice_to_free_name(s, row)}"
         row = None
@@ -106,7 +106,7 @@ def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None,
 def _why_move_forbids_start(s: VmsScope, row: Placed, followed: bool) -> str:
     if followed:
         return user_moves.why_must_not_arrive(s, row)
-    if row.to == s.me and row.live and not moves.job_of(row):
+    if row.to == s.me and row.live and not moves.user_job_of(row):
         return ""
     return f"{row.vm.name} is on its way from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
 

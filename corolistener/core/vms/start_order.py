@@ -36,7 +36,7 @@ def _vms_whose_turn_has_come(s: VmsScope, now: Instant) -> set[VmName]:
         s, {name: s.replica.ledger.placements[name] for name in _without_stalled_vms(s, down)}
     )
     for node in start_grace.expected_nodes(s, now):
-        idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _should_be_started(s, row)]
+        idle += [Placement(row.vm, node) for row in s.replica.ledger.placements_on(node) if _should_be_started(s, row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return {each.vm.name for each in chosen if each.node == s.me}
 
@@ -116,4 +116,4 @@ def _has_definition(s: VmsScope, row: Placed) -> bool:
 
 
 def _should_be_started(s: VmsScope, row: Placed) -> bool:
-    return row.relocatable and not wishes.wants_instance_ended(s, row) and not needs.own(row.vm, needs.LAST_DISKS)
+    return row.relocatable and not wishes.wants_instance_ended(s, row) and not needs.ties_of(row.vm, needs.LAST_DISKS)

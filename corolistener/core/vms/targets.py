@@ -56,7 +56,7 @@ def _target_for_stop_wish(instance: Instance, wish: Wish) -> Target:
     if instance.state is None or instance.let_go:
         return Target.KEEP
     begun = instance.state is VmState.RUNNING or instance.pause.cause is Pause.STARTING
-    return Target.KEEP if begun and not wish.is_about(instance.generation, instance.ending) else Target.END
+    return Target.KEEP if begun and not wish.applies_to_instance(instance.generation, instance.ending) else Target.END
 
 
 def has_current_memory(instance: Instance, placed: Placed) -> bool:
@@ -131,7 +131,7 @@ def _is_stopped_only_by_latch(instance: Instance) -> bool:
 
 def _target_on_destination(instance: Instance, placed: Placed, other: Report | None) -> Target:
     has_run = instance.move.arrival is ArrivalStage.HAS_RUN
-    if other is not None and other.state is not VmState.RUNNING and has_run and moves.job_of(placed):
+    if other is not None and other.state is not VmState.RUNNING and has_run and moves.user_job_of(placed):
         return Target.KEEP  # the source gives way
     failed = moves.is_abandoned(placed) if other is None else bool(other.stuck)
     abandoned = instance.state is VmState.SUSPENDED and not _is_resuming(instance) and failed

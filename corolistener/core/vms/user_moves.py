@@ -22,9 +22,9 @@ CONFIRM_MS = 3000
 
 def consent_to_job(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Let the user's job go on. This takes the place of a migration of our own."""
-    if not instance.has_job(moves.job_of(row)) or instance.doubt:
+    if not instance.has_job(moves.user_job_of(row)) or instance.doubt:
         return
-    latch = latches.close_for_job(s, instance, moves.job_of(row))
+    latch = latches.close_for_job(s, instance, moves.user_job_of(row))
     if latch is None:
         return
     s.instances.turn += 1
@@ -33,18 +33,18 @@ def consent_to_job(s: VmsScope, instance: Instance, row: Placed) -> None:
     elif latch.error:
         instance.move.record_refusal(row, latch.error)
     else:
-        instance.move.record_attempt(row, consent=moves.job_of(row))
+        instance.move.record_attempt(row, consent=moves.user_job_of(row))
 
 
 def has_job_ended_here(instance: Instance, row: Placed | None) -> bool:
     """Return whether the job of a user's move has ended, and has left the instance here. Another job may have begun."""
-    job = moves.job_of(row)
+    job = moves.user_job_of(row)
     return bool(job) and instance.state is not None and not instance.has_job(job)
 
 
 def has_lost_target(s: VmsScope, row: Placed) -> bool:
     """Return whether the target is proven off. The client may wait for it for many minutes, and keeps the job open."""
-    return bool(moves.job_of(row)) and s.replica.ledger.proven(row.to) is not None
+    return bool(moves.user_job_of(row)) and s.replica.ledger.proof_about(row.to) is not None
 
 
 def decide_source_target(instance: Instance, target: Target, now: Instant) -> Target:
@@ -70,7 +70,7 @@ def why_must_not_arrive(s: VmsScope, row: Placed) -> str:
     source = member_reports.other_side_of_move(s, row)
     if source is not None and source.stuck:
         return f"its migration has failed: {source.stuck}"
-    if row.asked or source is None or source.consent != moves.job_of(row):
+    if row.asked or source is None or source.consent != moves.user_job_of(row):
         return f"{presence.node_name(s, row.node)} has not confirmed this migration; try again"
     if row.vm.uuid in s.belongings.clearing.values():
         return "this node is still removing what the VM has left here; try again"
@@ -93,7 +93,7 @@ class Incoming:
     def row(self) -> Placed | None:
         ledger = self._s.replica.ledger
         row = ledger.placements.get(ledger.names.get(self._uuid, self.name))
-        return row if row is not None and row.vm.is_same(self._uuid) else None
+        return row if row is not None and row.vm.matches_uuid(self._uuid) else None
 
     @property
     def _source(self) -> Report | None:
@@ -111,7 +111,7 @@ class Incoming:
         source = self._source
         if row is None or not row.on or row.node == self._s.me:
             return False
-        if row.to != self._s.me or not row.live or moves.job_of(row):
+        if row.to != self._s.me or not row.live or moves.user_job_of(row):
             return True
         if source is None:
             return False
@@ -149,7 +149,7 @@ class Incoming:
         if row is None or not self.is_user_migration() or self.why_refused():
             return ""
         instance = s.instances.vms.get(self.name)
-        if (row.to and not moves.yields_to_user(row, s.me)) or (instance is not None and instance.may_exist):
+        if (row.to and not moves.may_user_job_take_over(row, s.me)) or (instance is not None and instance.may_exist):
             return "its last move has not ended"
         return "" if self.job else f"it belongs on {presence.node_name(s, row.node)}, which reports no migration"
 
@@ -175,12 +175,12 @@ class Incoming:
         if source is None:
             return False
         ended = source.job is None or source.job.id != job
-        return ended or (moves.job_of(self.row) == job and bool(source.stuck))
+        return ended or (moves.user_job_of(self.row) == job and bool(source.stuck))
 
     def is_followed_user_move(self) -> bool:
         """Return whether a user's move brings this instance. A start has no label."""
         row = self.row
-        return row is not None and row.to == self._s.me and bool(moves.job_of(row)) and row.generation == self._generation
+        return row is not None and row.to == self._s.me and bool(moves.user_job_of(row)) and row.generation == self._generation
 
     def creation_event(self) -> InstanceChanged:
         """Return the report of the instance that libvirt has at `prepare`. Its own report may come after the VM has run."""

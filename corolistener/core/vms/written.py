@@ -22,17 +22,17 @@ def report_with_origin(report: Report, row: Placed | None, me: NodeId) -> Report
     """
     known = row.vm.definition if row is not None else ""
     named = known if report.unmanaged else report.vm.definition or known
-    vm = origin.stamped(report.vm, me, named)
+    vm = origin.with_origin_at(report.vm, me, named)
     if vm is report.vm:
         return report
-    if row is None or not (report.unkept or report.unmanaged) or needs.own(vm, needs.LOCAL_DISK):
+    if row is None or not (report.unkept or report.unmanaged) or needs.ties_of(vm, needs.LOCAL_DISK):
         return replace(report, vm=vm)
-    older = needs.own(row.vm, needs.NEWEST) or _has_other_disks(replace(vm, definition=named), row.vm)
-    return replace(report, vm=needs.extended(vm, [Tie(needs.NEWEST)] if older else []))
+    older = needs.ties_of(row.vm, needs.NEWEST) or _has_other_disks(replace(vm, definition=named), row.vm)
+    return replace(report, vm=needs.with_ties(vm, [Tie(needs.NEWEST)] if older else []))
 
 
 def _has_other_disks(vm: Vm, before: Vm) -> bool:
-    now, then = origin.of(vm), origin.of(before)
+    now, then = origin.valid_origin_of(vm), origin.valid_origin_of(before)
     return now is not None and then is not None and now.disks != then.disks
 
 
@@ -58,7 +58,7 @@ def edited_vm_reports(
                 found, row, me, store.replicated, store.refused, has_current_saved_memory(instances, row, me)
             )
         elif (not row.on or instance.failing) and _becomes_origin(found.vm, row, store.on_disk):
-            report = Report(origin.stamped(replace(row.vm, later=found.vm.later), me, row.vm.definition), None)
+            report = Report(origin.with_origin_at(replace(row.vm, later=found.vm.later), me, row.vm.definition), None)
         else:
             continue
         if report is not None and (report.let_go or differs_from_row(report.vm, row.vm)):
@@ -73,7 +73,7 @@ def _becomes_origin(here: Vm, row: Placed, stored: Container[Key]) -> bool:
     """
     if are_elsewhere(row.vm, row.node):
         return False  # the origin's files count as the newest
-    unseen = not row.on and not origin.recorded(row.vm) and (here.name, here.definition) not in stored
+    unseen = not row.on and not origin.is_recorded(row.vm) and (here.name, here.definition) not in stored
     return here.definition == row.vm.definition or unseen
 
 
@@ -87,12 +87,12 @@ def _report_on_origin(
             return None
         vm = replace(vm, definition=row.vm.definition)
     report = report_with_origin(replace(found, vm=vm, unkept=unkept.get(vm.name, "")), row, me)
-    unsettled = () if _has_other_disks(report.vm, row.vm) else needs.own(row.vm, needs.LAST_DISKS)
+    unsettled = () if _has_other_disks(report.vm, row.vm) else needs.ties_of(row.vm, needs.LAST_DISKS)
     memory = [Tie(needs.SAVED)] if asleep else []
-    return replace(report, vm=needs.extended(report.vm, [*unsettled, *memory]))
+    return replace(report, vm=needs.with_ties(report.vm, [*unsettled, *memory]))
 
 
 def differs_from_row(vm: Vm, known: Vm) -> bool:
     """Compare a VM without an instance to its row. The row also has the CPU of the last instance, which does not count."""
     same = replace(vm, later=known.later) == known and needs.needs_of(vm) == needs.needs_of(known)
-    return not same or origin.of(vm) != origin.of(known)
+    return not same or origin.valid_origin_of(vm) != origin.valid_origin_of(known)

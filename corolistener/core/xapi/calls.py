@@ -115,7 +115,7 @@ def advance(s: XapiScope, now: Instant) -> None:
 def _expelled(s: XapiScope) -> str:
     """Return why a host that has joined must leave the liveset, or ''."""
     file = s.xapi.file.good
-    if s.xapi.own.excluding and file is not None and file.slot(s.me).excluded:
+    if s.xapi.own.excluding and file is not None and file.slot_of(s.me).excluded:
         return "it is excluded"
     proof = s.xapi.row(s.me).proof if s.has_row else ""
     return f"the other hosts count it as dead, by the proof {proof}" if proof else ""

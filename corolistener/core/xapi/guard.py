@@ -49,7 +49,7 @@ def leaving(s: XapiScope) -> bool:
 def spared(s: XapiScope) -> bool:
     """Return whether the other hosts are no majority once the cleanly stopped hosts are switched off."""
     rest = [node for node in s.xapi.pool.nodes if s.xapi.row(node).proof != ProofKind.FAREWELL.value]
-    return not all(whole.kept(rest) for whole in s.quorum.wholes)
+    return not all(whole.is_node_majority(rest) for whole in s.quorum.wholes)
 
 
 def announced(s: XapiScope) -> bool:
@@ -125,7 +125,7 @@ def _doomed(s: XapiScope) -> None:
     """Leave the view, so that the others seek their proof. The reset is certain when the next process would not feed either."""
     stack = s.xapi
     s.standing.set_out_of_view(True)
-    if s.me in s.group.peers and stack.declared.changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
+    if s.me in s.group.peers and stack.declared.update_if_changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
     if stack.stored == stack.own and stack.shortening is None and not s.watchdog.resting:
         s.guard.reset_ms = stack.short_ms or s.watchdog.longest_ms

@@ -39,7 +39,7 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
         health.restart = False  # only the check says whether the restart has helped
         health.not_restarted = ""
         return
-    health.latency, health.unchecked = health.latency.plus(now - health.began), ""
+    health.latency, health.unchecked = health.latency.with_sample(now - health.began), ""
     if not (failed and health.checked and watched(s)):
         health.checked, health.restarts, health.error = True, 0, health.error * failed
         health.not_restarted = ""

@@ -31,7 +31,7 @@ def report(s: XapiScope, now: Instant) -> None:
     heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
     if heard and stack.stored == stack.own and not _new(s, now, reports=False):
         told = _own_report(s, now)
-        if stack.reported.changed(HostReportKey(report=told, epoch=s.group.epoch)):
+        if stack.reported.update_if_changed(HostReportKey(report=told, epoch=s.group.epoch)):
             s.out.do(Multicast(told))
 
 
@@ -70,7 +70,7 @@ def delivered(s: XapiScope, sender: NodeId, message: HostReport, now: Instant) -
 def heard(s: XapiScope, sender: NodeId, now: Instant) -> None:
     """Record a heartbeat."""
     if sender == s.me and sender in s.xapi.heard:
-        s.xapi.heartbeat = s.xapi.heartbeat.plus(now - s.xapi.heard[sender])
+        s.xapi.heartbeat = s.xapi.heartbeat.with_sample(now - s.xapi.heard[sender])
     s.xapi.heard[sender] = now
 
 
@@ -106,7 +106,7 @@ def snapshot(s: XapiScope, now: Instant) -> Liveset | None:
 def _entry(s: XapiScope, node: NodeId, report: HostReport | None, now: Instant) -> HostEntry:
     """Return a host's entry. If it is not a member, only its slot shows whether it reaches the state file."""
     stack, row = s.xapi, s.xapi.row(node)
-    slot, told = (stack.file.good or StateFile()).slot(node), report or HostReport()
+    slot, told = (stack.file.good or StateFile()).slot_of(node), report or HostReport()
     return HostEntry(
         node,
         live=not row.proof,

@@ -70,7 +70,7 @@ def _store(s: XapiScope, now: Instant) -> None:
         hosts=[_host_facts(host) for host in shown.hosts] if shown else None,
     )
     due = now >= stack.store_at and (stack.own.present or stack.stored != stack.own)
-    if stack.shown.changed(key) or due:
+    if stack.shown.update_if_changed(key) or due:
         stack.storing, stack.store_at = (s.out.ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
         s.out.do(StoreCheckpoint(stack.storing[0], stack.own, shown))
 

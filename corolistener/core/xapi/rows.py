@@ -92,7 +92,7 @@ def _ended(s: XapiScope, node: NodeId, row: HostRow) -> HostRow:
 
 def proof(s: XapiScope, node: NodeId, row: HostRow) -> str:
     """Return why the host of this row runs nothing, or ''."""
-    known, proven = s.replica.ledger.known.get(node), s.replica.ledger.proven(node)
+    known, proven = s.replica.ledger.known.get(node), s.replica.ledger.proof_about(node)
     if known is not None and row.boot not in ("", known.boot):
         return REBOOT
     counts = proven is not None and proven.kind is not ProofKind.SUSPEND and not presence.is_present(s, node)

@@ -42,7 +42,7 @@ def liveset_exists(s: XapiScope) -> bool:
 def barred(s: XapiScope) -> bool:
     """Return whether this host is excluded, and a host that is not may have newer data of xapi."""
     file = s.xapi.file.good
-    excluded = [node for node in s.xapi.pool.nodes if file is not None and file.slot(node).excluded]
+    excluded = [node for node in s.xapi.pool.nodes if file is not None and file.slot_of(node).excluded]
     return s.me in excluded and len(excluded) < len(s.xapi.pool.nodes)
 
 

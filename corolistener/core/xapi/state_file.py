@@ -24,7 +24,7 @@ def proceed(s: XapiScope, now: Instant) -> None:
     file.at, file.writing = Instant(now + (STARTING_MS if starting else pool.file_interval_s * 1000)), None
     if file.good is not None and s.has_row:
         formed, master = starting or file.good.state is PoolState.ACTIVE, bool(stack.row(s.me).master)
-        sequence = file.good.slot(s.me).sequence + 1
+        sequence = file.good.slot_of(s.me).sequence + 1
         file.writing = HostSlot(s.me, sequence, formed, stack.own.excluding, master, s.group.present, moving(s, now))
     within_s = min(LATE_INTERVALS * pool.file_interval_s, pool.file_timeout_s)
     s.out.do(AccessStateFile(file.ticket, pool, file.writing, within_s * 1000))
@@ -42,9 +42,9 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     if found is None or file.why:
         return
     for slot in found.slots:
-        if file.good is not None and slot.sequence != file.good.slot(slot.node).sequence:
+        if file.good is not None and slot.sequence != file.good.slot_of(slot.node).sequence:
             file.moved[slot.node] = now
-    file.good, file.latency = found, file.latency.plus(now - file.began)
+    file.good, file.latency = found, file.latency.with_sample(now - file.began)
     file.written = file.written or file.writing is not None
     s.xapi.change(diskless=found.diskless)
 

@@ -17,7 +17,7 @@ def site_of(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], 
     vms = settings().vms
 
     def address() -> str:
-        entry = cluster().node(me)
+        entry = cluster().find_node(me)
         cloud = settings().address
         return network.address(vms.mirror_network or "", entry.address if entry else "", cloud.ip if cloud else "")
 

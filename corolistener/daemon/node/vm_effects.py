@@ -192,7 +192,7 @@ class VmEffects:
             capacity = self.volumes.completed(capacity, self._needs)
         if capacity is not None and self._trials is not None:
             capacity = replace(capacity, refused=self._trials.refused)
-        examined = needs.id_of(self.hypervisor.room.examined) if self.hypervisor is not None else self._examined
+        examined = needs.checksum_of(self.hypervisor.room.examined) if self.hypervisor is not None else self._examined
         if (capacity, examined) != (self.capacity, self._examined):
             self.capacity, self._examined = capacity, examined
             self._changed()
@@ -366,7 +366,7 @@ class VmEffects:
             self.guarded.tell(version, rows)
             if version != self._told:
                 self._told = version
-                self._needs = needs.of_all(row.vm for row in rows.values())
+                self._needs = needs.all_need_texts(row.vm for row in rows.values())
                 self.hypervisor.need(self._needs)
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
                 self._follow_addresses(rows)

@@ -21,7 +21,7 @@ from corolistener.answers.changes import (
 from corolistener.answers.programs import XapiReply
 from corolistener.answers.status import LastReset, Status, Table
 from corolistener.answers.vms import Accepted, Balance, Failover, Forecast, Layout, MayStart, Vms
-from corolistener.core.model.config import ConfigId, called
+from corolistener.core.model.config import ConfigId, node_display_name
 from corolistener.core.model.edits import Change, RemoveNode, RevertTo
 from corolistener.core.model.migration import outside
 from corolistener.core.model.xapi import ExitCode, XapiCall
@@ -486,7 +486,10 @@ class Operators:
         return fields
 
     def _by(self, request: Request) -> str:
-        return f"{_name(request.session.peer.uid)} at {called(self.node.core.config_file_states().nodes, self.node.config.me)}"
+        return (
+            f"{_name(request.session.peer.uid)} at "
+            f"{node_display_name(self.node.core.config_file_states().nodes, self.node.config.me)}"
+        )
 
     async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""

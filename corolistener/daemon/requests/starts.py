@@ -60,7 +60,7 @@ class Starts:
         if request.session.peer.uid == 0:
             await self._await_promotion(name, request.progress)
         row = self.node.core.version_and_placements()[1].get(name)
-        replaces = row is not None and row.node == self.node.config.me and not row.vm.is_same(uuid)
+        replaces = row is not None and row.node == self.node.config.me and not row.vm.matches_uuid(uuid)
         limit_s = ACTIVATION_S if activates or replaces or returns else MAY_S
         why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
         return {"may": not why, "why": why}

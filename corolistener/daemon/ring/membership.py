@@ -212,7 +212,7 @@ class Membership:
                     told = str(error)
                     self._log.say("corosync-unreachable", why=told)
                 failures += 1
-                await asyncio.sleep(RECONNECT.pause_ms(failures) / 1000)
+                await asyncio.sleep(RECONNECT.delay_ms(failures) / 1000)
                 continue
             failures, told = 0, ""
             if self._retired:  # retire() was called during the connect

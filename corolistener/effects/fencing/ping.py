@@ -20,7 +20,7 @@ LIMIT_S = 10.0
 
 async def ping(action: PingVms) -> Outcome:
     """Return a fact for each VM: ALIVE, SILENT or UNKNOWN (core/model/addresses). Raises EffectError if fping fails."""
-    targets = await detached(partial(located, {vm.name: addresses.of(vm) for vm in action.vms}))
+    targets = await detached(partial(located, {vm.name: addresses.addresses_of(vm) for vm in action.vms}))
     wanted = {each for found in targets.values() for each in found}
     alive = await _answering(wanted) if wanted else set()
     signs = {name: addresses.ALIVE if alive & {*found} else addresses.SILENT for name, found in targets.items() if found}

@@ -85,7 +85,7 @@ def _whole(nodes: list[NodeId], numbers: Iterator[int]) -> Whole:
     votes = dict.fromkeys(_chosen(nodes, next(numbers)), 1)
     for node in _chosen(nodes, next(numbers)):
         votes[node] = next(numbers)
-    return Whole.of_votes(votes, device)
+    return Whole.from_votes(votes, device)
 
 
 def _mask(nodes: list[NodeId], chosen: Collection[NodeId]) -> int:

@@ -168,7 +168,7 @@ def _stored_drifts(state: str) -> Drifts:
 
 
 def _drift_fields(drifts: Drifts) -> list[object]:
-    bounded = ((node, drift.bounded(SET_TAGS_MOST // len(drifts))) for node, drift in drifts)
+    bounded = ((node, drift.limited_to(SET_TAGS_MOST // len(drifts))) for node, drift in drifts)
     return [[node, sorted(each.changed), sorted(each.astray), sorted(each.stopped), each.unknown] for node, each in bounded]
 
 
@@ -238,7 +238,7 @@ def _permit(text: bytes) -> Permit | None:
 
 
 def _whole(fields: dict[str, Any]) -> Whole:
-    return Whole.of_votes({NodeId(int(node)): int(votes) for node, votes in fields["votes"]}, int(fields["device"]))
+    return Whole.from_votes({NodeId(int(node)): int(votes) for node, votes in fields["votes"]}, int(fields["device"]))
 
 
 @lru_cache(maxsize=1)

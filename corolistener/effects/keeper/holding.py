@@ -85,7 +85,7 @@ class Holding:
             pass  # corosync synchronises a ring, and takes no new member
         except CsError:
             hold = Hold(UNKNOWN, hold_files.read_report(self.run))
-            hold.disconnected()
+            hold.on_corosync_lost()
             hold_files.write_report(self.run, hold.report)
             self._notices.follow(self.permit(), hold.report, files.now())
         finally:
@@ -125,14 +125,14 @@ class Turns:
         permit = self._holding.permit()
         around = Surroundings(permit, self._mixed, self._holding.serving())
         now = _now()
-        self._hold.look(around)
-        self._hold.surveyed(self._holding.surveyor.found(), now)
+        self._hold.update_surroundings(around)
+        self._hold.on_survey_result(self._holding.surveyor.found(), now)
         for event in events:
             self._take(event, permit, now)
         self._send(now)
         self._publish()
         self._feed(read_at, now)
-        self._holding.surveyor.request(self._hold.survey(now), self._hold.report.drifts)
+        self._holding.surveyor.request(self._hold.drift_to_survey(now), self._hold.report.drifts)
         self._notices.follow(permit, self._hold.report, now)
         return self._pause_ms(now)
 
@@ -147,14 +147,14 @@ class Turns:
     def _take(self, event: cpg.Value, permit: Permit | None, now: Instant) -> None:
         if isinstance(event, cpg.RingChanged):
             self._unsent = None
-            self._hold.new_ring(event.ring.seq, now)
+            self._hold.on_new_ring(event.ring.seq, now)
         elif isinstance(event, cpg.Delivered) and (beat := beats.decode(event.message)) is not None:
-            self._hold.heard(NodeId(event.node), beat, now)
+            self._hold.on_beat_delivered(NodeId(event.node), beat, now)
             if beat.holds and permit is not None:
                 self._holding.needed_until = now + 2 * permit.lease_ms
 
     def _send(self, now: Instant) -> None:
-        self._unsent = self._unsent or self._hold.beat(now)
+        self._unsent = self._unsent or self._hold.take_due_beat(now)
         if self._unsent is not None and self._connection.send(beats.encode(self._unsent)):
             self._unsent = None
 
@@ -164,14 +164,14 @@ class Turns:
             self._published = self._hold.report
 
     def _feed(self, read_at: int, now: Instant) -> None:
-        if now >= self._feed_at and self._hold.feeds(now):
+        if now >= self._feed_at and self._hold.may_feed_watchdog(now):
             self._feed_at = now + FEED_MS
-            self._holding.feeder.request(lambda: in_time(read_at + FRESH_MS) and self._hold.feeds(_now()))
+            self._holding.feeder.request(lambda: in_time(read_at + FRESH_MS) and self._hold.may_feed_watchdog(_now()))
 
     def _pause_ms(self, now: Instant) -> int:
         if self._unsent is not None:
             return AGAIN_MS
-        due = self._hold.next_at()
+        due = self._hold.next_beat_at()
         return TURN_MS if due is None else min(TURN_MS, due - now)
 
 

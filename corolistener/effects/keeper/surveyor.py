@@ -41,7 +41,7 @@ class Surveyor:
         self._problem = Changes()
 
     def request(self, before: Drift | None, drifts: Drifts) -> None:
-        """Have `drifts` stored, and ask for a comparison unless `before` is None (`Hold.survey`)."""
+        """Have `drifts` stored, and ask for a comparison unless `before` is None (`Hold.drift_to_survey`)."""
         self._drifts = drifts
         if before is None:
             self._survey = None

@@ -10,7 +10,7 @@ import os
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
-from corolistener.core.model.mirrors import DIRECTORY, MIRRORS_MOST, Mirror, path_of
+from corolistener.core.model.mirrors import DIRECTORY, MIRRORS_MOST, Mirror, device_path_of
 from corolistener.effects.mirror import names
 
 DEVICES = frozenset(map(names.device, range(MIRRORS_MOST)))
@@ -140,11 +140,11 @@ def wake(name: str) -> None:
 
 def is_published(name: str) -> bool:
     """A volume group called mirror has its links in the same directory."""
-    return os.path.islink(path_of(name)) and os.readlink(path_of(name)) in DEVICES
+    return os.path.islink(device_path_of(name)) and os.readlink(device_path_of(name)) in DEVICES
 
 
 def publish(row: Mirror, qcow2: bool) -> None:
-    link = Path(path_of(row.name))
+    link = Path(device_path_of(row.name))
     if not link.is_symlink() or str(link.readlink()) != names.device(row.slot):
         prepare()
         unpublish(row.name)
@@ -157,5 +157,5 @@ def publish(row: Mirror, qcow2: bool) -> None:
 
 def unpublish(name: str) -> None:
     if is_published(name):
-        os.unlink(path_of(name))
+        os.unlink(device_path_of(name))
     path(name, "qcow2").unlink(missing_ok=True)

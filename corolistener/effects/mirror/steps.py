@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.mirrors import trust
-from corolistener.core.model.mirrors import ATTACHED, SECTOR, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
+from corolistener.core.model.mirrors import ATTACHED, SECTOR, WHOLE, Disk, Link, Mirror, MirrorStage, device_path_of
 from corolistener.core.model.upkeep import SLICE
 from corolistener.effects.mirror import helper, metadata, names, network, resident, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
@@ -70,7 +70,7 @@ class Steps:
     async def make(self, row: Mirror) -> None:
         """A blank copy is zeroed too: it may be larger than the peer's device, and no resync covers the rest."""
         watch = self._watch
-        serial = row.side(self._site.me).serial
+        serial = row.side_of(self._site.me).serial
         await watch.group.look()
         await watch.listed()
         volume = watch.group.complete().get(row.id)
@@ -105,7 +105,7 @@ class Steps:
         self._require_slot(row)
         self._watch.volumes.require_names(row)
         volume = self._watch.group.complete().get(row.id)
-        if volume is None or volume.serial != row.side(self._site.me).serial:
+        if volume is None or volume.serial != row.side_of(self._site.me).serial:
             raise failure(self._watch.group.why or f"{names.volume_path(self._site.group, row.name)} is missing")
         await self._watch.volumes.activate(row)
         if state.disk is Disk.DISKLESS and not state.primary and state.link is not Link.CONNECTED:
@@ -373,7 +373,7 @@ class Steps:
                 raise failure(f"DRBD's resource {name} has {names.device(row.slot)}; give it another minor")
 
     def _paths(self, row: Mirror) -> set[str]:
-        paths = {path_of(row.name)}
+        paths = {device_path_of(row.name)}
         if self._is_ours(row):
             paths |= {names.device(row.slot), names.volume_path(self._site.group, row.name)}
         return paths

@@ -162,7 +162,7 @@ class Hypervisor:
                 self._away("it does not answer")
             failures = 1 if self._listed else failures + 1
             self._drop(lines)
-            await asyncio.sleep(RECONNECT.pause_ms(failures) / 1000)
+            await asyncio.sleep(RECONNECT.delay_ms(failures) / 1000)
 
     async def _until_lost(self, work: Coroutine[Any, Any, T]) -> T:
         """Wait for `work` and return its result. Raises Fault if the connection is lost first."""

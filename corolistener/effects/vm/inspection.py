@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import mirrors, need_texts, origin, preferences
-from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, TPM_STATE, stored, with_volumes
+from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, TPM_STATE, build_vm_later, with_volumes
 from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.ties import Tie, TieCause
 from corolistener.core.model.vm import Vm
@@ -171,7 +171,7 @@ def survey(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
 def _uncopied(written: Content, live: Content, rules: Rules) -> str:
     """Return the state on this node that the cluster does not copy, in words."""
     copied = {Tie(kind.need) for content in (written, live) for kind in copied_places(content, rules) if kind.need}
-    return " and ".join(sorted(map(need_texts.of, set(_own_state(written, live, rules)) - copied)))
+    return " and ".join(sorted(map(need_texts.format_need, set(_own_state(written, live, rules)) - copied)))
 
 
 def stamp_now(driver: Qemu, name: VmName) -> Stamp:
@@ -201,7 +201,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
         vm = with_volumes(vm, _volumes((secure, now), rules.settings.volume_groups))
         if text:
-            vm = replace(vm, later=origin.seen(vm.later, fingerprint(written.data)))
+            vm = replace(vm, later=origin.with_disks_fingerprint(vm.later, fingerprint(written.data)))
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
@@ -394,7 +394,9 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
         nodes=_allowed_nodes(policy, local, rules.me),
         definition=definition,
         uuid=written.uuid,
-        later=preferences.stamped(stored(needs, live.cpu, _loses(written, rules)), policy.prefer or (), bool(policy.failback)),
+        later=preferences.with_preferences(
+            build_vm_later(needs, live.cpu, _loses(written, rules)), policy.prefer or (), bool(policy.failback)
+        ),
     )
     why = _unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
@@ -407,7 +409,7 @@ def _storage_of_disk(disk: Disk, rules: Rules) -> str | None:
 
 def _mirrors(disks: tuple[Disk, ...], rules: Rules) -> list[str]:
     """Return the needs for the mirrors among these disks."""
-    return [need_texts.mirror(name) for name in map(rules.mirror_of, disks) if name]
+    return [need_texts.mirror_need(name) for name in map(rules.mirror_of, disks) if name]
 
 
 def _loses(written: Content, rules: Rules) -> Losses:

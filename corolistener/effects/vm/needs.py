@@ -10,7 +10,7 @@ from itertools import pairwise
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
-from corolistener.core.model.need_texts import of_cpu
+from corolistener.core.model.need_texts import resources_for_cpu
 
 KVM = "/dev/kvm"
 HUGEPAGES = Path("/sys/kernel/mm/hugepages")
@@ -58,7 +58,7 @@ def needs_of(top: Element) -> Iterator[str]:
     """Yield the resources that a VM definition requires. Omits disks, and omits devices that bind the VM to its node."""
     if top.get("type") == "kvm":
         yield f"file {KVM}"
-        yield from sorted(of_cpu(cpu_of(top)))
+        yield from sorted(resources_for_cpu(cpu_of(top)))
     machine = top.find("os/type")
     if machine is not None and machine.get("machine"):
         yield f"machine {machine.get('machine')}"

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from corolistener.core.model.needs import bounded
+from corolistener.core.model.needs import limit_lacks
 from corolistener.core.model.vm import Capacity
 from corolistener.effects.vm.connections import Lines, within
 from corolistener.effects.vm.devices.networks import Networks, without_device
@@ -59,7 +59,7 @@ class Room:
         missing = missing.union(without_device(networks))
         local = [each for each in needs if each.startswith(ON_DISK)]
         there = await self._find(local, _place, on_disk)
-        self.lacks = bounded([*missing, *(each for each in local if each not in there)])
+        self.lacks = limit_lacks([*missing, *(each for each in local if each not in there)])
         self.measured_at = asyncio.get_running_loop().time()
         capacity = Capacity(
             node=self._me,

@@ -82,7 +82,7 @@ class Recorded:
     def _entry(self, row: Placed, seen: Inspection | None, before: Entry) -> Entry:
         migrates = bool(row.to) and row.live
         entry = before._replace(on=row.on and row.node == self._me, passing=migrates or origin.is_elsewhere(row.vm, self._me))
-        entry = entry._replace(tied=bool(needs.own(row.vm, needs.LAST_DISKS)))
+        entry = entry._replace(tied=bool(needs.ties_of(row.vm, needs.LAST_DISKS)))
         if seen is None:
             return entry._replace(stamp=Stamp(), places=(), belongings=ABSENT)
         if _is_recorded(seen, row):
@@ -106,6 +106,6 @@ def _is_recorded(seen: Inspection, row: Placed) -> bool:
         return False
     if seen.observed is not None and seen.stamp.disks == ABSENT:
         return False  # the instance has just begun, or libvirt has its files elsewhere
-    if seen.saved == row.generation and not needs.own(row.vm, needs.SAVED):
+    if seen.saved == row.generation and not needs.ties_of(row.vm, needs.SAVED):
         return False
-    return needs.needs_of(row.vm).issuperset(needs.own(report.vm, needs.LAST_DISKS))
+    return needs.needs_of(row.vm).issuperset(needs.ties_of(report.vm, needs.LAST_DISKS))

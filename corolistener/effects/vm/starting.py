@@ -50,7 +50,7 @@ def newest(domain: Domain | None, vm: Vm, text: Text, own: bool) -> tuple[bytes,
 
 def _older_disks(vm: Vm, text: bytes) -> str:
     """Return why the VM must not start from its stored definition `text`, or ''."""
-    found = origin.of(vm)
+    found = origin.valid_origin_of(vm)
     if found is None or found.disks in ("", domain_xml.fingerprint(domain_xml.content(text.decode()).data)):
         return ""
     force = commands.about_vm("start --force", vm.name)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from corolistener.core.model import need_texts
 from corolistener.core.model.config import NodeEntry
-from corolistener.core.model.needs import bounded
+from corolistener.core.model.needs import limit_lacks
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import ACTIVE, FreeDisks, SetVolumes
 from corolistener.core.protocol.events import Outcome, Result
@@ -54,10 +54,10 @@ class StorageHook:
 
     def completed(self, capacity: Capacity, needs: Iterable[str]) -> Capacity:
         """Add the groups that this node reaches, and the needed volumes that they lack. An inactive volume is not missing."""
-        wanted = need_texts.read_needs(needs).volumes
+        wanted = need_texts.parse_needs(needs).volumes
         missing = [each for each in wanted if os.path.dirname(each) in self._reached and each not in self._volumes]
         storages = capacity.storages.difference(self._groups) | self._reached
-        return replace(capacity, storages=storages, lacks=bounded([*capacity.lacks, *map(need_texts.volume, missing)]))
+        return replace(capacity, storages=storages, lacks=limit_lacks([*capacity.lacks, *map(need_texts.volume_need, missing)]))
 
     def _record(self, lines: list[tuple[str, str]]) -> None:
         self._reached = frozenset(path for word, path in lines if word == "reached" and path in self._groups)

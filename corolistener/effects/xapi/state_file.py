@@ -102,7 +102,7 @@ async def exclude(device: RawDevice, pool: Pool, excluded: bool | None) -> None:
         raise XapiError(ExitCode.INVALID_POOL_STATE, f"{pool.state_file}: the pool state is not ACTIVE")
     if excluded is not None:
         me = next(node for node, uuid in pool.hosts if uuid == pool.local)
-        await access(device, pool, replace(found.slot(me), excluded=excluded, master=False))
+        await access(device, pool, replace(found.slot_of(me), excluded=excluded, master=False))
 
 
 async def set_state(device: RawDevice, pool: Pool, state: PoolState) -> None:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from corolistener.core.model.hold.drift import UNKNOWN_DRIFT, Drift, tag_of
+from corolistener.core.model.hold.drift import UNKNOWN_DRIFT, Drift, vm_name_tag
 from corolistener.host.hypervisor import domain_log
 
 BASELINE = "hold/baseline"
@@ -177,13 +177,13 @@ class Comparison:
             return Drift(before.changed, before.astray, unknown=True)
 
     def _compared(self, folders: Folders, vms: dict[str, Entry], before: Drift) -> Drift:
-        astray = set(before.astray).difference(map(tag_of, vms))  # the first baseline of a boot may precede the ledger
+        astray = set(before.astray).difference(map(vm_name_tag, vms))  # the first baseline of a boot may precede the ledger
         changed = set(astray)
         stopped = set[int]()
         instances = {name.removesuffix(".xml") for name in _names(folders.instances) if name.endswith(".xml")}
         for name in instances | vms.keys():
             entry = vms.get(name, Entry(passing=True))
-            tag = tag_of(name)
+            tag = vm_name_tag(name)
             if not self._xml(f"{folders.instances}/{name}.xml").running:
                 changed |= before.changed & {tag}
                 if not entry.tied:
@@ -199,7 +199,7 @@ class Comparison:
             known = name in vms or defined != ABSENT  # not a transient VM outside the ledger
             if known and stamp.disks not in (ABSENT, entry.stamp.disks, defined):
                 astray.add(tag)
-        stopped |= changed.difference(map(tag_of, instances))
+        stopped |= changed.difference(map(vm_name_tag, instances))
         return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
 
     def _leaves(self, folders: Folders, name: str, entry: Entry) -> bool:

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from corolistener.core.model import databases
-from corolistener.core.model.databases import END, Server, fork
+from corolistener.core.model.databases import END, Server, fork_position
 from corolistener.integrations.postgresql import postmaster, resync, survey, upstream
 from corolistener.integrations.postgresql.connection import Link, NoAnswer
 from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, fact, say
@@ -109,13 +109,13 @@ def _followed(data: Directory, primary: Server, anew: bool) -> bool:
         else:
             with suppress(NoAnswer):
                 me = survey.settle(local, me).server
-    resync.replace(data, primary, me, why, rewinding=me.replayed > fork(me.history, primary.history))
+    resync.replace(data, primary, me, why, rewinding=me.replayed > fork_position(me.history, primary.history))
     return False
 
 
 def _diverged(data: Directory, me: Server, primary: Server) -> str:
     """Return why this server has what the primary lacks; '' if it has not. Raises Failure if the primary is the stale one."""
-    shared, mine, theirs = fork(me.history, primary.history), me.history[-1], primary.history[-1]
+    shared, mine, theirs = fork_position(me.history, primary.history), me.history[-1], primary.history[-1]
     if mine != theirs and (theirs in me.history or (theirs.tag and theirs.term < mine.term)):
         raise Failure(f"the server at {primary.address} has missed the last promotion, so this data is not replaced", LATER)
     if shared == END and me.replayed > primary.position:
@@ -127,7 +127,7 @@ def _stream(data: Directory, local: Link, primary: Server) -> None:
     first: list[int] = []
 
     def follows(me: survey.Answer) -> bool:
-        if me.server.replayed > fork(me.server.history, primary.history):
+        if me.server.replayed > fork_position(me.server.history, primary.history):
             raise Unfit("this server has replayed WAL that the primary lacks")
         if me.server.state != databases.STREAMING or me.server.history != primary.history:
             return False

@@ -10,7 +10,7 @@ import shutil
 import time
 from typing import NamedTuple
 
-from corolistener.core.model.databases import size
+from corolistener.core.model.databases import format_bytes
 from corolistener.integrations.postgresql.contract import Failure, say
 from corolistener.integrations.postgresql.directory import Directory, entries, read, sync
 
@@ -68,7 +68,8 @@ def need_room(data: Directory) -> None:
     needed, free = sum(map(bytes_in, places(data).values())) + RESERVE, shutil.disk_usage(root).free
     if free < needed:
         raise Failure(
-            f"the data must be replaced, but keeping it needs {size(needed)} in {root}, and {size(free)} are free: make room"
+            f"the data must be replaced, but keeping it needs {format_bytes(needed)} in {root}, "
+            f"and {format_bytes(free)} are free: make room"
             " (`corolistener database kept`), or make that directory a link to another disk"
         )
 

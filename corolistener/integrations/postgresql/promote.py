@@ -23,7 +23,7 @@ def promote(data: Directory) -> None:
         raise Unfit(f"there is no database in {data.path}: it gets a copy once another node is the primary")
     known = _known(data)
     if postmaster.running(data) is None and known.lineage.system and not data.marked("rewinding"):
-        _obey(promotion.identify(survey.on_disk(data), known))  # a foreign database is not even started
+        _obey(promotion.identity_objection(survey.on_disk(data), known))  # a foreign database is not even started
     peers, began, told = _Peers(data, known.others), time.monotonic(), ""
     while True:
         peers.ask(absent_too=bool(told))
@@ -31,7 +31,7 @@ def promote(data: Directory) -> None:
             me = _settled(data, local)._replace(node=known.node, name=fact("NODE"))
             waited_ms = known.waited_ms + int((time.monotonic() - began) * 1000)
             now = known._replace(others=peers.answers(), waited_ms=waited_ms, holding=known.holding or _entitled(me, known))
-            verdict = promotion.decide(me, now)
+            verdict = promotion.decide_next_step(me, now)
             if verdict.step is Step.PROMOTE:
                 _promote(data, local, me, now)
                 return

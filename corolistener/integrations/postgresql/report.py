@@ -27,7 +27,7 @@ def status(data: Directory) -> None:
     if fact("REPORT"):
         why = (read(data.beside("why")) or me.why)[:WHY_MOST]
         me = me._replace(history=me.history[-databases.BRANCHES_KEPT :], why=why, kept=len(kept.listed(data)))
-        said["server"] = databases.plain(me._replace(refused=data.marked("refused")))
+        said["server"] = databases.to_plain_data(me._replace(refused=data.marked("refused")))
     print(json.dumps(said))
     sys.exit(0 if primary else NOT_PRIMARY)
 

@@ -6,7 +6,7 @@ import stat
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from corolistener.core.model.databases import size
+from corolistener.core.model.databases import format_bytes
 from corolistener.integrations.postgresql import kept, postmaster, programs, survey
 from corolistener.integrations.postgresql.connection import Link, NoAnswer, conninfo
 from corolistener.integrations.postgresql.contract import Failure, fact
@@ -152,4 +152,4 @@ def _kept(data: Directory) -> Iterator[Finding]:
     if os.path.isdir(data.path):
         room = os.statvfs(data.path)
         if (free := room.f_bavail * room.f_frsize) < kept.RESERVE:
-            yield WARNING, f"only {size(free)} are free in {data.path}"
+            yield WARNING, f"only {format_bytes(free)} are free in {data.path}"

@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 
-from corolistener.core.model.databases import END, History, Server, fork
+from corolistener.core.model.databases import END, History, Server, fork_position
 from corolistener.integrations.postgresql import kept, postmaster, programs, timelines, upstream
 from corolistener.integrations.postgresql.connection import Link, NoAnswer, conninfo
 from corolistener.integrations.postgresql.contract import Failure, say
@@ -51,7 +51,7 @@ def _reachable(data: Directory, address: str) -> None:
 
 def _shared(history: History, me: Server, primary: Server) -> int:
     """Return the position up to which the primary has this server's WAL."""
-    shared = fork(history, primary.history)
+    shared = fork_position(history, primary.history)
     return shared if shared < END or not me.position else min(me.position, primary.position)
 
 
@@ -92,7 +92,7 @@ def _commits(data: Directory, timeline: int, start: int, end: int) -> int | None
 def _rewindable(data: Directory, mine: History, theirs: History) -> bool:
     """Return whether pg_rewind would find the right fork. It takes timelines with equal numbers for the same."""
     bare = [tuple(each._replace(term=0, tag="") for each in history) for history in (mine, theirs)]
-    if not mine or mine[-1].timeline == theirs[-1].timeline or fork(*bare) != fork(mine, theirs):
+    if not mine or mine[-1].timeline == theirs[-1].timeline or fork_position(*bare) != fork_position(mine, theirs):
         return False
     control = {" ".join(line.split()) for line in programs.postgresql(data, "pg_controldata", data.path).out.splitlines()}
     return "wal_log_hints setting: on" in control or "Data page checksum version: 0" not in control

@@ -122,7 +122,7 @@ class CountdownChecker(VmRule):
 
     def _follow_proofs(self) -> None:
         ledgers = [daemon.pump.core.state.replica.ledger for daemon in self.world.daemons.values()]
-        proven = {node for ledger in ledgers for node in ledger.proofs if ledger.proven(node) is not None}
+        proven = {node for ledger in ledgers for node in ledger.proofs if ledger.proof_about(node) is not None}
         self.outlived = proven & (self.outlived | {node for node, machine in self.world.machines.items() if machine.powered})
 
 

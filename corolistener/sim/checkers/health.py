@@ -65,7 +65,7 @@ def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:
 
 
 def _labelled(ledger: Ledger, node: NodeId) -> bool:
-    return not any(row.later.adopted is not None for row in ledger.on(node))
+    return not any(row.later.adopted is not None for row in ledger.placements_on(node))
 
 
 class Health:

@@ -54,6 +54,6 @@ class OldDaemonChecker(Rule):
         renewed = old.lease.ends not in (None, self.lease_ends.get(old.me))
         self.lease_ends[old.me] = old.lease.ends
         accepting = {node for node, machine in self.world.machines.items() if machine.protocol < REFUSES_SINCE}
-        if renewed and not old.quorum.holds(accepting):
+        if renewed and not old.quorum.is_reached_by(accepting):
             return f"node {old.me} is too old, and has a lease by the heartbeats of newer daemons"
         return None

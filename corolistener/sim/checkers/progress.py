@@ -167,7 +167,7 @@ class ProgressChecker(Rule):
 
 
 def _has_replica(daemon: Daemon) -> bool:
-    entry = daemon.machine.disk.load()[0].node(daemon.machine.id)
+    entry = daemon.machine.disk.load()[0].find_node(daemon.machine.id)
     return daemon.machine.postgresql and entry is not None and entry.replicated
 
 

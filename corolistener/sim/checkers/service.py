@@ -236,6 +236,6 @@ def _could_be_master(daemon: Daemon, acting: Daemon) -> bool:
     world = daemon.world
     same = daemon.machine.disk.load()[0].id == acting.machine.disk.load()[0].id
     peer = acting.pump.core.state.group.peers.get(daemon.machine.id)
-    entry = daemon.machine.disk.load()[0].node(daemon.machine.id)
+    entry = daemon.machine.disk.load()[0].find_node(daemon.machine.id)
     replica = not world.options.database or (entry is not None and entry.replication is not False)
     return same and replica and peer is not None and not peer.disallowed and world.heap.now - daemon.machine.able_since > 60_000

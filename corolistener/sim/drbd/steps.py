@@ -66,7 +66,7 @@ class Call:
 
     def _make(self) -> None:
         self._use_disk()
-        serial = self.row.side(self.node).serial
+        serial = self.row.side_of(self.node).serial
         if self.device.volume is not None and self.device.volume.serial == serial:
             return
         if self.device.attached or not self.device.primary:
@@ -126,7 +126,7 @@ class Call:
             self.device.link = Link.WAITING
             self.device.limit = self.device.backing.size if self.device.attached else self.row.size
             self.device.route = self.row.route
-            self.device.address = self.row.other(self.node)
+            self.device.address = self.row.peer_of(self.node)
 
     def _disconnect(self) -> None:
         self.device.disconnect(Link.ALONE)

@@ -68,7 +68,7 @@ def _snapshots(world: World, node: NodeId, others: list[Memory]) -> list[Backup]
 
 
 def _of_another_cluster(memory: Memory, others: list[NodeId]) -> Backup:
-    rows = memory.ledger.rows()
+    rows = memory.ledger.all_rows()
     placed = tuple(
         replace(row, node=others[number % len(others)], generation=row.generation + 5) for number, row in enumerate(rows.placed)
     )

@@ -49,7 +49,7 @@ def command(world: World, node: NodeId, words: Sequence[str]) -> None:
     vm_world.request(node, request)
     resource = vm_world.mirrors.resources.get(request.id)
     if verb is MirrorVerb.DISCARD and row is not None and resource is not None and request.node in row.hosts:
-        vm_world.mirrors.override(resource, row.other(request.node))
+        vm_world.mirrors.override(resource, row.peer_of(request.node))
 
 
 def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:

@@ -25,7 +25,7 @@ AWAY_MS = (4000, 20_000, 40_000)
 def file_with(world: World, node: NodeId) -> bytes | None:
     """Return the cluster's current corosync.conf, for copying to the new node; None if the file does not list that node yet."""
     newest = _newest(world)
-    return newest if newest and cluster_of(newest).node(node) is not None else None
+    return newest if newest and cluster_of(newest).find_node(node) is not None else None
 
 
 def _newest(world: World) -> bytes:

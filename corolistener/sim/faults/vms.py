@@ -36,7 +36,7 @@ def _named(world: World, node: NodeId, word: str) -> VmName:
     """Return the VM name for the argument `word`. The keyword `its` gives a VM of this node, or else an unused name."""
     if word != ITS or world.vm_world is None:
         return VmName(word)
-    rows = sorted(world.vm_world.newest().on(node), key=lambda row: not row.to)
+    rows = sorted(world.vm_world.newest().placements_on(node), key=lambda row: not row.to)
     return rows[0].vm.name if rows else VmName(ITS)
 
 

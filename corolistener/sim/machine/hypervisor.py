@@ -243,7 +243,7 @@ class Hypervisor(GuestHost):
         name = name_of(action)
         instance = self.instances.get(name)
         uuid = action.vm.uuid if isinstance(action, StartVm) else action.uuid
-        if instance is not None and not instance.vm.is_same(uuid):
+        if instance is not None and not instance.vm.matches_uuid(uuid):
             gone = isinstance(action, SuspendVm | StopVm)
             return Outcome(Result.DONE) if gone else Outcome(Result.FAILED, "another VM of this name is here")
         if isinstance(action, EditVm) and instance is not None:

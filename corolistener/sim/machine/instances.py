@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 
 from corolistener.core.ledger.definitions import TEXT_MOST
 from corolistener.core.model import needs, origin, preferences
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.migration.belongings import with_copy
-from corolistener.core.model.needs import stored
+from corolistener.core.model.needs import build_vm_later
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Vm
@@ -103,10 +103,10 @@ class Instance:
 
     def edit(self, policy: Policy) -> None:
         """Write an operator's policy."""
-        vm, (scores, failback) = self.vm, preferences.of(self.vm)
+        vm, (scores, failback) = self.vm, preferences.preferences_of(self.vm)
         given = {key: getattr(policy, key) for key in ("priority", "together", "apart") if getattr(policy, key) is not None}
-        later = preferences.stamped(
-            vm.later or stored(()),  # a real hypervisor always reports the needs
+        later = preferences.with_preferences(
+            vm.later or build_vm_later(()),  # a real hypervisor always reports the needs
             scores.items() if policy.prefer is None else policy.prefer,
             failback if policy.failback is None else policy.failback,
         )
@@ -118,10 +118,10 @@ class Instance:
         why = LET_GO if self.let_go else "the settings say so" if hidden else ""
         vm = replace(self.vm, definition="") if why else self.vm
         if vm.later:
-            vm = needs.attended(vm)
-        if needs.state_of(vm):
+            vm = needs.without_hold_ties(vm)
+        if needs.state_kinds_of(vm):
             vm = with_tpm(vm)
-        elif origin.recorded(vm):
+        elif origin.is_recorded(vm):
             vm = with_disks(vm)
         state = VmState.RUNNING if self.running else VmState.SUSPENDED
         pause = Pause.OTHER if self.running else Pause.BUSY if self.arriving else self.pause
@@ -135,12 +135,12 @@ class Instance:
 
 def with_tpm(vm: Vm) -> Vm:
     """Return the VM as a hypervisor reports it if it has a TPM: without what the cluster has added to its row."""
-    return with_disks(needs.extended(needs.migrating(with_copy(vm, None)), [Tie(needs.TPM_STATE)]))
+    return with_disks(needs.with_ties(needs.for_live_migration(with_copy(vm, None)), [Tie(needs.TPM_STATE)]))
 
 
 def with_disks(vm: Vm) -> Vm:
     """Return the VM with a fingerprint of its disks, from which the cluster derives the origin of its definition."""
-    return replace(vm, later=changed(vm.later, origin=None, disks="disks"))
+    return replace(vm, later=with_fields(vm.later, origin=None, disks="disks"))
 
 
 def image_of(vm: Vm) -> VmName:

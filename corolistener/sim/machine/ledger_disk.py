@@ -52,7 +52,7 @@ class Memory:
     def write(self, action: Record) -> None:
         if action.whole:
             self.ledger, self.doubt, self.was = Ledger(), "", Version()
-        self.ledger.take(action.rows)
+        self.ledger.apply_rows(action.rows)
         self.version = action.version
         self.heard = dict(action.heard)
         self.writes += 1
@@ -61,7 +61,7 @@ class Memory:
 
     def backup(self) -> Backup:
         """Return a copy of the file's content."""
-        return Backup(self.version, self.ledger.rows(), dict(self.heard))
+        return Backup(self.version, self.ledger.all_rows(), dict(self.heard))
 
     def restore(self, backup: Backup, doubt: str) -> None:
         """Replace the ledger file with a backup.
@@ -72,9 +72,11 @@ class Memory:
         self.was = max(self.was, self.version)
         self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt
         self.ledger = Ledger()
-        self.ledger.take(backup.rows)
+        self.ledger.apply_rows(backup.rows)
         self.backups.clear()
 
     def recalled(self) -> LedgerRecalled:
         """Return the event that passes the stored ledger to a starting daemon."""
-        return LedgerRecalled(self.version, self.ledger.rows(), tuple(sorted(self.heard.items())), self.doubt, self.abstains)
+        return LedgerRecalled(
+            self.version, self.ledger.all_rows(), tuple(sorted(self.heard.items())), self.doubt, self.abstains
+        )

@@ -42,7 +42,7 @@ class Postgres:
     def shared(self, other: "Postgres") -> int:
         """Return the position up to which the other server has this server's WAL."""
         same = self.system == other.system
-        return min(databases.fork(self.history, other.history), self.position, other.position) if same else 0
+        return min(databases.fork_position(self.history, other.history), self.position, other.position) if same else 0
 
     def take(self, other: "Postgres") -> None:
         """Make the data equal to another server's."""

@@ -140,7 +140,7 @@ class Databases:
             return failure
         known = known._replace(others=tuple(self._asked(node, each) for each in known.others))
         me = self._server(node)._replace(node=node)
-        verdict = promotion.decide(me, known)
+        verdict = promotion.decide_next_step(me, known)
         if verdict.step is Step.FETCH:
             server.take(self.servers[NodeId(verdict.source.node)])
             return self._promote(node, known)

@@ -1,7 +1,7 @@
 """Stands in for the comparison of libvirt's files with their baseline (host/hypervisor/baseline)."""
 
 from corolistener.core.model import needs, origin
-from corolistener.core.model.hold.drift import Drift, tag_of
+from corolistener.core.model.hold.drift import Drift, vm_name_tag
 from corolistener.core.model.migration.belongings import copy_of
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.sim.machine.hypervisor import Hypervisor
@@ -12,12 +12,12 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
     changed = _created(hypervisor, ledger)
     astray = set[int]()
     stopped = set[int]()
-    for row in ledger.on(hypervisor.node):
-        tag = tag_of(row.vm.name)
+    for row in ledger.placements_on(hypervisor.node):
+        tag = vm_name_tag(row.vm.name)
         instance = hypervisor.instances.get(row.vm.name)
         if instance is None or not instance.running:
             changed |= before.changed & {tag}
-            if not needs.own(row.vm, needs.LAST_DISKS):
+            if not needs.ties_of(row.vm, needs.LAST_DISKS):
                 astray |= before.astray & {tag}
             if row.on and row.node == hypervisor.node:
                 stopped.add(tag)
@@ -44,7 +44,7 @@ def _leaves(hypervisor: Hypervisor, row: Placed) -> bool:
 
 def _created(hypervisor: Hypervisor, ledger: Ledger) -> set[int]:
     running = (name for name, instance in hypervisor.instances.items() if instance.running and not instance.let_go)
-    return {tag_of(name) for name in running if name not in ledger.placements}
+    return {vm_name_tag(name) for name in running if name not in ledger.placements}
 
 
 def _has_newer_state(hypervisor: Hypervisor, row: Placed) -> bool:

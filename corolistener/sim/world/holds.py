@@ -112,21 +112,23 @@ class HoldingKeeper:
     def _turn(self, hold: Hold) -> None:
         machine = self.machine
         now = self.world.clock(machine.id)
-        hold.look(Surroundings(machine.permit, self._mixed(), bool(machine.deadline) and (machine.service or machine.primary)))
-        before = hold.survey(now)
-        hold.surveyed(None if before is None else self.holds.survey(machine.id, before), now)
+        hold.update_surroundings(
+            Surroundings(machine.permit, self._mixed(), bool(machine.deadline) and (machine.service or machine.primary))
+        )
+        before = hold.drift_to_survey(now)
+        hold.on_survey_result(None if before is None else self.holds.survey(machine.id, before), now)
         for sender, beat in self.inbox:
-            hold.heard(sender, beat, now)
+            hold.on_beat_delivered(sender, beat, now)
         self.inbox.clear()
         self._follow_corosync(hold)
-        self.unsent = self.unsent or hold.beat(now)
+        self.unsent = self.unsent or hold.take_due_beat(now)
         if self.ring is not None and self.unsent is not None and self.holds.send(self.ring, machine.id, self.unsent):
             self.unsent = None
         machine.hold = hold.report
-        if hold.feeds(now) and self.world.heap.now >= self.feed_at:
+        if hold.may_feed_watchdog(now) and self.world.heap.now >= self.feed_at:
             self.feed_at = self.world.heap.now + POLL_MS
             self.holds.feed(machine.id)
-        if (due := hold.next_at()) is not None and due > now:
+        if (due := hold.next_beat_at()) is not None and due > now:
             self.turn_at(self.world.time_of(machine.id, due))
 
     def _mixed(self) -> bool:
@@ -136,10 +138,10 @@ class HoldingKeeper:
     def _follow_corosync(self, hold: Hold) -> None:
         corosync = self.world.totem.nodes.get(self.machine.id)
         if self.corosync is not None and self.corosync is not corosync:
-            hold.disconnected()
+            hold.on_corosync_lost()
             self.ring = None
         self.corosync = corosync
         if corosync is not None and corosync.ring is not self.ring:
             self.ring = corosync.ring
             self.unsent = None
-            hold.new_ring(corosync.ring.id.seq, self.world.clock(self.machine.id))
+            hold.on_new_ring(corosync.ring.id.seq, self.world.clock(self.machine.id))

@@ -344,7 +344,7 @@ class Nodes(ABC):
 
     def power_on(self, node: NodeId, pull: bool = True, daemon: bool = True, corosync: bool = True) -> None:
         machine = self.machines[node]
-        if machine.powered or machine.disk.load()[0].node(node) is None:  # a node not in the nodelist cannot start yet
+        if machine.powered or machine.disk.load()[0].find_node(node) is None:  # a node not in the nodelist cannot start yet
             return
         machine.powered, machine.boot = True, machine.boot + 1
         self.offset[node] = 1_000_000 * node + 5_000 * machine.boot - self.heap.now
@@ -389,7 +389,7 @@ class Nodes(ABC):
             cluster, text = self.machines[other].disk.load()
             if cluster.id.version <= machine.disk.load()[0].id.version or machine.disk.full:
                 continue
-            if cluster.node(machine.id) is None:
+            if cluster.find_node(machine.id) is None:
                 machine.removed_from = machine.disk.text
             else:
                 machine.disk.install(cluster.id, text, machine.id)

@@ -21,7 +21,7 @@ from corolistener.core.model.config import (
     VoluntaryConfig,
 )
 from corolistener.core.model.mirrors import DIRECTORY
-from corolistener.core.model.needs import stored
+from corolistener.core.model.needs import build_vm_later
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.protocol.requests import Policy
@@ -246,8 +246,8 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
         return frozenset(listed(options.get(key, "")))
 
     policy = read_policy(words)
-    needed = [each.replace(":", " ") for each in names("needs")] + [need_texts.mirror(each) for each in names("mirrors")]
-    needs = stored(needed) if needed or "needs" in options else NOTHING
+    needed = [each.replace(":", " ") for each in names("needs")] + [need_texts.mirror_need(each) for each in names("mirrors")]
+    needs = build_vm_later(needed) if needed or "needs" in options else NOTHING
     return Vm(
         name,
         gib_kib(options.get("memory", "4G")),
@@ -259,7 +259,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
         apart=names("apart"),
         nodes=policy.nodes or None,
         uuid=uuid_of(options.get("uuid", name)),
-        later=preferences.stamped(needs, policy.prefer or (), bool(policy.failback)),
+        later=preferences.with_preferences(needs, policy.prefer or (), bool(policy.failback)),
     )
 
 

@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.needs import LAST_DISKS, has_drifted, mirrors_of, own, volumes_of
+from corolistener.core.model.needs import LAST_DISKS, has_drifted, mirrors_of, ties_of, volumes_of
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
@@ -166,7 +166,9 @@ class VmWorld:
         hypervisors = (each.hypervisor for other, each in self.nodes.items() if other != node)
         others = [each.instances.get(vm.name) for each in hypervisors if self.volumes.locks.are_kept(each)]
         there = (instance for instance in others if instance is not None and not instance.arriving)
-        return self.options.locks and (self.volumes.locks.until(vm.name) > 0 or any(each.vm.is_same(vm.uuid) for each in there))
+        return self.options.locks and (
+            self.volumes.locks.until(vm.name) > 0 or any(each.vm.matches_uuid(vm.uuid) for each in there)
+        )
 
     def _reset(self, node: NodeId, why: str) -> None:
         machine = self.world.machines[node]
@@ -291,7 +293,7 @@ class VmWorld:
             return
         if not mirrors_of(vm) <= hypervisor.mirrors:
             return
-        if (there := hypervisor.instances.get(name)) is not None and (there.arriving or not there.vm.is_same(vm.uuid)):
+        if (there := hypervisor.instances.get(name)) is not None and (there.arriving or not there.vm.matches_uuid(vm.uuid)):
             return  # libvirt refuses: a domain with this name is already active
         rogue = any(each.hypervisor.instances.get(name) for other, each in self.nodes.items() if other != node)
         rogue = rogue or (row is not None and node not in row.holders)
@@ -488,7 +490,7 @@ class VmWorld:
     def _force(self, node: NodeId, ledger: Ledger, absent: Sequence[NodeId]) -> None:
         """Start the VMs by force that wait after a hold, if the return of their node will not help."""
         for name, row in sorted(ledger.placements.items()):
-            hopeless = row.node in absent or own(row.vm, LAST_DISKS)
+            hopeless = row.node in absent or ties_of(row.vm, LAST_DISKS)
             if hopeless and row.relocatable and has_drifted(row.vm) and not self.world.daemons[node].queue:
                 self.request(node, StartRequest(name, force=True))
 

@@ -47,7 +47,7 @@ class Xapi:
         if call is XapiCall.INVALIDATE:
             self.file = replace(self.file, state=PoolState.INVALID)
         elif call is XapiCall.EXCLUDE and node not in self.livesets:
-            self._write(replace(self.file.slot(node), excluded=True))
+            self._write(replace(self.file.slot_of(node), excluded=True))
         self.world.requests += 1
         self.calls[self.world.requests] = node, call
         self.world.observe(node, XapiAsked(self.world.requests, call, self.pool_of(node)))

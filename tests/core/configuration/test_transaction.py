@@ -31,7 +31,7 @@ def rewriting(change: Change = REMOVAL) -> State:
     s.group.peers = {node: Peer(f"boot-{node}", f"run-{node}", OLD) for node in (ME, OTHER)}
     s.in_force.nodes = (NodeEntry(ME), NodeEntry(OTHER), NodeEntry(GONE))
     known = tuple(Known(node, f"boot-{node}", 5000, 2000, 0) for node in (ME, OTHER, GONE))
-    s.replica.ledger.take(Rows(placed=(A,), known=known))
+    s.replica.ledger.apply_rows(Rows(placed=(A,), known=known))
     s.transaction.ticket, s.transaction.request = T, Request(Cause.PUSHED, change, OTHER, 1)
     return s
 
@@ -44,15 +44,15 @@ def test_a_node_that_may_run_vms_stays_whatever_leaves_it_out(change: Change) ->
 
 
 def _proven(s: State) -> None:
-    s.replica.ledger.take(Rows(proven=(Proven(GONE, "boot-3", ProofKind.OPERATOR),)))
+    s.replica.ledger.apply_rows(Rows(proven=(Proven(GONE, "boot-3", ProofKind.OPERATOR),)))
 
 
 def _shut_down(s: State) -> None:
-    s.replica.ledger.take(Rows(placed=(replace(A, on=False),)))
+    s.replica.ledger.apply_rows(Rows(placed=(replace(A, on=False),)))
 
 
 def _elsewhere(s: State) -> None:
-    s.replica.ledger.take(Rows(placed=(replace(A, node=OTHER),)))
+    s.replica.ledger.apply_rows(Rows(placed=(replace(A, node=OTHER),)))
 
 
 def _our_own(s: State) -> None:
@@ -125,11 +125,11 @@ def test_a_file_that_would_cost_the_quorum_is_refused_before_it_is_written(
 )
 def test_one_vote_to_spare_or_none(wanted: Outcome, two_node: bool, casts: int, found: str) -> None:
     s = rewriting()
-    s.replica.ledger.take(Rows(dismissed=(GONE,), forgotten=(VmName("a"),)))
+    s.replica.ledger.apply_rows(Rows(dismissed=(GONE,), forgotten=(VmName("a"),)))
     s.quorum.two_node, s.quorum.device = two_node, casts
     assert wanted.cluster is not None
     if len(wanted.cluster.nodes) == 1:
-        s.replica.ledger.take(Rows(dismissed=(OTHER,)))
+        s.replica.ledger.apply_rows(Rows(dismissed=(OTHER,)))
     assert " ".join(value for _, value in change_requests.quorum_margin_fields(s, wanted.cluster)) == found
 
 
@@ -144,7 +144,7 @@ def test_one_of_two_nodes_may_change_the_file_alone() -> None:
         (ME,),
     )
     del s.group.peers[OTHER]
-    s.replica.ledger.take(Rows(dismissed=(GONE,), forgotten=(VmName("a"),)))
+    s.replica.ledger.apply_rows(Rows(dismissed=(GONE,), forgotten=(VmName("a"),)))
     assert change_requests.validate_prepared_file(s, T, WITHOUT) is WITHOUT
     found = change_requests.validate_prepared_file(s, T, adding(1, 1, 1))
     assert found.why.startswith("1 of 3 votes would be here then")

@@ -35,7 +35,7 @@ def lines(teller, node):
 
 def test_a_heartbeat_from_before_the_promise_gives_no_lease():
     class Always:
-        def holds(self, nodes):
+        def is_reached_by(self, nodes):
             return True
 
     lease = Lease(5000)

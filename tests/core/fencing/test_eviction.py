@@ -35,7 +35,7 @@ def master(*instances: Report) -> State:
     s.group.peers[BACK] = replace(s.group.peers[BACK], inventory=Inventory(instances or (STALE,), complete=True))
     s.quorum = Quorum(RING, True, 2, dict.fromkeys(NODES, 1), expected=3)
     s.replica.version, s.replica.open, s.replica.committed = Version(8, 0, 7, "run-1"), True, 7
-    s.replica.ledger.take(Rows(placed=(Placed(A, OTHER, 2),)))
+    s.replica.ledger.apply_rows(Rows(placed=(Placed(A, OTHER, 2),)))
     s.role.acting, s.elected.master, s.lease.ends = True, ME, Instant(10**9)
     return s
 
@@ -82,7 +82,7 @@ def test_a_line_that_is_formed_anew_gives_it_no_more_time_and_another_master_doe
 
 
 def _excused(s: State) -> None:
-    s.replica.ledger.take(Rows(maintenance=(Maintenance(BACK, False, "ops"),)))
+    s.replica.ledger.apply_rows(Rows(maintenance=(Maintenance(BACK, False, "ops"),)))
 
 
 def _being_fenced(s: State) -> None:
@@ -98,7 +98,7 @@ def _needed(s: State) -> None:
 
 
 def _panic(s: State) -> None:
-    s.replica.ledger.take(Rows(panic=Panic("drill", "now")))
+    s.replica.ledger.apply_rows(Rows(panic=Panic("drill", "now")))
 
 
 def _admitted(s: State) -> None:
@@ -114,7 +114,7 @@ def _gone(s: State) -> None:
 
 
 def _moved_there(s: State) -> None:
-    s.replica.ledger.take(Rows(placed=(Placed(A, BACK, 3),)))
+    s.replica.ledger.apply_rows(Rows(placed=(Placed(A, BACK, 3),)))
 
 
 @pytest.mark.parametrize("change", [_excused, _being_fenced, _held, _needed, _panic, _admitted, _unstable, _gone, _moved_there])
@@ -145,5 +145,5 @@ def test_what_counts_as_outdated(instances: tuple[Report, ...], ends: bool) -> N
 @pytest.mark.parametrize(("generation", "evicted"), [(0, []), (1, [BACK])])
 def test_another_vm_of_the_same_name_counts_only_if_the_cluster_started_it(generation: int, evicted: list[NodeId]) -> None:
     s = master(Report(replace(A, uuid="other"), VmState.RUNNING, generation))
-    s.replica.ledger.take(Rows(placed=(Placed(replace(A, uuid="ours"), OTHER, 2),)))
+    s.replica.ledger.apply_rows(Rows(placed=(Placed(replace(A, uuid="ours"), OTHER, 2),)))
     assert ended(s, BEGIN) + ended(s, late(s)) == evicted

@@ -41,7 +41,7 @@ def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
 
 def test_an_agents_success_ends_when_the_node_returns_during_a_panic() -> None:
     s = acting().state
-    s.replica.ledger.take(Rows(panic=Panic("smoke")))
+    s.replica.ledger.apply_rows(Rows(panic=Panic("smoke")))
     s.fencing.attempts[OTHER] = Attempt("boot-2", done_at=NOW)
     s.fencing.attempts[GONE] = Attempt("boot-3", done_at=NOW)
     agents.reconcile_fence_agents(s, NOW)
@@ -50,7 +50,7 @@ def test_an_agents_success_ends_when_the_node_returns_during_a_panic() -> None:
 
 def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> None:
     s = acting().state
-    s.replica.ledger.take(Rows(known=(Known(GONE, "boot-3", 5000, 2000),)))
+    s.replica.ledger.apply_rows(Rows(known=(Known(GONE, "boot-3", 5000, 2000),)))
     s.fencing.request_fence(GONE)
     s.fencing.gone[GONE] = NOW
     s.fencing.record_evidence(Proven(GONE, "boot-3", ProofKind.AGENT))
@@ -80,7 +80,7 @@ def test_success_about_a_node_that_is_back_proves_nothing() -> None:
 def test_where_no_agent_is_accepted_none_is_tried() -> None:
     core = acting(replace(ROW, node=GONE))
     s = core.state
-    s.replica.ledger.take(Rows(known=(Known(GONE, "boot-3", 5130, 2000),)))
+    s.replica.ledger.apply_rows(Rows(known=(Known(GONE, "boot-3", 5130, 2000),)))
     s.config = replace(s.config, vms=replace(s.config.vms, proofs=()))
     agents.fence_lost_nodes(s, NOW)
     assert s.fencing.attempts == {}
@@ -119,7 +119,7 @@ def test_what_if_a_node_were_lost() -> None:
 def test_what_is_owed_is_shown_with_its_proof() -> None:
     core = acting(replace(ROW, node=GONE))
     assert [(debt["node"], debt["vms"], debt["proof"]) for debt in core.status(NOW)["owed"]] == [(GONE, 1, None)]
-    core.state.replica.ledger.take(Rows(proven=(Proven(GONE, "boot-3", ProofKind.AGENT),)))
+    core.state.replica.ledger.apply_rows(Rows(proven=(Proven(GONE, "boot-3", ProofKind.AGENT),)))
     assert [(debt["node"], debt["vms"], debt["proof"]) for debt in core.status(NOW)["owed"]] == [(GONE, 1, "agent")]
 
 
@@ -170,6 +170,6 @@ def test_only_the_term_of_an_adoption_shows_that_its_row_is_stored(terms: int, c
     """A later term on the lost node's disk may have been opened without the row, by a majority that never committed it."""
     s = acting().state
     at = s.replica.version
-    s.replica.ledger.take(Rows(placed=(adopted.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
+    s.replica.ledger.apply_rows(Rows(placed=(adopted.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
     s.replica.heard[GONE] = replace(at, term=at.term + terms, index=at.index + changes)
     assert bool(adopted.unstored_rows(s, GONE)) is not stored

@@ -42,11 +42,11 @@ def changes(draw: st.DrawFn) -> Rows:
 def test_a_sum_of_changes_does_what_they_do_one_after_the_other(before: list[Rows], later: list[Rows]) -> None:
     one, other = Ledger(), Ledger()
     for rows in before:
-        one.take(rows)
-        other.take(rows)
+        one.apply_rows(rows)
+        other.apply_rows(rows)
     for rows in later:
-        one.take(rows)
-    other.take(Rows.together(later))
+        one.apply_rows(rows)
+    other.apply_rows(Rows.merge(later))
     assert one == other
 
 
@@ -54,8 +54,8 @@ def test_a_sum_of_changes_does_what_they_do_one_after_the_other(before: list[Row
 def test_all_rows_make_the_same_ledger(before: list[Rows]) -> None:
     ledger, instance = Ledger(), Ledger()
     for rows in before:
-        ledger.take(rows)
-    instance.take(ledger.rows())
+        ledger.apply_rows(rows)
+    instance.apply_rows(ledger.all_rows())
     assert instance == ledger
 
 
@@ -66,24 +66,26 @@ def test_versions_are_ordered_by_ring_then_term_then_index() -> None:
 
 def test_a_proof_is_about_the_newest_incarnation_only() -> None:
     ledger = Ledger()
-    ledger.take(Rows(known=(Known(N1, "old", 1, 1),), proven=(Proven(N1, "old", ProofKind.AGENT),)))
-    assert ledger.proven(N1) is not None
-    ledger.take(Rows(known=(Known(N1, "new", 1, 1),)))
-    assert ledger.proven(N1) is None
+    ledger.apply_rows(Rows(known=(Known(N1, "old", 1, 1),), proven=(Proven(N1, "old", ProofKind.AGENT),)))
+    assert ledger.proof_about(N1) is not None
+    ledger.apply_rows(Rows(known=(Known(N1, "new", 1, 1),)))
+    assert ledger.proof_about(N1) is None
 
 
 def test_holders_while_migrating() -> None:
     ledger = Ledger()
-    ledger.take(Rows(placed=(Placed(A, N1, to=N2), Placed(B, N3))))
-    assert ledger.holders() == (N1, N2, N3)
-    assert [each.vm for each in ledger.on(N2)] == [A]
+    ledger.apply_rows(Rows(placed=(Placed(A, N1, to=N2), Placed(B, N3))))
+    assert ledger.nodes_with_vms() == (N1, N2, N3)
+    assert [each.vm for each in ledger.placements_on(N2)] == [A]
 
 
 def with_a_on_n1(proof: bool = False, to: NodeId = NO_NODE, frozen: str = "") -> Ledger:
     ledger = Ledger()
-    ledger.take(Rows(placed=(Placed(A, N1, 3, to, frozen=frozen),), known=(Known(N1, "boot", 1, 1), Known(N2, "boot", 1, 1))))
+    ledger.apply_rows(
+        Rows(placed=(Placed(A, N1, 3, to, frozen=frozen),), known=(Known(N1, "boot", 1, 1), Known(N2, "boot", 1, 1)))
+    )
     if proof:
-        ledger.take(Rows(proven=(Proven(N1, "boot", ProofKind.OPERATOR),)))
+        ledger.apply_rows(Rows(proven=(Proven(N1, "boot", ProofKind.OPERATOR),)))
     return ledger
 
 

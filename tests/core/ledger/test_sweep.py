@@ -32,7 +32,7 @@ def restart(teller, node):
 
 
 def test_a_definition_that_returns_after_its_deletion_is_stored_again(monkeypatch):
-    monkeypatch.setattr(origin, "recorded", lambda vm: True)  # simulated hypervisors report no origin
+    monkeypatch.setattr(origin, "is_recorded", lambda vm: True)  # simulated hypervisors report no origin
     teller = cluster()
     hypervisor = teller.vm_world.nodes[2].hypervisor
     first = hypervisor.instances["a"].vm

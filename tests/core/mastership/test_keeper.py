@@ -115,8 +115,8 @@ def test_a_master_that_runs_the_service_does_not_wait_for_a_lost_slave() -> None
 )
 def test_the_wait_for_a_former_master(promotes: bool, proof: ProofKind | None, stop_ms: int, at: int | None) -> None:
     s = without_a_node(promotes)
-    s.replica.ledger.take(Rows(known=(Known(GONE, "boot", 5130, 2000, 10_000, stop_ms=stop_ms),)))
-    s.replica.ledger.take(Rows(proven=(Proven(GONE, "boot", proof),) if proof is not None else ()))
+    s.replica.ledger.apply_rows(Rows(known=(Known(GONE, "boot", 5130, 2000, 10_000, stop_ms=stop_ms),)))
+    s.replica.ledger.apply_rows(Rows(proven=(Proven(GONE, "boot", proof),) if proof is not None else ()))
     s.holders.possible.add(GONE)
     possible_holders.track_unattended(s, NOW)
     assert possible_holders.service_stopped_at(s, GONE) == at

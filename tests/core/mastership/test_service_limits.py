@@ -144,6 +144,6 @@ def test_what_the_first_look_of_a_process_finds_counts_at_once() -> None:
 def test_a_restarted_daemon_keeps_the_shorter_limit_that_the_others_know() -> None:
     s = acting().state
     s.role.serves_ms = 15_000
-    s.replica.ledger.take(Rows(known=(replace(known(), node=s.me),)))
+    s.replica.ledger.apply_rows(Rows(known=(replace(known(), node=s.me),)))
     service_limits.on_ledger_recalled(s)
     assert s.role.serves_ms == 2000

@@ -91,9 +91,9 @@ def test_another_ring_begins_anew_but_the_right_stays() -> None:
 
 def test_votes_not_heads() -> None:
     heavy = Quorum(RingId(4, N1), True, 3, {N1: 1, N2: 1, N3: 3})
-    assert not heavy.holds({N1, N2})
-    assert heavy.holds({N3})
-    assert not Quorum().holds({N1, N2, N3}), "there is no quorum before votequorum's first report"
+    assert not heavy.is_reached_by({N1, N2})
+    assert heavy.is_reached_by({N3})
+    assert not Quorum().is_reached_by({N1, N2, N3}), "there is no quorum before votequorum's first report"
     device = Quorum(RingId(4, N1), True, 2, {N1: 1, N2: 1}, device=1)
-    assert device.holds({N1})
-    assert not device.trusts({N1}), "a quorum device has no record of earlier views"
+    assert device.is_reached_by({N1})
+    assert not device.is_reached_without_device({N1}), "a quorum device has no record of earlier views"

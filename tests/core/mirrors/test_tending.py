@@ -76,7 +76,7 @@ def test_only_an_operators_attach_accepts_a_failed_source():
     assert not memory.asked.pop("mirror").repairs
     memory.attached = (1, 0)
     row = pair.state.mirrors.rows["web"]
-    pair.state.mirrors.rows["web"] = replace(row, sides=row.sides_with(1, replace(row.side(1), repairs=1)))
+    pair.state.mirrors.rows["web"] = replace(row, sides=row.sides_with(1, replace(row.side_of(1), repairs=1)))
     tending.start_due_steps(pair.state, tending.Uses(set(), set(), host_stops=False), pair.state.lease.ends - 1)
     assert memory.asked["mirror"].repairs
 
@@ -152,6 +152,6 @@ def test_a_disk_that_fails_its_test_gets_the_row_only_when_it_works_again():
 def test_no_vm_fails_over_to_a_disk_that_fails_its_test():
     ended = Pair(*VM, "fault port-down n1", "advance 8s", "fault mirror-disk-fails n2", "advance 40s")
     survivor = ended.teller.w.daemons[2].pump.core.state
-    assert survivor.replica.ledger.proven(1)
+    assert survivor.replica.ledger.proof_about(1)
     assert survivor.replica.ledger.placements["a"].node == 1
     assert not survivor.mirrors.rows["web"].sole

@@ -37,7 +37,7 @@ def change(s, name, **fields):
 def changed(s):
     """Return the next upkeep rows by their mirrors' names."""
     names = {row.id: row.name for row in s.mirrors.rows.values()}
-    return {names[each.key]: upkeep._read(each.text) for each in upkeeping.next_upkeep_changes(s).extras}
+    return {names[each.key]: upkeep._parse_row(each.text) for each in upkeeping.next_upkeep_changes(s).extras}
 
 
 def test_the_first_scrub_comes_after_a_whole_period(s):

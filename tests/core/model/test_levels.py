@@ -116,5 +116,5 @@ def test_a_ledger_that_level_1_wrote_is_replaced_although_its_version_is_the_new
 def test_a_term_of_level_1_leaves_the_owner_on_the_disk(node, whole):
     s = without_owner(node)
     replication.on_term_delivered(s, 2, Term(s.group.epoch, s.replica.version, "another", Rows(), whole))
-    written = Rows.together(s.replica.unwritten)
+    written = Rows.merge(s.replica.unwritten)
     assert (written.cluster, written.owned) == ("ours", True)

@@ -24,18 +24,18 @@ N1, N2, WEB = NodeId(1), NodeId(2), VmName("web")
 
 def seen(definition: str, disks: str = "a", *needed: Need) -> Vm:
     """Return the VM as a hypervisor reports it."""
-    return Vm(WEB, 1, definition=definition, uuid="u", later=origin.seen(needs.stored(needed), disks))
+    return Vm(WEB, 1, definition=definition, uuid="u", later=origin.with_disks_fingerprint(needs.build_vm_later(needed), disks))
 
 
 def row(last: NodeId | None, *needed: Need) -> Placed:
     """Return the row of a stopped VM on N1 whose last instance was on `last`."""
     vm = seen("old", "a", *needed)
-    return Placed(origin.stamped(vm, last, "old") if last else replace(vm, later=NOTHING), N1, 2, on=False)
+    return Placed(origin.with_origin_at(vm, last, "old") if last else replace(vm, later=NOTHING), N1, 2, on=False)
 
 
 def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> list[Vm]:
     ledger, instances = Ledger(), Instances(known=True, written={WEB: Report(here, None)})
-    ledger.take(Rows(placed=(placed,)))
+    ledger.apply_rows(Rows(placed=(placed,)))
     store = store or DefinitionStore(replicated={(WEB, "new")})
     return [each.vm for each in written.edited_vm_reports(instances, ledger, N1, store, lambda report: report)]
 
@@ -60,7 +60,7 @@ def test_an_older_daemon_that_changes_the_definition_voids_the_origin() -> None:
     changed = _row_updated_from_report(
         replace(row(N1), node=N2), N2, Report(Vm(WEB, 1, definition="new"), VmState.RUNNING, 2), True
     )
-    assert origin.of(changed.vm) is None
+    assert origin.valid_origin_of(changed.vm) is None
 
 
 @pytest.mark.parametrize(("state", "generation"), [(VmState.SUSPENDED, 1), (None, 0)])
@@ -72,13 +72,13 @@ def test_an_old_instance_does_not_bring_its_definition_back(state: VmState | Non
 @pytest.mark.parametrize(("disks", "needed"), [("a", ()), ("b", (Tie(needs.NEWEST),))])
 def test_a_definition_that_cannot_be_stored_binds_the_vm_if_its_disks_differ(disks: str, needed: tuple[str, ...]) -> None:
     (vm,) = edited(row(N1), seen("long", disks), DefinitionStore(refused={WEB: "too long"})) or [row(N1).vm]
-    assert (vm.definition, needs.own(vm)) == ("old", needed)
+    assert (vm.definition, needs.ties_of(vm)) == ("old", needed)
 
 
 def test_the_last_disks_are_settled_only_by_an_edit_of_the_disks() -> None:
     waiting = row(N1, Tie(needs.LAST_DISKS))
-    assert [needs.own(vm) for vm in edited(waiting, seen("new"))] == [(Tie(needs.LAST_DISKS),)]
-    assert [needs.own(vm) for vm in edited(waiting, seen("new", "b"))] == [()]
+    assert [needs.ties_of(vm) for vm in edited(waiting, seen("new"))] == [(Tie(needs.LAST_DISKS),)]
+    assert [needs.ties_of(vm) for vm in edited(waiting, seen("new", "b"))] == [()]
 
 
 def test_an_operator_overrules_a_local_disk_however_long_its_path_is() -> None:
@@ -91,4 +91,4 @@ def test_an_operator_overrules_a_local_disk_however_long_its_path_is() -> None:
 
 @pytest.mark.parametrize("text", ["", "{", "7", "[1]", '["1", "old", "a"]', "[" * 50_000])
 def test_an_unreadable_origin_is_unknown(text: str) -> None:
-    assert origin.of(Vm(WEB, 1, definition="old", later=OF_VM.decode((("origin", text),)))) is None
+    assert origin.valid_origin_of(Vm(WEB, 1, definition="old", later=OF_VM.decode((("origin", text),)))) is None

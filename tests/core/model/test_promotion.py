@@ -24,7 +24,7 @@ def server(node: int, position: int = 0, history: databases.History = FIRST, **m
 
 
 def decide(me: Server, *others: Server, lineage: Lineage = RECORD, **more: object) -> tuple[Step, str]:
-    return promotion.decide(me, Succession(me.node, lineage, others, **more))[:2]  # type: ignore[arg-type]
+    return promotion.decide_next_step(me, Succession(me.node, lineage, others, **more))[:2]  # type: ignore[arg-type]
 
 
 def test_the_master_fetches_from_a_standby_that_has_more() -> None:

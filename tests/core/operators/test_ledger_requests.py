@@ -16,7 +16,7 @@ NOW, LOST = Instant(1000), NodeId(9)
 def test_a_confirmation_waits_for_its_proof_if_an_agent_failed_on_a_node_without_vms() -> None:
     s = acting().state
     s.group.joined, s.replica.committed = True, s.replica.version.index
-    s.replica.ledger.take(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
+    s.replica.ledger.apply_rows(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
     s.group.peers[s.me] = replace(s.group.peers[s.me], unfenced=((LOST, "no route"),))
     ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
     assert ledger_requests.answer(s, NOW) == [NOW + ledger_requests.WAIT_MS]
@@ -25,7 +25,7 @@ def test_a_confirmation_waits_for_its_proof_if_an_agent_failed_on_a_node_without
 def test_a_confirmation_is_refused_if_the_settings_do_not_accept_it() -> None:
     s = acting().state
     s.group.joined, s.config = True, replace(s.config, vms=replace(s.config.vms, proofs=(ProofKind.FAREWELL,)))
-    s.replica.ledger.take(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
+    s.replica.ledger.apply_rows(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
     ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
     answer = s.out.take()[-1]
     assert isinstance(answer, Answer)

@@ -103,7 +103,7 @@ def test_a_host_that_is_lost_without_a_proof():
     assert "first run `corolistener mirror create web 1024M` on n1" in cluster.refusal("grow", size=2 << 30)
     cluster.play("fence --confirm n2 at n1", "advance 1s")
     assert cluster.refusal("create", degraded=True) == ""
-    assert row_of(cluster.teller.vm_world.newest(), "web").side(2).serial == 1, "a finished mirror loses no copy"
+    assert row_of(cluster.teller.vm_world.newest(), "web").side_of(2).serial == 1, "a finished mirror loses no copy"
     cluster.play("kill n3", "advance 8s")
     assert "no quorum" in cluster.refusal("repair")
 

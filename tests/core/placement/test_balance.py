@@ -31,7 +31,7 @@ def cluster(seed: int, most_nodes: int, most_vms: int, wishes: bool = True) -> t
             together=frozenset(group for group in "tu" if dice.random() < 0.2),
             apart=frozenset(group for group in "ab" if dice.random() < 0.25),
             nodes=frozenset(dice.sample(ids, dice.randint(1, 2))) if dice.random() < 0.3 else None,
-            later=preferences.stamped(NOTHING, scores, dice.random() < 0.7),
+            later=preferences.with_preferences(NOTHING, scores, dice.random() < 0.7),
         )
         home = dice.choice(ids) if wishes and not scores and dice.random() < 0.3 else 0
         residents.append(Resident(vm, dice.choice(ids), fixed=dice.random() < 0.08, home=home))
@@ -153,7 +153,7 @@ def test_memory_is_evened_out_by_shares_with_the_fewest_moves() -> None:
 
 
 def test_evening_out_leaves_resting_vms_and_preferences_alone() -> None:
-    likes = Vm("a", 4, later=preferences.stamped(NOTHING, [(1, 5)], False))
+    likes = Vm("a", 4, later=preferences.with_preferences(NOTHING, [(1, 5)], False))
     residents = [Resident(likes, 1), Resident(Vm("b", 4), 1, rests=True), Resident(Vm("c", 4), 1, avoids=(2,))]
     assert not balance.plan([Capacity(1, 16, 8), Capacity(2, 16, 8)], residents, ALL, 100).moves
 

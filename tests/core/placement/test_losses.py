@@ -7,8 +7,8 @@ from itertools import combinations
 
 import pytest
 
-from corolistener.core.model.need_texts import free_name
-from corolistener.core.model.needs import stored
+from corolistener.core.model.need_texts import free_name_need
+from corolistener.core.model.needs import build_vm_later
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement import losses
 from corolistener.core.placement.layout import Layout
@@ -38,7 +38,9 @@ def drawn(seed: int) -> Layout:
             together=some(Obstacle.TOGETHER, "t", "u"),
             apart=some(Obstacle.APART, "a", "b", share=0.35),
             nodes=frozenset(dice.sample(ids, dice.randint(1, len(ids)))) if some(Obstacle.FORBIDDEN, "list") else None,
-            later=stored(some(Obstacle.NEED, "bridge br1", "its local disk", share=0.15) | some(Obstacle.MIRROR, "mirror m")),
+            later=build_vm_later(
+                some(Obstacle.NEED, "bridge br1", "its local disk", share=0.15) | some(Obstacle.MIRROR, "mirror m")
+            ),
         )
         mates = [node for other, node in vms if other.together & vm.together]
         vms.append((vm, mates[0] if mates and dice.random() < 0.8 else dice.choice(ids)))
@@ -51,7 +53,9 @@ def drawn(seed: int) -> Layout:
             storages=frozenset({"san"}) - some(Obstacle.STORAGE, "san"),
             cpu_overcommit_percent=100,
             vm_limit=dice.randint(2, 6) if Obstacle.LIMIT in used else None,
-            lacks=some(Obstacle.NEED, "bridge br1") | some(Obstacle.MIRROR, "mirror m") | some(Obstacle.NAME, free_name("vm0")),
+            lacks=some(Obstacle.NEED, "bridge br1")
+            | some(Obstacle.MIRROR, "mirror m")
+            | some(Obstacle.NAME, free_name_need("vm0")),
             refused=(("no firmware", some(Obstacle.TRIAL, "vm0", "vm1")),),
         )
         for node in ids

@@ -40,7 +40,7 @@ def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
 
 
 def drained(s: State) -> Placed | None:
-    s.replica.ledger.take(Rows(maintenance=(Maintenance(SOURCE, True, "root"),)))
+    s.replica.ledger.apply_rows(Rows(maintenance=(Maintenance(SOURCE, True, "root"),)))
     return migration.begin_next_drain_moves(s, NOW).get(A.name)
 
 
@@ -67,14 +67,14 @@ def test_a_vm_that_did_not_arrive_on_one_node_goes_to_another_next() -> None:
     s = line(replace(ROW, asked=True), source=has(Report(A, RUNNING, 4, stuck="no such cpu")))
     s.planning.in_transit_since[A.name] = type(NOW)(NOW - migration.IN_TRANSIT_MS)
     back = migration.conclude_moves(s, set(), NOW)[A.name]
-    s.replica.ledger.take(Rows(placed=(back,)))
+    s.replica.ledger.apply_rows(Rows(placed=(back,)))
     s.planning.cancel_back_off(A.name)
     assert s.planning.failed_to == {A.name: {TARGET}}
     s.group.peers[SOURCE] = replace(s.group.peers[SOURCE], inventory=has(Report(A, RUNNING, 4)))
     moves = drained(s)
     assert moves is not None
     assert moves.to == HERE
-    s.replica.ledger.take(Rows(maintenance=(Maintenance(HERE, False, "root"),)))
+    s.replica.ledger.apply_rows(Rows(maintenance=(Maintenance(HERE, False, "root"),)))
     moves = drained(s)
     assert moves is not None
     assert moves.to == TARGET, "if no other node can take it"
@@ -83,7 +83,7 @@ def test_a_vm_that_did_not_arrive_on_one_node_goes_to_another_next() -> None:
 def test_a_vm_that_did_not_arrive_delays_no_other_vm() -> None:
     other = Vm(VmName("b"), 1024, 1)
     s = line(HOME, source=has(Report(A, RUNNING, 4), Report(other, RUNNING, 4)))
-    s.replica.ledger.take(Rows(placed=(replace(HOME, vm=other),)))
+    s.replica.ledger.apply_rows(Rows(placed=(replace(HOME, vm=other),)))
     s.planning.failed_to[A.name] = {TARGET}
     assert drained(s) is None
     assert [*migration.begin_next_drain_moves(s, NOW)] == [other.name]

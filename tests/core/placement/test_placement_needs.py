@@ -45,15 +45,15 @@ def refusals(s: State, node: NodeId, drained: bool = False) -> tuple[Refusal, ..
 
 
 def test_needs_come_back_as_they_were_stored() -> None:
-    vm = Vm(WEB, 1, later=needs.stored(["network b", "bridge a", "bridge a"]))
+    vm = Vm(WEB, 1, later=needs.build_vm_later(["network b", "bridge a", "bridge a"]))
     assert needs.needs_of(vm) == {"bridge a", "network b"}
     assert needs.needs_of(Vm(WEB, 1)) == frozenset()
 
 
 def test_too_many_or_too_long_needs_are_ignored() -> None:
-    many = Vm(WEB, 1, later=needs.stored(f"bridge {number:05}" for number in range(10_000)))
+    many = Vm(WEB, 1, later=needs.build_vm_later(f"bridge {number:05}" for number in range(10_000)))
     assert len(needs.needs_of(many)) == needs.NEEDS_MOST
-    assert needs.needs_of(Vm(WEB, 1, later=needs.stored(["file /" + "a" * 5000]))) == frozenset()
+    assert needs.needs_of(Vm(WEB, 1, later=needs.build_vm_later(["file /" + "a" * 5000]))) == frozenset()
 
 
 @pytest.mark.parametrize("text", ["", "{", "7", "null", '{"a": 1}', '[1, ["x"]]', "[" * 50_000])
@@ -63,9 +63,9 @@ def test_what_another_version_wrote_does_no_harm(text: str) -> None:
 
 
 def test_a_node_that_lacks_very_much_reports_only_kinds() -> None:
-    lacks = needs.bounded(f"file /{number}" for number in range(needs.LACKS_MOST + 1))
+    lacks = needs.limit_lacks(f"file /{number}" for number in range(needs.LACKS_MOST + 1))
     assert lacks == {"file"}
-    assert needs.lacking(frozenset({"file /x", "bridge a"}), lacks) == {"file /x"}
+    assert needs.unmet_needs(frozenset({"file /x", "bridge a"}), lacks) == {"file /x"}
 
 
 # -- the planner
@@ -73,7 +73,7 @@ def test_a_node_that_lacks_very_much_reports_only_kinds() -> None:
 
 def test_the_planner_passes_over_a_node_that_lacks_something() -> None:
     small, big = Capacity(N1, 64, 4), Capacity(N2, 128, 4, lacks=frozenset({"bridge a"}))
-    vm = Vm(WEB, 1, later=needs.stored(["bridge a", "machine pc"]))
+    vm = Vm(WEB, 1, later=needs.build_vm_later(["bridge a", "machine pc"]))
     (placed,) = plan([small, big], [], [vm]).placements
     assert placed.node == N1
     assert placed.reason is not None
@@ -125,7 +125,7 @@ def test_the_cpu_of_the_instance_counts_only_for_a_migration(home_lacks: bool) -
     lacks = [f"lacks n{node} cpu-feature:avx2" for node in ((1, 2, 3) if home_lacks else (1, 2))]
     s = state(cluster(*lacks, "vm create web on n3", "settle"))
     row = s.replica.ledger.placements[WEB]
-    row = replace(row, vm=replace(row.vm, later=needs.stored([], "Nehalem -hle +aes +avx2")))
+    row = replace(row, vm=replace(row.vm, later=needs.build_vm_later([], "Nehalem -hle +aes +avx2")))
     assert choose(s, [row], [N3]).owed == ()
     refused = [each.refusals for each in choose(s, [row], [N3], live=True).owed]
     assert refused == ([] if home_lacks else [(Refusal(Obstacle.NEED, 2, "cpu-feature avx2"),)])

@@ -18,7 +18,7 @@ def refusing(*nodes):
     teller = cluster("vm create web needs=machine:pc on n3", "settle")
     for node in nodes:
         vms = teller.w.daemons[node].config.vms
-        capacity = replace(vms.capacity, refused=needs.by_reason({WEB: WHY}))
+        capacity = replace(vms.capacity, refused=needs.group_refusals_by_reason({WEB: WHY}))
         teller.w.configure(node, vms=replace(vms, capacity=capacity))
     teller.play(["advance 2s"])
     return teller
@@ -58,14 +58,14 @@ def test_a_drain_does_not_kill_a_vm_for_a_node_that_refuses():
 def test_a_trial_that_never_ends_delays_no_failover():
     teller = refusing()
     vms = teller.w.daemons[N1].config.vms
-    teller.w.configure(N1, vms=replace(vms, tried=needs.id_of_definitions(())))
+    teller.w.configure(N1, vms=replace(vms, tried=needs.checksum_of_definitions(())))
     teller.play(["advance 1s"])
     assert forecast_of(state(teller), frozenset({N3}), False)["gaps"] == [{"why": "not-known-yet", "nodes": [N1]}]
     assert after(teller, "kill n3") == (N1, "running")
 
 
 def test_the_report_is_bounded():
-    report = needs.by_reason({f"vm{number}": f"{number} " * 500 for number in range(5000)})
+    report = needs.group_refusals_by_reason({f"vm{number}": f"{number} " * 500 for number in range(5000)})
     assert len(report) == needs.REASONS_MOST + 1
     assert max(len(why) for why, _ in report) == needs.LENGTH_MOST
     assert sum(len(names) for _, names in report) == needs.REFUSED_MOST

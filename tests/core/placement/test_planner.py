@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from corolistener.core.model import preferences
-from corolistener.core.model.needs import needs_of, stored
+from corolistener.core.model.needs import build_vm_later, needs_of
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement.constraints import Limit
@@ -55,7 +55,7 @@ VM_FIELDS = {
     "nodes": ("nodes", _ids),
     "prefer": (
         "later",
-        lambda text: preferences.stamped(NOTHING, (tuple(map(int, each.split(":"))) for each in _words(text)), False),
+        lambda text: preferences.with_preferences(NOTHING, (tuple(map(int, each.split(":"))) for each in _words(text)), False),
     ),
 }
 
@@ -162,7 +162,7 @@ def vms(draw: st.DrawFn, names: Sequence[str]) -> list[Vm]:
             together=draw(st.just(frozenset()) | GROUPS),
             apart=draw(st.just(frozenset()) | GROUPS),
             nodes=draw(st.none() | st.frozensets(st.sampled_from(NODES))),
-            later=preferences.stamped(draw(st.just(NOTHING) | NEEDS.map(stored)), draw(SCORES).items(), False),
+            later=preferences.with_preferences(draw(st.just(NOTHING) | NEEDS.map(build_vm_later)), draw(SCORES).items(), False),
         )
         for name in some
     ]
@@ -263,7 +263,7 @@ def test_same_as_a_slow_planner(case: Case) -> None:
     for unit in urgent:
         mates = _mates(held, unit)
         near = {node: len(mates.get(node, ())) * (len(mates) > 1) for node in NODES}
-        liked = {node: sum(preferences.score(vm, node) for vm in unit) for node in NODES}
+        liked = {node: sum(preferences.node_score(vm, node) for vm in unit) for node in NODES}
         ranked = sorted(nodes, key=lambda node: (-near[node.node], -liked[node.node], -_left(node, held), node.node))
         best = next((at for at, node in enumerate(ranked) if not _obstacles(node, held, unit)), None)
         if best is None:

@@ -34,7 +34,7 @@ def line(row: Placed, **inventories: Inventory) -> State:
         peer = Peer(f"boot-{node}", f"run-{node}", file, capacity=Capacity(node, 4096, 4))
         s.group.peers[node] = replace(peer, inventory=said.get(node, has()))
     s.replica.version, s.replica.open = VERSION, True
-    s.replica.ledger.take(Rows(placed=(row,)))
+    s.replica.ledger.apply_rows(Rows(placed=(row,)))
     s.replica.changed[A.name] = 6
     return s
 
@@ -175,8 +175,8 @@ def test_a_vm_may_be_on_its_way_to_the_target_alone() -> None:
 def test_waiting_begins_anew_with_every_move() -> None:
     s = line(ASKED)
     assert outcome(s) is None
-    s.replica.ledger.take(Rows(placed=(replace(ROW, to=NodeId(0)),)))
+    s.replica.ledger.apply_rows(Rows(placed=(replace(ROW, to=NodeId(0)),)))
     assert migration.conclude_moves(s, set(), LATE) == {}
-    s.replica.ledger.take(Rows(placed=(ASKED,)))
+    s.replica.ledger.apply_rows(Rows(placed=(ASKED,)))
     assert outcome(s, now=LATE) is None
     assert migration.recheck_times(s) == [Instant(LATE + migration.IN_TRANSIT_MS)]

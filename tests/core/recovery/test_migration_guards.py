@@ -36,9 +36,9 @@ BY_USER = moves.with_job(ROW, "job")
 SENT = replace(instance(SUSPENDED, stuck="it has failed"), memory=SourceMemory.SENT)
 KEPT = replace(SENT, memory=SourceMemory.KEPT)
 NEVER_RAN = has(unresumed=(A.name,))
-TIED = needs.extended(A, [Tie(needs.VARIABLES)])
-TIED_BY_TPM = needs.extended(A, [Tie(needs.TPM_STATE)])
-COPIED = needs.with_copied(A, [needs.VARIABLES])
+TIED = needs.with_ties(A, [Tie(needs.VARIABLES)])
+TIED_BY_TPM = needs.with_ties(A, [Tie(needs.TPM_STATE)])
+COPIED = needs.with_copied_state(A, [needs.VARIABLES])
 OLD = replace(VERSION, index=5)
 
 
@@ -111,9 +111,9 @@ def test_the_end_of_a_move_removes_its_marks():
 
 def test_the_marks_of_another_move_do_not_count():
     """A master of an earlier release leaves them in the row."""
-    row = replace(moves.abandon(BY_USER), generation=5)
+    row = replace(moves.with_abandonment(BY_USER), generation=5)
     assert not moves.is_abandoned(row)
-    assert not moves.job_of(row)
+    assert not moves.user_job_of(row)
 
 
 def test_a_stop_that_is_older_than_the_row_switches_nothing_off():
@@ -134,8 +134,8 @@ def test_a_stop_that_is_older_than_the_row_switches_nothing_off():
         (replace(ASKED, vm=TIED, live=False), has(), has(), SOURCE),
         (replace(ASKED, vm=COPIED), has(), NEVER_RAN, SOURCE),
         (replace(ASKED, vm=TIED_BY_TPM), has(), NEVER_RAN, TARGET),
-        (replace(ASKED, vm=needs.extended(A, [Tie(needs.LAST_DISKS)])), has(dormant=(A.name,)), has(), SOURCE),
-        (moves.abandon(ASKED), has(), has(), SOURCE),
+        (replace(ASKED, vm=needs.with_ties(A, [Tie(needs.LAST_DISKS)])), has(dormant=(A.name,)), has(), SOURCE),
+        (moves.with_abandonment(ASKED), has(), has(), SOURCE),
         (replace(ASKED, vm=TIED), has(dormant=(A.name,), ended=(A.name,)), has(), SOURCE),
         (replace(ASKED, vm=TIED), has(), has(ended=(A.name,)), TARGET),
     ],
@@ -164,7 +164,7 @@ def test_a_vm_without_an_instance_belongs_where_its_data_is(row, source, target,
         (TIED_BY_TPM, has(tpm_kept=(A.name,)), SOURCE),
         (TIED_BY_TPM, has(dormant=(A.name,)), SOURCE),
         (TIED, has(), SOURCE),
-        (needs.extended(A, [needs.DRIFTED]), has(), TARGET),
+        (needs.with_ties(A, [needs.DRIFTED]), has(), TARGET),
     ],
     ids=["tpm-deleted", "tpm-kept", "incomplete", "no-tpm", "changed-in-a-hold"],
 )

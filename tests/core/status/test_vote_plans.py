@@ -31,10 +31,14 @@ def test_no_step_allows_two_majorities() -> None:
             with contextlib.suppress(RequestRefused):
                 current = now.votes
                 for node, to in vote_plans.steps(now, wanted):
-                    before, current = Whole.of_votes(current, 0), current | {node: to}
-                    after = Whole.of_votes(current, 0)
-                    assert not [part for part in parts if before.kept(part) and after.kept(now.seats.keys() - part)]
-                    assert all(whole.kept(now.having(Presence.MEMBER)) for whole in (before, after))
+                    before, current = Whole.from_votes(current, 0), current | {node: to}
+                    after = Whole.from_votes(current, 0)
+                    assert not [
+                        part
+                        for part in parts
+                        if before.is_node_majority(part) and after.is_node_majority(now.seats.keys() - part)
+                    ]
+                    assert all(whole.is_node_majority(now.having(Presence.MEMBER)) for whole in (before, after))
                     checked += 1
                 assert current == now.votes | wanted
     assert checked > 1000

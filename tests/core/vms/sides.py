@@ -62,7 +62,7 @@ class Side:
         s.lease.ever_held = True
         s.replica.version = Version(8, 0, 0, "run-1")
         s.replica.open = True
-        s.replica.ledger.take(Rows(known=(admission.own_announcement(s),)))
+        s.replica.ledger.apply_rows(Rows(known=(admission.own_announcement(s),)))
         self.now = 0
         self.wait(1000)
         self.records(row)
@@ -87,7 +87,7 @@ class Side:
         replica = self.state.replica
         moving = frozenset(replica.ledger.moving)
         replica.version = replica.stored = replace(replica.version, index=replica.version.index + 1)
-        replica.ledger.take(Rows(placed=(row,)))
+        replica.ledger.apply_rows(Rows(placed=(row,)))
         replica.changed[row.vm.name] = replica.version.index
         if committed:
             replica.committed = replica.version.index

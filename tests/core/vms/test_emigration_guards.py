@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corolistener.core.model.migration.outside import Mark, mark_of, marked
+from corolistener.core.model.migration.outside import Mark, mark_of, with_mark
 from corolistener.core.model.reports import UNKNOWN_JOB, OutgoingJob, Pause
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, ResumeVm, StopVm
 from corolistener.core.protocol.events import HypervisorLost, Listed, MigratedAway
@@ -28,8 +28,8 @@ from .sides import (
     source,
 )
 
-MAY_HAVE_LEFT = replace(HOME, vm=marked(A, Mark.MAY_HAVE_LEFT))
-LEFT = replace(HOME, vm=marked(A, Mark.LEFT), on=False)
+MAY_HAVE_LEFT = replace(HOME, vm=with_mark(A, Mark.MAY_HAVE_LEFT))
+LEFT = replace(HOME, vm=with_mark(A, Mark.LEFT), on=False)
 AWAY = MigratedAway("a", A.uuid, GENERATION)
 OUTSIDE = OutgoingJob("outside")
 

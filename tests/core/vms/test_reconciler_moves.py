@@ -63,7 +63,7 @@ def stuck(side):
 
 
 def prove_target_off(side):
-    side.state.replica.ledger.take(Rows(proven=(Proven(TARGET, "boot", ProofKind.AGENT),)))
+    side.state.replica.ledger.apply_rows(Rows(proven=(Proven(TARGET, "boot", ProofKind.AGENT),)))
 
 
 # -- the source of the cluster's migration
@@ -258,14 +258,14 @@ def test_our_own_job_is_not_offered_as_a_users():
 
 @pytest.mark.parametrize("abandoned", [True, False])
 def test_the_only_instance_is_destroyed_only_if_the_master_has_abandoned_the_move(abandoned):
-    side = Side(TARGET, observed(SUSPENDED, Pause.CALL), row=moves.abandon(MOVING) if abandoned else MOVING)
+    side = Side(TARGET, observed(SUSPENDED, Pause.CALL), row=moves.with_abandonment(MOVING) if abandoned else MOVING)
     side.hears()
     assert bool(side.does(StopVm)) is abandoned
 
 
 def test_a_panic_does_not_keep_an_arrival_paused():
     side = Side(TARGET, observed(SUSPENDED, Pause.CALL), row=MOVING)
-    side.state.replica.ledger.take(Rows(panic=Panic("doubt")))
+    side.state.replica.ledger.apply_rows(Rows(panic=Panic("doubt")))
     side.hears(migrated=("a",))
     assert side.does(ResumeVm)
 

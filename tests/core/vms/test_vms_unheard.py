@@ -53,7 +53,7 @@ def test_a_vm_that_is_adopted_before_its_node_has_a_lease_keeps_its_memory() -> 
     reconciler.on_hypervisor_event(s, Listed((ObservedInstance(A, VmState.SUSPENDED, 0),), ()), Instant(NOW))
     reconciler.reconcile_instances(s, Instant(NOW))
     first = replace(ROW, generation=1)
-    s.replica.ledger.take(Rows(placed=(first,)))
+    s.replica.ledger.apply_rows(Rows(placed=(first,)))
     reconciler.on_hypervisor_event(s, InstanceChanged(A.name, ObservedInstance(A, VmState.SUSPENDED, 0)), Instant(NOW))
     assert (
         desired_state(s.instances.vms[A.name], first, ME, may_run_vms=True, unadmitted=False, committed=True, due=True)

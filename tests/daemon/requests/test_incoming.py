@@ -19,7 +19,7 @@ from corolistener.errors import EffectError
 
 ROW = Placed(Vm("web", 1), 1)
 MOVING = moves.with_job(replace(ROW, to=2), "job")
-LEFT = replace(ROW, vm=outside.marked(ROW.vm, outside.Mark.LEFT))
+LEFT = replace(ROW, vm=outside.with_mark(ROW.vm, outside.Mark.LEFT))
 CREATED = InstanceChanged("web", None)
 
 

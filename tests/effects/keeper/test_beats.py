@@ -33,7 +33,7 @@ def test_a_cut_beat_another_version_and_garbage_are_no_beats() -> None:
 
 def test_thirty_nodes_with_any_ids_fit_beside_a_part_and_a_heartbeat() -> None:
     nodes = random.Random(1).sample(range(1, 2**32), 30)
-    wholes = tuple(Whole.of_votes(dict.fromkeys(nodes[first:], 1), 29) for first in range(4))
+    wholes = tuple(Whole.from_votes(dict.fromkeys(nodes[first:], 1), 29) for first in range(4))
     beat = Beat(2**32, 2**40, False, Voters(wholes, (frozenset(nodes[:9]), frozenset())))
     assert len(beats.encode(beat)) <= 200
     assert beats.decode(beats.encode(beat)) == beat

@@ -40,7 +40,7 @@ def test_the_largest_drifts_fit_into_a_report_as_unknown(tmp_path: Path) -> None
     sightings = tuple(Sighting(node, 2**40, 2**40) for node in nodes)
     drifts = tuple((node, Drift(tags, tags, tags)) for node in nodes)
     hold_files.write_report(str(tmp_path), HoldReport(sightings=sightings, drifts=drifts))
-    assert all(hold_files.read_report(str(tmp_path)).drift(node).unknown for node in nodes)
+    assert all(hold_files.read_report(str(tmp_path)).drift_of(node).unknown for node in nodes)
 
 
 def test_a_store_that_hangs_delays_no_comparison(tmp_path: Path) -> None:

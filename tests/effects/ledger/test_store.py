@@ -97,18 +97,18 @@ CHANGES = st.lists(st.tuples(ROWS, st.booleans(), VERSIONS, st.booleans()), min_
 @example([(Rows(panic=Panic("a")), False, at(0), True), (Rows(panic=Panic("b"), calm=True), False, at(1), False)])
 @example([(FULL, False, at(0), False), (Rows(), True, at(1), True)])
 def test_what_was_written_is_what_the_core_has(changes: list[tuple[Rows, bool, Version, bool]]) -> None:
-    """The file contains the result of `Ledger.take` for any changes, even if the process restarts between some of them."""
+    """The file contains the result of `Ledger.apply_rows` for any changes, even if the process restarts between some."""
     with tempfile.TemporaryDirectory() as directory:
         ledger, file = Ledger(), LedgerFile(Path(directory))
         file.recall()
         for rows, whole, version, ends in changes:
             ledger = Ledger() if whole else ledger
-            ledger.take(rows)
+            ledger.apply_rows(rows)
             file.write(record(version, rows, whole=whole))
             if ends:
                 file.close()
                 file = LedgerFile(Path(directory))
-            assert file.recall() == LedgerRecalled(version, ledger.rows())
+            assert file.recall() == LedgerRecalled(version, ledger.all_rows())
         file.close()
 
 

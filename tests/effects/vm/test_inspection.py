@@ -6,7 +6,7 @@ import libvirt
 import pytest
 
 from corolistener.core.model import needs
-from corolistener.core.model.mirrors import shares_of
+from corolistener.core.model.mirrors import non_mirror_storages
 from corolistener.core.model.reports import Pause
 from corolistener.effects.vm.domain_xml import Content
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -64,9 +64,9 @@ def test_a_shared_volume_group_may_be_called_mirror():
 
 def test_no_limit_drops_a_mirror():
     many = [f"{kind} {number}" for kind in ("bridge", "its", "mirror") for number in range(needs.NEEDS_MOST + 1)]
-    assert len(needs.stored(many).needs.mirrors) == needs.NEEDS_MOST + 1
+    assert len(needs.build_vm_later(many).needs.mirrors) == needs.NEEDS_MOST + 1
 
 
 def test_a_volume_group_called_mirror_is_a_share():
-    assert shares_of(with_disk("block", "dev='/dev/mirror/web'", group="").observed.vm) == {"/dev/mirror"}
-    assert not shares_of(with_disk("block", "dev='/dev/mirror/web'").observed.vm)
+    assert non_mirror_storages(with_disk("block", "dev='/dev/mirror/web'", group="").observed.vm) == {"/dev/mirror"}
+    assert not non_mirror_storages(with_disk("block", "dev='/dev/mirror/web'").observed.vm)

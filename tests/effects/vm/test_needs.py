@@ -10,7 +10,7 @@ import pytest
 from lab.cluster import Cluster
 from lab.hypervisor import domain_xml
 
-from corolistener.core.model.needs import live_needs, needs_of, resources_of
+from corolistener.core.model.needs import live_migration_needs, needs_of, resources_of
 from corolistener.core.protocol.events import Result
 from corolistener.effects.vm import needs, node_capacity
 from corolistener.effects.vm.needs import on_disk
@@ -112,8 +112,8 @@ def test_a_vm_with_the_model_of_its_host_needs_that_cpu_only_for_a_migration(pri
             assert (await qemu.start(vm)).why == ""
             await qemu.see(vm, SUSPENDED, 1)
             seen = qemu.told.instances[vm.name].vm
-            assert "cpu-feature hypervisor" in live_needs(seen) - needs_of(seen)
-            qemu.effect_.need(live_needs(seen) | {"cpu-feature ia64"})
+            assert "cpu-feature hypervisor" in live_migration_needs(seen) - needs_of(seen)
+            qemu.effect_.need(live_migration_needs(seen) | {"cpu-feature ia64"})
             await eventually(lambda: "cpu-feature ia64" in lacks(qemu), lambda: lacks(qemu))
             print(seen.later, lacks(qemu))
             assert "cpu-feature hypervisor" not in lacks(qemu)

@@ -27,7 +27,7 @@ def entry(in_libvirt: Vm, in_ledger: Vm) -> Entry:
 
 
 def test_a_definition_and_other_disks_count_once_the_row_has_them() -> None:
-    for changed in (replace(VM, definition="new"), needs.extended(VM, [Tie(needs.LAST_DISKS)])):
+    for changed in (replace(VM, definition="new"), needs.with_ties(VM, [Tie(needs.LAST_DISKS)])):
         assert entry(changed, VM) == BEFORE
         assert entry(changed, changed).stamp == NEW
 

@@ -29,7 +29,7 @@ def test_only_the_origin_keeps_a_different_definition(pretended: Pretended, last
             known = pretended.told.instances[vm.name].vm
             await pretended.stop(vm)
             pretended.hand.defineXML(pretended.text(vm.name).replace(".img", "-new.img"))
-            assert (await pretended.start(origin.stamped(known, last, known.definition), 2)).result is Result.DONE
+            assert (await pretended.start(origin.with_origin_at(known, last, known.definition), 2)).result is Result.DONE
             assert image in pretended.domain(vm).XMLDesc(0)
 
     asyncio.run(story())
@@ -41,7 +41,9 @@ def test_a_transient_vm_on_a_local_disk_does_not_start_from_the_shared_copy(pret
             vm = pretended.vm("web")
             pretended.hand.createXML(pretended.text(vm.name).replace("/srv/shared", "/srv/own"))
             await pretended.see(vm, RUNNING)
-            row = origin.stamped(replace(pretended.told.instances[vm.name].vm, definition=vm.definition), ME, vm.definition)
+            row = origin.with_origin_at(
+                replace(pretended.told.instances[vm.name].vm, definition=vm.definition), ME, vm.definition
+            )
             await pretended.stop(vm)
             refused = await pretended.start(row, 2)
             assert (refused.result, "vm start --force" in refused.why) == (Result.REFUSED, True)

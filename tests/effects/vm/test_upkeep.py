@@ -14,7 +14,9 @@ from corolistener.effects.vm.domain_xml import VM
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.effects.vm.upkeep import Upkeep
 
-DB = origin.stamped(Vm("db", 1024, uuid="u", definition="d", later=origin.seen(NOTHING, "disks")), 2, "d")
+DB = origin.with_origin_at(
+    Vm("db", 1024, uuid="u", definition="d", later=origin.with_disks_fingerprint(NOTHING, "disks")), 2, "d"
+)
 REVERT = Told("lifecycle", "db", event=libvirt.VIR_DOMAIN_EVENT_STOPPED, detail=libvirt.VIR_DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT)
 
 

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift, vm_name_tag
 from corolistener.host.hypervisor import baseline
 from corolistener.host.hypervisor.baseline import Baseline, Comparison, Entry, Folders
 
-DB = frozenset({tag_of("db")})
+DB = frozenset({vm_name_tag("db")})
 DOMAIN = "<domain><disk type='file' device='disk'>\n<source file='/a'/></disk></domain>"
 STATUS = f"<domstatus state='running'>{DOMAIN}</domstatus>"
 
@@ -52,7 +52,7 @@ def test_a_vm_that_has_migrated_away_has_not_changed(tmp_path: Path) -> None:
 def test_unknown_counts_as_changed(tmp_path: Path) -> None:
     comparison = host(tmp_path)
     (tmp_path / "run/new.xml").write_text(STATUS)
-    assert comparison.drift(NO_DRIFT).changed == {tag_of("new")}
+    assert comparison.drift(NO_DRIFT).changed == {vm_name_tag("new")}
     (tmp_path / "etc/new.xml").symlink_to("new.xml")
     assert comparison.drift(NO_DRIFT).unknown
     (tmp_path / baseline.BASELINE).write_text("[]")

@@ -53,7 +53,7 @@ def joined(group):
     return handle
 
 def voters(*nodes):
-    return Voters((Whole.of_votes(dict.fromkeys(nodes, 1), 0),))
+    return Voters((Whole.from_votes(dict.fromkeys(nodes, 1), 0),))
 
 run = tempfile.mkdtemp()
 held = pathlib.Path(run, files.HELD)
@@ -139,9 +139,9 @@ assert not was_fed()
 
 
 def test_the_end_of_corosync_ends_the_hold_but_not_the_drift(play, node):
-    play("until(lambda: report().drift(1).unknown)")  # there is no baseline
+    play("until(lambda: report().drift_of(1).unknown)")  # there is no baseline
     node.kill_corosync()
     try:
-        play("until(lambda: not report().until); assert report().drift(1).unknown")
+        play("until(lambda: not report().until); assert report().drift_of(1).unknown")
     finally:
         node.start_corosync(wait=True)

@@ -79,7 +79,7 @@ def reunite(pair, row):
 
 
 def renewed(row, host):
-    return replace(row, sides=row.sides_with(host.me, replace(row.side(host.me), serial=2)))
+    return replace(row, sides=row.sides_with(host.me, replace(row.side_of(host.me), serial=2)))
 
 
 def lacks(host):
@@ -399,7 +399,7 @@ def test_a_takeover_needs_no_lvm(pair, web, fault):
 def test_a_new_address_takes_effect(pair, web):
     for host in pair.hosts:
         host.sh(f"ip address replace fd00::{host.me}/64 dev vec1 nodad")
-        web = replace(web, sides=web.sides_with(host.me, replace(web.side(host.me), address=f"fd00::{host.me}")))
+        web = replace(web, sides=web.sides_with(host.me, replace(web.side_of(host.me), address=f"fd00::{host.me}")))
     for host in pair.hosts:
         host.do(web, "disconnect")
     reunite(pair, web)

@@ -36,7 +36,7 @@ def vm(name: str, *words: str) -> Vm:
 def taker(vm_world: VmWorld, row: Placed, *others: Placed, ledger: Ledger | None = None) -> NodeId | None:
     """Node 3 is lost."""
     ledger = ledger or Ledger()
-    ledger.take(Rows(placed=(row, *others)))
+    ledger.apply_rows(Rows(placed=(row, *others)))
     return capacity.taker(vm_world, {N1, N2}, ledger, row)
 
 
@@ -92,7 +92,7 @@ def test_one_obstacle(
 
 def test_a_node_in_maintenance_takes_none() -> None:
     ledger = Ledger()
-    ledger.take(Rows(maintenance=(Maintenance(N1),)))
+    ledger.apply_rows(Rows(maintenance=(Maintenance(N1),)))
     assert taker(vm_world_of(), Placed(vm("lost"), N3), ledger=ledger) == N2
 
 

@@ -8,7 +8,7 @@ TAG_MASK = (1 << 21) - 1
 TAGS_MOST = 64
 
 
-def tag_of(name: str) -> int:
+def vm_name_tag(name: str) -> int:
     """Return the short form of a VM's name."""
     return binascii.crc32(name.encode(errors="replace")) & TAG_MASK
 
@@ -28,12 +28,12 @@ class Drift:
     stopped: frozenset[int] = frozenset()
     unknown: bool = False
 
-    def bounded(self, most: int = TAGS_MOST) -> "Drift":
+    def limited_to(self, most: int = TAGS_MOST) -> "Drift":
         """Return the drift with at most this number of tags in each set. No change gets lost."""
         changed, astray, stopped = (frozenset(sorted(tags)[:most]) for tags in (self.changed, self.astray, self.stopped))
         return Drift(changed, astray, stopped, self.unknown or changed != self.changed)
 
-    def remaining(self, found: "Drift") -> "Drift":
+    def still_unrecorded(self, found: "Drift") -> "Drift":
         """Return the changes that a daemon has not recorded since its return. `found`: how the VMs differ now."""
         if found.unknown:
             return Drift(self.changed, self.astray)

@@ -29,16 +29,16 @@ class OwnHold:
     lease_ends: Instant | None = None
     until: Instant = NEVER
 
-    def covers(self, now: Instant) -> bool:
+    def is_valid_at(self, now: Instant) -> bool:
         return now < self.until
 
-    def announcing(self, known: Known) -> Known:
+    def with_announcement(self, known: Known) -> Known:
         """Return this node's row, with the announcement if there is one."""
         if not self.announced:
             return known
         return replace(known, later=tuple(sorted((*known.later, FIELD))))
 
 
-def may_hold(known: Known) -> bool:
+def announces_holds(known: Known) -> bool:
     """Return whether a node's row announces holds."""
     return FIELD in known.later

@@ -19,7 +19,7 @@ class Voters:
     without: tuple[frozenset[NodeId], ...] = ()
 
     def satisfied_by(self, nodes: Collection[NodeId]) -> bool:
-        return bool(self.wholes) and Quorum(wholes=self.wholes, without=self.without).most(nodes, 0)
+        return bool(self.wholes) and Quorum(wholes=self.wholes, without=self.without).is_in_sync_majority(nodes, 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,17 +93,17 @@ class HoldReport:
     barred: bool = False
     drifts: Drifts = ()
 
-    def drift(self, node: NodeId) -> Drift:
+    def drift_of(self, node: NodeId) -> Drift:
         return dict(self.drifts).get(node, NO_DRIFT)
 
-    def sighting(self, node: NodeId) -> Sighting | None:
+    def sighting_of(self, node: NodeId) -> Sighting | None:
         return next((each for each in self.sightings if each.node == node), None)
 
 
 NO_REPORT = HoldReport()
 
 
-def shortened(end: Instant, old_ms: int, new_ms: int) -> Instant:
+def end_after_duration_change(end: Instant, old_ms: int, new_ms: int) -> Instant:
     """Return the end of a lease or hold after a change of its duration. Only a shorter duration applies at once."""
     if new_ms >= old_ms:
         return end

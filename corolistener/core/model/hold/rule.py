@@ -6,16 +6,25 @@ can act. Once hold and lease have both lapsed, only a daemon's new lease begins 
 The keeper's process and the simulator drive `Hold` in turns. The order within a turn is part of the invariant:
 
 1. Fetch corosync's events.
-2. Read the permit, the daemons' group and the service's state, and then the clock. Pass them to `look`.
-   Pass the result of the last `survey` to `surveyed`.
-3. Pass the events to `new_ring` and `heard`, in their order.
-4. Send what `beat` returns, publish `report`, and feed the watchdog if `feeds` allows it at that moment.
+2. Read the permit, the daemons' group and the service's state, and then the clock. Pass them to `update_surroundings`.
+   Pass the result of the last `drift_to_survey` to `on_survey_result`.
+3. Pass the events to `on_new_ring` and `on_beat_delivered`, in their order.
+4. Send what `take_due_beat` returns, publish `report`, and feed the watchdog if `may_feed_watchdog` allows it at that moment.
 """
 
 from dataclasses import dataclass, field, replace
 
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift
-from corolistener.core.model.hold.records import NEVER, NO_REPORT, Beat, HoldReport, Permit, Sighting, Voters, shortened
+from corolistener.core.model.hold.records import (
+    NEVER,
+    NO_REPORT,
+    Beat,
+    HoldReport,
+    Permit,
+    Sighting,
+    Voters,
+    end_after_duration_change,
+)
 from corolistener.ids import Instant, NodeId
 
 UNCONFIRMED_MOST = 4
@@ -90,19 +99,21 @@ class Hold:
         self._drifts = dict(report.drifts)
         self._attended_since: Instant | None = None
 
-    def look(self, around: Surroundings) -> None:
+    def update_surroundings(self, around: Surroundings) -> None:
         """Take the facts of this turn."""
         self._around = around
         permit = around.permit
         if permit is not None:
-            self._until = shortened(self._until, self._lease_ms, permit.lease_ms)
-            self._leased_until = permit.leased_until or shortened(self._leased_until, self._lease_ms, permit.lease_ms)
+            self._until = end_after_duration_change(self._until, self._lease_ms, permit.lease_ms)
+            self._leased_until = permit.leased_until or end_after_duration_change(
+                self._leased_until, self._lease_ms, permit.lease_ms
+            )
             self._serves_until = permit.serves_until or self._serves_until
             self._lease_ms = permit.lease_ms
         if permit is None or not permit.granted:
-            self._end()
+            self._end_hold()
 
-    def survey(self, now: Instant) -> Drift | None:
+    def drift_to_survey(self, now: Instant) -> Drift | None:
         """Return the drift from which libvirt's files must be compared with the ledger; None if no comparison is needed."""
         if self._is_unattended(now):
             return self._drift
@@ -110,7 +121,7 @@ class Hold:
             return None
         return Drift(changed=self._drift.astray, astray=self._drift.astray)  # no daemon can find these in the files
 
-    def surveyed(self, found: Drift | None, now: Instant) -> None:
+    def on_survey_result(self, found: Drift | None, now: Instant) -> None:
         """Take the newest result of a comparison, if there is one. A change under a working daemon is no drift."""
         unattended = self._is_unattended(now)
         if unattended or now >= self._leased_until:
@@ -121,21 +132,21 @@ class Hold:
             found = NO_DRIFT
         if found is None:
             return
-        drift = found.bounded() if unattended else self._drift.remaining(found)
+        drift = found.limited_to() if unattended else self._drift.still_unrecorded(found)
         if drift != self._drift:
             self._beats.next_at = now
-            self._note_drift(self.me, drift)
+            self._record_drift(self.me, drift)
 
-    def new_ring(self, ring: int, now: Instant) -> None:
+    def on_new_ring(self, ring: int, now: Instant) -> None:
         """Begin anew, because the beats of another ring confirm nothing. The keeper must have joined its group."""
         self._beats = Listening(ring, heard_from=now)
 
-    def disconnected(self) -> None:
+    def on_corosync_lost(self) -> None:
         """End the hold, because corosync is gone. That is how a master ends it without a fence agent."""
         self._beats = Listening()
-        self._end()
+        self._end_hold()
 
-    def next_at(self) -> Instant | None:
+    def next_beat_at(self) -> Instant | None:
         """Return when the next beat or probe is due; None while it waits for a permit or a ring."""
         permit = self._around.permit
         if permit is None or not permit.beat_ms or not self._beats.ring:
@@ -144,14 +155,14 @@ class Hold:
             return self._beats.probe_at
         return self._beats.next_at
 
-    def beat(self, now: Instant) -> Beat | None:
+    def take_due_beat(self, now: Instant) -> Beat | None:
         """Return the beat to send now. If corosync refuses it, the caller must repeat it until the ring changes."""
         permit = self._around.permit
-        due = self.next_at()
+        due = self.next_beat_at()
         if permit is None or due is None or now < due:
             return None
         if self._beats.waits:
-            return self._probe(permit, now)
+            return self._start_probe(permit, now)
         self._beats.next_at = Instant(now + permit.beat_ms)
         self._beats.probe_at = Instant(now + permit.lease_ms // TRIPS)
         self._beats.probe_ms = 2 * permit.beat_ms
@@ -159,15 +170,15 @@ class Hold:
         self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters, self._drift)
         return self._beats.in_flight
 
-    def heard(self, node: NodeId, beat: Beat, now: Instant) -> None:
+    def on_beat_delivered(self, node: NodeId, beat: Beat, now: Instant) -> None:
         """Take a beat that corosync has delivered."""
         beats = self._beats
         if beat.ring != beats.ring:
             return
         if node != self.me:
-            self._sight(node, beat, now)
+            self._on_peer_beat(node, beat, now)
         elif beat == beats.in_flight:
-            self._came_back(beat, now)
+            self._on_own_beat_returned(beat, now)
         elif beat == beats.probe:
             beats.probe = None
             beats.in_flight = None
@@ -176,9 +187,9 @@ class Hold:
             return
         for keepers in beats.unconfirmed.values():
             keepers[node] = beat.voters
-        self._renew(now)
+        self._renew_from_confirmed_beats(now)
 
-    def feeds(self, now: Instant) -> bool:
+    def may_feed_watchdog(self, now: Instant) -> bool:
         """Return whether the keeper may feed the watchdog."""
         return now < self._until and not self._service_overruns(now)
 
@@ -186,7 +197,7 @@ class Hold:
     def _drift(self) -> Drift:
         return self._drifts.get(self.me, NO_DRIFT)
 
-    def _probe(self, permit: Permit, now: Instant) -> Beat:
+    def _start_probe(self, permit: Permit, now: Instant) -> Beat:
         """Return a beat that asks for nothing and confirms nothing.
 
         The overdue beat may only be late. The other keepers would then date a second request to hold after its arrival
@@ -199,46 +210,47 @@ class Hold:
         return beats.probe
 
     def _is_unattended(self, now: Instant) -> bool:
-        """That outlasts the hold, because the VMs run on until the reset."""
+        """Return whether the daemon has missed UNATTENDED_BEATS renewals. That outlasts the hold, because the VMs run on until
+        the reset."""
         permit = self._around.permit
         if permit is None or not permit.granted:
             return False
         return now >= self._leased_until - self._lease_ms + UNATTENDED_BEATS * permit.beat_ms
 
-    def _note_drift(self, node: NodeId, drift: Drift) -> None:
+    def _record_drift(self, node: NodeId, drift: Drift) -> None:
         if drift != self._drifts.get(node, NO_DRIFT):
             self._drifts[node] = drift
             drifts = tuple((each, self._drifts[each]) for each in sorted(self._drifts) if self._drifts[each] != NO_DRIFT)
             self.report = replace(self.report, drifts=drifts)
 
-    def _sight(self, node: NodeId, beat: Beat, now: Instant) -> None:
+    def _on_peer_beat(self, node: NodeId, beat: Beat, now: Instant) -> None:
         beats = self._beats
         if node not in beats.marks:
             beats.next_at = now  # a change of the ring has used most of that node's hold
         if beat.holds:
             beats.sightings[node] = Sighting(node, beats.marks.get(node, NEVER), now, has_drift=beat.drift is not None)
-        self._note_drift(node, beat.drift or NO_DRIFT)
+        self._record_drift(node, beat.drift or NO_DRIFT)
         beats.marks[node] = beats.heard_upto
 
-    def _came_back(self, beat: Beat, now: Instant) -> None:
+    def _on_own_beat_returned(self, beat: Beat, now: Instant) -> None:
         beats = self._beats
         beats.in_flight = None
         beats.heard_upto = beat.sent_at
-        self._follow_older()
+        self._update_older_daemon_bar()
         if beat.holds and self._may_renew(now):
             beats.unconfirmed[beat.sent_at] = {}
         if len(beats.unconfirmed) > UNCONFIRMED_MOST:
             del beats.unconfirmed[min(beats.unconfirmed)]
         if list(beats.unconfirmed) != [beat.sent_at]:
-            self._publish()  # otherwise the renewal does, so that the daemon reads one report for each beat
+            self._rebuild_report()  # otherwise the renewal does, so that the daemon reads one report for each beat
 
-    def _follow_older(self) -> None:
+    def _update_older_daemon_bar(self) -> None:
         """Bar all holds after an older daemon, until the keepers of all nodes are in one ring without such a daemon.
 
         It may be stalled outside the ring meanwhile, with its timeouts running.
         """
         beats = self._beats
-        changes = self._all_newer() if self._barred else self._around.mixed
+        changes = self._are_all_keepers_newer() if self._barred else self._around.mixed
         if not changes:
             beats.contrary = 0
             return
@@ -247,21 +259,21 @@ class Hold:
             beats.contrary = 0
             self._barred = not self._barred
 
-    def _all_newer(self) -> bool:
+    def _are_all_keepers_newer(self) -> bool:
         permit = self._around.permit
         if permit is None or not permit.voters.wholes or self._around.mixed:
             return False
         heard = {self.me, *self._beats.marks}
         return all(whole.nodes <= heard for whole in permit.voters.wholes)
 
-    def _renew(self, now: Instant) -> None:
+    def _renew_from_confirmed_beats(self, now: Instant) -> None:
         unconfirmed = self._beats.unconfirmed
         for sent_at, keepers in list(unconfirmed.items()):
-            if self.me in confirming(keepers):
+            if self.me in confirming_keepers(keepers):
                 del unconfirmed[sent_at]
                 if self._may_renew(now):
                     self._until = Instant(max(self._until, sent_at + self._lease_ms))
-                self._publish()
+                self._rebuild_report()
 
     def _may_renew(self, now: Instant) -> bool:
         permit = self._around.permit
@@ -276,13 +288,13 @@ class Hold:
         has_service = permit is not None and permit.serves_until is not None
         return has_service and self._around.serving and now >= self._serves_until
 
-    def _end(self) -> None:
+    def _end_hold(self) -> None:
         self._until = NEVER
         self._leased_until = NEVER
         if self.report.until or self.report.leased_until:
-            self._publish()
+            self._rebuild_report()
 
-    def _publish(self) -> None:
+    def _rebuild_report(self) -> None:
         self.report = HoldReport(
             until=self._until,
             lease_ms=self._lease_ms,
@@ -297,7 +309,7 @@ class Hold:
         )
 
 
-def confirming(keepers: dict[NodeId, Voters]) -> set[NodeId]:
+def confirming_keepers(keepers: dict[NodeId, Voters]) -> set[NodeId]:
     """Return the largest set of these keepers that satisfies the permits of all its members.
 
     If the votes have changed, every quorum of the former kind has a keeper with the newer permit.
@@ -306,4 +318,4 @@ def confirming(keepers: dict[NodeId, Voters]) -> set[NodeId]:
     rest = {node: voters for node, voters in keepers.items() if voters in satisfied}
     if len(rest) == len(keepers):
         return set(rest)
-    return confirming(rest)
+    return confirming_keepers(rest)

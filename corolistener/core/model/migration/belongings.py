@@ -5,7 +5,7 @@ The cluster keeps a copy of them. The core sees only its checksum, because the c
 
 from dataclasses import dataclass, replace
 
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import Copy
 from corolistener.ids import NodeId, VmName
@@ -45,7 +45,7 @@ def copy_of(vm: Vm) -> Copy | None:
 
 def with_copy(vm: Vm, copy: Copy | None) -> Vm:
     """Return the VM with this copy, or without any."""
-    return replace(vm, later=changed(vm.later, copy=copy))
+    return replace(vm, later=with_fields(vm.later, copy=copy))
 
 
 def are_elsewhere(vm: Vm, node: NodeId) -> bool:

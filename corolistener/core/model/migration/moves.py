@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.rows import MoveId, Placed, UserJob
 from corolistener.ids import NodeId
 
@@ -11,48 +11,48 @@ SLOW, HUNG = "slow", "hung"
 """The values of `Trouble.lag`. A hung migration has been aborted or has failed, but its move does not end."""
 
 
-def cancel(row: Placed, by: str) -> Placed:
+def with_cancellation(row: Placed, by: str) -> Placed:
     """Return the row that asks the source to abort the migration."""
-    return replace(row, later=changed(row.later, cancelled_by=by or "an operator"))
+    return replace(row, later=with_fields(row.later, cancelled_by=by or "an operator"))
 
 
-def abandon(row: Placed) -> Placed:
+def with_abandonment(row: Placed) -> Placed:
     """Return the row that asks the target to destroy its suspended instance."""
-    return replace(row, later=changed(row.later, abandoned=_named(row)))
+    return replace(row, later=with_fields(row.later, abandoned=_move_id(row)))
 
 
 def is_abandoned(row: Placed) -> bool:
     """Return whether the master has given this move up. A master of an earlier release leaves the marks of past moves."""
-    return row.later.abandoned == _named(row)
+    return row.later.abandoned == _move_id(row)
 
 
 def with_job(row: Placed, job: str) -> Placed:
     """Return the row of a move whose migration a user has begun."""
-    return replace(row, later=changed(row.later, jobs=(UserJob(_named(row), job),)))
+    return replace(row, later=with_fields(row.later, jobs=(UserJob(_move_id(row), job),)))
 
 
-def job_of(row: Placed | None) -> str:
+def user_job_of(row: Placed | None) -> str:
     """Return the job of a user's move, or ''."""
     if row is None or not row.to or not row.live:
         return ""
-    return next((each.job for each in row.later.jobs if each.move == _named(row)), "")
+    return next((each.job for each in row.later.jobs if each.move == _move_id(row)), "")
 
 
-def yields_to_user(row: Placed, to: NodeId) -> bool:
+def may_user_job_take_over(row: Placed, to: NodeId) -> bool:
     """Return whether a user's migration to this node can take the place of the one that the cluster is about to begin."""
-    return bool(to) and row.to == to and row.live and not (job_of(row) or row.asked or cancelled(row))
+    return bool(to) and row.to == to and row.live and not (user_job_of(row) or row.asked or cancellation_text(row))
 
 
-def _named(row: Placed) -> MoveId:
+def _move_id(row: Placed) -> MoveId:
     return MoveId(row.generation, row.to)
 
 
-def cleared(row: Placed) -> Placed:
+def without_move_marks(row: Placed) -> Placed:
     """Return the row without the marks of a move."""
-    return replace(row, later=changed(row.later, cancelled_by=None, abandoned=None, jobs=()))
+    return replace(row, later=with_fields(row.later, cancelled_by=None, abandoned=None, jobs=()))
 
 
-def cancelled(row: Placed) -> str:
+def cancellation_text(row: Placed) -> str:
     """Return a text that says who has cancelled the row's move, or ''."""
     by = row.later.cancelled_by
     return f"{CANCELLED} {by}" if row.to and by is not None else ""

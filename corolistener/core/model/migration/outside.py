@@ -53,23 +53,23 @@ class Emigration:
 
 
 def mark_of(vm: Vm) -> Mark | None:
-    ties = needs.own(vm, needs.LAST_DISKS)
+    ties = needs.ties_of(vm, needs.LAST_DISKS)
     if not ties:
         return None
     return next((mark for mark, tie in TIES.items() if tie in ties), None)
 
 
-def marked(vm: Vm, mark: Mark | None) -> Vm:
+def with_mark(vm: Vm, mark: Mark | None) -> Vm:
     """Return the VM with only this mark."""
-    plain = needs.without(vm, TIES.values())
-    return plain if mark is None else needs.extended(plain, [TIES[mark]])
+    plain = needs.without_ties(vm, TIES.values())
+    return plain if mark is None else needs.with_ties(plain, [TIES[mark]])
 
 
 def differs_only_in_mark(old: Placed | None, new: Placed) -> bool:
     """Return whether the mark has changed, and nothing else."""
     if old is None or mark_of(old.vm) is mark_of(new.vm):
         return False
-    return new == replace(old, vm=marked(old.vm, mark_of(new.vm)))
+    return new == replace(old, vm=with_mark(old.vm, mark_of(new.vm)))
 
 
 def has_left(row: Placed) -> bool:

@@ -56,7 +56,7 @@ class Progress:
     most: int = 0
     diverges: bool = False
 
-    def take(self, seen: Counters, now: Instant) -> None:
+    def record_counters(self, seen: Counters, now: Instant) -> None:
         """Record the hypervisor's counters."""
         last = self.last
         if seen.sent < last.sent or not seen.round:
@@ -69,22 +69,22 @@ class Progress:
         if seen.round > last.round:
             # Within a round, sent + left stays the same. So its growth gives the size of the new rounds, whenever we look.
             grown = (seen.sent + seen.left - last.sent - last.left) // (seen.round - last.round)
-            self._begun(max(grown, seen.left, 1), now)
+            self._on_round_begun(max(grown, seen.left, 1), now)
 
-    def _begun(self, size: int, now: Instant) -> None:
+    def _on_round_begun(self, size: int, now: Instant) -> None:
         if not self.least or size <= self.least * SHRINKS:
             self.least, self.shrunk_at, self.mark, self.most = size, now, self.last.sent, size
         self.diverges = size > self.size * SHRINKS and now >= self.shrunk_at + SLOW_MS
         self.size, self.most = size, max(self.most, size)
 
-    def stalls(self, now: Instant) -> bool:
+    def is_slow(self, now: Instant) -> bool:
         return now >= self.moved_at + SLOW_MS
 
     def has_stalled(self, timeout_ms: int, memory_kib: int, now: Instant) -> bool:
         still_ms = timeout_ms if self.last.round else START_TIMEOUTS * timeout_ms
         return now >= self.moved_at + still_ms + (memory_kib >> 20) * GIB_MS
 
-    def hopeless(self, timeout_ms: int, memory_kib: int, now: Instant) -> str:
+    def reason_to_give_up(self, timeout_ms: int, memory_kib: int, now: Instant) -> str:
         """Return why the migration must be given up, or ''."""
         if self.has_stalled(timeout_ms, memory_kib, now):
             where = f"after {self.last.sent // MIB} MiB" if self.last.sent else "before the first page"

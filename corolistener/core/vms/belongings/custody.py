@@ -76,7 +76,7 @@ def _track_instance_lifetime(s: VmsScope, custody: Custody, row: Placed, instanc
         custody.files = False  # libvirt deletes the TPM state of a transient VM
         custody.changed = True
         custody.pace = CopyPace()
-    elif instance.state is not None and instance.vm.is_same(row.vm.uuid):
+    elif instance.state is not None and instance.vm.matches_uuid(row.vm.uuid):
         current = instance.generation == row.generation
         if current or not standing.may_files_be_outdated(s, custody, row):
             custody.active = custody.used = custody.files = True

@@ -37,7 +37,7 @@ def start_due_fetches(s: VmsScope, now: Instant) -> None:
         ledger_version=s.replica.version,
         offers=offers_of_other_members(s),
     )
-    if shelf.listed.changed(inputs):
+    if shelf.listed.update_if_changed(inputs):
         shelf.wanted = _copies_to_store(s)
         shelf.stored &= shelf.wanted.keys()
         shelf.failed = {key: at for key, at in shelf.failed.items() if key in shelf.wanted}

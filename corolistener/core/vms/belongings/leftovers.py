@@ -22,7 +22,7 @@ def clear_departed_vms(s: VmsScope, now: Instant) -> None:
     """Notice which VMs have left, and clear what is due."""
     ledger = s.replica.ledger
     mine = s.belongings
-    if mine.listed.changed(s.replica.version):
+    if mine.listed.update_if_changed(s.replica.version):
         placed = _vms_defined_here(s)
         mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
         mine.placed = placed
@@ -44,8 +44,8 @@ def clear_departed_vms(s: VmsScope, now: Instant) -> None:
 
 def _vms_defined_here(s: VmsScope) -> dict[str, Vm]:
     """Return this node's VMs by UUID. The target of a user's move defines the VM before it arrives."""
-    rows = (row for row in s.replica.ledger.on(s.me) if row.node == s.me or moves.job_of(row))
-    return {row.vm.uuid: row.vm for row in rows if origin.recorded(row.vm)}
+    rows = (row for row in s.replica.ledger.placements_on(s.me) if row.node == s.me or moves.user_job_of(row))
+    return {row.vm.uuid: row.vm for row in rows if origin.is_recorded(row.vm)}
 
 
 def _copied_vms_elsewhere(s: VmsScope) -> dict[str, Vm]:

@@ -26,7 +26,7 @@ def store_for_arrived_vms(s: VmsScope) -> None:
 def _has_arrived(s: VmsScope, row: Placed) -> bool:
     """Return whether the migrated instance runs here. QEMU writes the firmware variables only when it resumes."""
     instance = s.instances.vms.get(row.vm.name)
-    if instance is None or instance.state is not VmState.RUNNING or not instance.vm.is_same(row.vm.uuid):
+    if instance is None or instance.state is not VmState.RUNNING or not instance.vm.matches_uuid(row.vm.uuid):
         return False
     if row.to:
         return row.to == s.me and instance.generation == row.generation

@@ -113,9 +113,9 @@ def with_copy_state(s: VmsScope, report: Report) -> Report:
     if row is None or not report.vm.later:
         return report
     why = "" if custody is None else _why_copy_may_be_stale(custody)
-    was_copied = needs.is_copied(row.vm) and not report.brought
+    was_copied = needs.is_state_copied(row.vm) and not report.brought
     copied = was_copied or (custody is not None and custody.saved)
-    vm = needs.with_state(report.vm, copied and not why, why)
+    vm = needs.with_copy_status(report.vm, copied and not why, why)
     return report if vm is report.vm else replace(report, vm=vm)
 
 
@@ -141,7 +141,7 @@ def refresh_copies_report(s: VmsScope) -> None:
         )
         for name, custody in mine.custodies.items()
     )
-    if mine.verdicts.changed(verdicts):
+    if mine.verdicts.update_if_changed(verdicts):
         s.instances.turn += 1
         for name, why in ties.items():
             if why:

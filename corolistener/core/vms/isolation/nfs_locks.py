@@ -56,7 +56,7 @@ def _ping_lost_node(s: VmsScope, node: NodeId) -> None:
 
 
 def _was_switched_off(s: VmsScope, node: NodeId) -> bool:
-    proof = s.replica.ledger.proven(node)
+    proof = s.replica.ledger.proof_about(node)
     return proof is not None and proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR)
 
 

@@ -87,7 +87,7 @@ def _can_isolate(s: VmsScope, config: IsolationConfig) -> bool:
 def _vms_to_isolate(s: VmsScope) -> IsolatedVms:
     """Return the VMs to isolate. While the hypervisor is silent, a user may have started any VM that is placed here."""
     ledger = s.replica.ledger
-    found = [] if s.instances.known else [(row.vm, row.generation) for row in ledger.on(s.me)]
+    found = [] if s.instances.known else [(row.vm, row.generation) for row in ledger.placements_on(s.me)]
     for instance in s.instances.vms.values():
         if instance.may_exist and not instance.foreign:
             found.append((instance.vm, _isolated_generation(s, instance)))

@@ -38,9 +38,9 @@ def why_cannot_isolate(s: VmsScope, config: IsolationConfig) -> str:
     if config.obstacle:
         return config.obstacle
     shares = set(dict(config.shares))
-    placed = (row.vm for row in s.replica.ledger.on(s.me) if row.on)
+    placed = (row.vm for row in s.replica.ledger.placements_on(s.me) if row.on)
     present = (each.vm for each in s.instances.vms.values() if each.may_exist and not each.foreign)
-    outside = [vm.name for vm in (*placed, *present) if not vm.storages or not mirrors.shares_of(vm) <= shares]
+    outside = [vm.name for vm in (*placed, *present) if not vm.storages or not mirrors.non_mirror_storages(vm) <= shares]
     return f"{min(outside)} has a storage that cannot be blocked" if outside else ""
 
 

@@ -89,16 +89,16 @@ class Failures:
             self.attempts = max(self.attempts, self.locked + STARTS_MOST)
         if outcome.result is Result.LATER and self.locked < LOCKED_MOST:
             self.locked += 1
-            pause_ms = min(timing.pause_ms(self.locked), LOCKED_MS)
+            pause_ms = min(timing.retry_delay_ms(self.locked), LOCKED_MS)
         else:
-            pause_ms = timing.pause_ms(1 if urgent else self.attempts - self.locked)
+            pause_ms = timing.retry_delay_ms(1 if urgent else self.attempts - self.locked)
         self.retry_at = Instant(now + pause_ms)
 
     def count_refused_start(self, why: str, again: bool, now: Instant, timing: Timing) -> None:
         """Count a start that has failed before the hypervisor was asked. `again`: the last operation was a start too."""
         self.attempts = self.attempts + 1 if again else 1
         self.why = why
-        self.retry_at = Instant(now + timing.pause_ms(self.attempts))
+        self.retry_at = Instant(now + timing.retry_delay_ms(self.attempts))
 
     def blame_start_on_lock(self, timed_out: bool, counted_most: int, retry_by: Instant) -> None:
         """Blame the last start on a lock, and take back its count if `counted_most` such starts are counted already."""
@@ -114,7 +114,7 @@ class Failures:
 
     def count_label_write(self, now: Instant, timing: Timing) -> None:
         self.marks += 1
-        self.retry_at = Instant(now + timing.pause_ms(self.marks + 1))
+        self.retry_at = Instant(now + timing.retry_delay_ms(self.marks + 1))
 
     def confirm_label_write(self) -> None:
         self.marks = 0
@@ -160,7 +160,7 @@ class Failures:
         self.crashes += 1
         self.why = "it crashed"
         self.unlogged = True
-        pause_ms = timing.pause_ms(self.crashes + 1) if self.crashes > 1 else 0
+        pause_ms = timing.retry_delay_ms(self.crashes + 1) if self.crashes > 1 else 0
         self.retry_at = self.again_at = Instant(now + pause_ms)
         self.attempts = max(self.attempts, 1)
 

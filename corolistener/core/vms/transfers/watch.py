@@ -61,8 +61,8 @@ def _watch_migration(s: VmsScope, instance: Instance, row: Placed | None, now: I
 
 def _why_must_abort(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> str:
     """Return why the migration must end whatever its progress, or ''."""
-    if row is not None and moves.cancelled(row):
-        return moves.cancelled(row)
+    if row is not None and moves.cancellation_text(row):
+        return moves.cancellation_text(row)
     if why := emigration.why_must_abort(s, instance, now):
         return why
     if instance.move.stuck:
@@ -71,7 +71,7 @@ def _why_must_abort(s: VmsScope, instance: Instance, row: Placed | None, now: In
         return "its node leaves, and the guest needs the remaining time to shut down"
     if row is None:
         return ""
-    if moves.job_of(row) and not presence.is_present(s, row.to):
+    if moves.user_job_of(row) and not presence.is_present(s, row.to):
         return f"the daemon of {presence.node_name(s, row.to)} is away"
     return mirrored.why_target_lost_mirror(s, row)
 
@@ -101,7 +101,7 @@ def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, no
     if transfer.ending_at is not None and now >= transfer.ending_at + HUNG_MS:
         waits = f"the move ends when the hypervisors of {presence.node_name(s, s.me)} and {presence.node_name(s, to)} answer"
         transfer.lag, transfer.note = moves.HUNG, f"{transfer.why or instance.move.stuck}; {waits}"
-    elif not transfer.lag and instance.sending and (progress.diverges or progress.stalls(now)):
+    elif not transfer.lag and instance.sending and (progress.diverges or progress.is_slow(now)):
         why = "the guest changes its memory as fast as it is sent" if progress.diverges else "the transfer has stood still"
         transfer.lag, transfer.note = moves.SLOW, f"its migration is slow: {why}"
     else:
@@ -119,7 +119,7 @@ def _send_steer_action(s: VmsScope, instance: Instance, transfer: Transfer) -> N
 
 def _is_cluster_migration(s: VmsScope, instance: Instance) -> bool:
     """The settings apply only to the cluster's migrations. A user decides how long their own takes, and its downtime."""
-    return not moves.job_of(s.replica.ledger.row_of(instance.vm))
+    return not moves.user_job_of(s.replica.ledger.row_of(instance.vm))
 
 
 def on_steer_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -134,9 +134,13 @@ def on_steer_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instan
         if outcome.result is Result.LATER:  # the migration waits for others on this node
             transfer.progress.moved_at = now
         if outcome.counters is not None:
-            transfer.progress.take(outcome.counters, now)
+            transfer.progress.record_counters(outcome.counters, now)
         timeout_ms = s.config.vms.migration.timeout_ms if _is_cluster_migration(s, instance) else 0
-        if timeout_ms and instance.sending and (why := transfer.progress.hopeless(timeout_ms, instance.vm.memory_kib, now)):
+        if (
+            timeout_ms
+            and instance.sending
+            and (why := transfer.progress.reason_to_give_up(timeout_ms, instance.vm.memory_kib, now))
+        ):
             if not transfer.why:
                 transfer.diverged = not transfer.progress.has_stalled(timeout_ms, instance.vm.memory_kib, now)
             _request_abort(s, instance, transfer, why, now)

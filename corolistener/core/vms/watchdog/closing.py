@@ -51,9 +51,11 @@ def _close_device(s: VmsScope) -> None:
 def _leaves_vms_behind(s: VmsScope) -> bool:
     """Return True if the host is shut down with VMs that no node has taken. The timeout then stays a proof, as after a power
     loss, because the other nodes may stop before they have stored the farewell."""
-    return s.departure.host_stops and any(row.on for row in s.replica.ledger.on(s.me))
+    return s.departure.host_stops and any(row.on for row in s.replica.ledger.placements_on(s.me))
 
 
 def _cannot_record_announcement(s: VmsScope) -> bool:
     """Return True if the members are too few to record an announcement."""
-    return bool(s.quorum.needed) and (not s.quorum.holds(s.group.present) or replication.is_quorate_but_cannot_commit(s))
+    return bool(s.quorum.needed) and (
+        not s.quorum.is_reached_by(s.group.present) or replication.is_quorate_but_cannot_commit(s)
+    )

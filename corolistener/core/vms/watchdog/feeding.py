@@ -22,12 +22,12 @@ def gather_host_facts(s: VmsScope, now: Instant) -> HostFacts:
         drilled=s.drill.starves,
         isolation_resets=bool(s.isolation.resets),
         disarmed=s.arming.unwatched,
-        xapi_fences=s.guard.starves(leased),
+        xapi_fences=s.guard.must_starve_watchdog(leased),
         founding=dangers.is_founding_node(s),
         service_overruns=dangers.may_service_outrun_lease(s, now),
         poison_overdue=poison.is_promise_overdue(s, now),
         leased=leased,
-        holds=s.hold.covers(now),
+        holds=s.hold.is_valid_at(now),
         guards_vms=dangers.may_lose_vms_by_timeout(s),
         harmless=dangers.are_vms_harmless(s, now),
     )
@@ -53,7 +53,7 @@ def feed_or_starve(s: VmsScope, now: Instant) -> None:
     need = needs.watchdog_need(gather_host_facts(s, now))
     if isinstance(need, Idle) or need is Starve.DRILL:
         return  # a drill announces its reset itself, and must measure the timeout as it is
-    dog.feed_at = Instant(now + s.config.timing.feed_ms(dog.timeout_ms))
+    dog.feed_at = Instant(now + s.config.timing.feed_interval_ms(dog.timeout_ms))
     until = _leased_until(s, now)
     if isinstance(need, Feed):
         _send_feed(s, until, retiming.timeout_to_set_ms(s, leased=until is not None))

@@ -50,7 +50,7 @@ def _published() -> dict[int, str]:
     found = {}
     with contextlib.suppress(FileNotFoundError):
         for name in os.listdir(mirrors.DIRECTORY):
-            number = device_holders.number_of(mirrors.path_of(name))
+            number = device_holders.number_of(mirrors.device_path_of(name))
             if number is not None and run_files.is_published(name):
                 found[number] = name
     return found

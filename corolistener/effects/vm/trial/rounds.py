@@ -58,7 +58,7 @@ class Trials:
         self._text = text
         self._changed = changed
         self._trials: dict[VmName, Trial] = {}
-        self._wanted = needs.id_of_definitions(())
+        self._wanted = needs.checksum_of_definitions(())
         self._news = asyncio.Event()
         self._host: tuple[Lines, frozenset[str], packages.Stamp] | None = None
         self._memo: dict[packages.Command, str] = {}
@@ -69,7 +69,7 @@ class Trials:
 
     def follow(self, vms: Collection[Vm]) -> None:
         """Set the managed VMs. A refusal stands until the VM's new definition has been tried."""
-        wanted = needs.id_of_definitions(vms)
+        wanted = needs.checksum_of_definitions(vms)
         if wanted == self._wanted:
             return
         self._wanted = wanted
@@ -134,7 +134,7 @@ class Trials:
             trial.why = await detached(plainly(partial(self._ask, lines, name, trial.definition)))
         except (Fault, EffectError, ParseError):
             trial.failures += 1
-            trial.due = monotonic() + RETRY.pause_ms(trial.failures) / 1000
+            trial.due = monotonic() + RETRY.delay_ms(trial.failures) / 1000
         else:
             trial.failures = 0
             trial.due = None
@@ -148,7 +148,7 @@ class Trials:
 
     def _publish(self) -> None:
         before = (self.refused, self.tried)
-        self.refused = needs.by_reason({name: trial.why for name, trial in self._trials.items() if trial.why})
+        self.refused = needs.group_refusals_by_reason({name: trial.why for name, trial in self._trials.items() if trial.why})
         if all(trial.due is None or trial.failures >= FAILURES_MOST for trial in self._trials.values()):
             self.tried = self._wanted
         if (self.refused, self.tried) != before:

@@ -141,7 +141,7 @@ def _has_earlier_loss(world: World) -> bool:
         return False
     ledger = world.vm_world.newest()
     hosts = {row.node for row in ledger.placements.values() if row.on}
-    return any(not world.machines[node].powered and ledger.proven(node) is None for node in hosts)
+    return any(not world.machines[node].powered and ledger.proof_about(node) is None for node in hosts)
 
 
 def _proven_apart(world: World, lost: frozenset[NodeId], told_before: int) -> bool:

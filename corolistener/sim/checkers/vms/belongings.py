@@ -25,7 +25,7 @@ class Copies:
         """Return a violation in this node's ledger, or None."""
         ledger = s.replica.ledger
         for write in vm_world.belongings.last.values():
-            if s.replica.open and Allowance.STATE_OF_LOST_NODE.covers(ledger.proven(write.node) is not None):
+            if s.replica.open and Allowance.STATE_OF_LOST_NODE.covers(ledger.proof_about(write.node) is not None):
                 write.may_be_lost = True
         _note_ended_sources(vm_world, s)
         if s.replica.version <= self.version or replication.committed_index(s) < s.replica.version.index:
@@ -61,5 +61,9 @@ def _note_ended_sources(vm_world: VmWorld, s: State) -> None:
         row = s.replica.ledger.placements[name]
         write = vm_world.belongings.last.get(row.vm.uuid)
         ended = name not in vm_world.nodes[row.node].hypervisor.instances
-        if Allowance.STATE_OF_ENDED_SOURCE.covers(moves.job_of(row) and ended) and write is not None and write.node == row.node:
+        if (
+            Allowance.STATE_OF_ENDED_SOURCE.covers(moves.user_job_of(row) and ended)
+            and write is not None
+            and write.node == row.node
+        ):
             write.may_be_lost = True

@@ -11,7 +11,7 @@ from corolistener.core.membership import waiver
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, InventoryChange
-from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, same_term
+from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, is_same_term
 from corolistener.core.protocol.actions import FeedWatchdog, Fence, FreeDisks, ResumeVm, StartVm, StopVm, TicketedAction, Until
 from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Recover, Term
 from corolistener.core.state import State
@@ -84,7 +84,7 @@ class VmChecker(VmRule):
         for node, daemon in self.world.daemons.items():
             self._equal_versions(node, daemon)
         moment = self.world.heap.now, *(each.pump.core.state.replica.committed for each in self.world.daemons.values())
-        if self.looked.changed(moment):
+        if self.looked.update_if_changed(moment):
             for node, daemon in self.world.daemons.items():
                 self._stays_committed(node, daemon.pump.core.state)
                 self.found(self.copies.follow(self.vm_world, daemon.pump.core.state))
@@ -375,8 +375,8 @@ class VmChecker(VmRule):
 
     def _proposed(self, s: State, node: NodeId, message: Append) -> None:
         after = Ledger()
-        after.take(s.replica.ledger.rows())
-        after.take(message.rows)
+        after.apply_rows(s.replica.ledger.all_rows())
+        after.apply_rows(message.rows)
         self.found(identity.forgets(self.vm_world, s.replica.ledger, message.rows))
         for row in message.rows.placed:
             before = s.replica.ledger.placements.get(row.vm.name)
@@ -456,7 +456,7 @@ class VmChecker(VmRule):
             self.found(why)
         if len(self.world.machines) > FEW and kept.version.index % SELDOM:
             return
-        rows = kept.ledger.rows()
+        rows = kept.ledger.all_rows()
         if self.history.setdefault(kept.version, rows) != rows:
             self.found(f"version {kept.version} has two contents: node {node} has {_differ(rows, self.history[kept.version])}")
 
@@ -493,7 +493,7 @@ class VmChecker(VmRule):
             self.sure.pop(node, None)
         if upto < 0:
             return
-        if upto == self.top.index and same_term(s.replica.version, self.top):
+        if upto == self.top.index and is_same_term(s.replica.version, self.top):
             return
         version = replace(s.replica.version, index=upto)
         for each in list(self.recoveries):

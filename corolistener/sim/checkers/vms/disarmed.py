@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.model import arming
-from corolistener.core.model.later import changed
+from corolistener.core.model.later import with_fields
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import with_copy
@@ -38,7 +38,7 @@ class Exemptions:
 
 def _decided_part(row: Placed) -> Placed:
     """Return the row without its mark and its copy, which only record what a user or a guest has done."""
-    return replace(row, vm=with_copy(outside.marked(row.vm, None), None), later=changed(row.later, series=""))
+    return replace(row, vm=with_copy(outside.with_mark(row.vm, None), None), later=with_fields(row.later, series=""))
 
 
 class DisarmChecker(VmRule):
@@ -55,7 +55,7 @@ class DisarmChecker(VmRule):
             ledger = machine.memory.ledger
             if ledger.panic is None and not self.since:
                 continue
-            order = arming.order_of(ledger.panic)
+            order = arming.disarm_order_of(ledger.panic)
             self._track(node, "ordered", order is not None)
             self._track(node, "down", _down(machine, ledger))
             if order is not None and self.seen.get(node) != machine.memory.version:
@@ -79,7 +79,7 @@ class DisarmChecker(VmRule):
         if daemon is None or now <= self.since.get((node, what), now) + LATE_MS:
             return False
         s, stored = daemon.pump.core.state, self.world.machines[node].memory.ledger.panic
-        ordered = arming.order_of(stored) is not None  # an action can follow a write before `look` sees that write
+        ordered = arming.disarm_order_of(stored) is not None  # an action can follow a write before `look` sees that write
         return ordered and s.mode is not Mode.BROKEN and s.replica.ledger.panic == stored
 
     def _watched(self, node: NodeId) -> bool:
@@ -109,4 +109,4 @@ class DisarmChecker(VmRule):
 
 def _down(machine: Machine, ledger: Ledger) -> bool:
     row = ledger.known.get(machine.id)
-    return row is not None and row.boot == f"boot-{machine.id}-{machine.boot}" and arming.stood_down(row, ledger.panic)
+    return row is not None and row.boot == f"boot-{machine.id}-{machine.boot}" and arming.has_stood_down(row, ledger.panic)

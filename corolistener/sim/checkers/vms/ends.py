@@ -18,7 +18,7 @@ def started_again(world: World, vm_world: VmWorld, node: NodeId, action: StartVm
     down = vm_world.users.downs.get(name)
     if not isinstance(action, StartVm) or down is None or down.node != node or vm_world.users.wanted.get(name):
         return None
-    if not action.vm.is_same(vm_world.users.vms[name].uuid):
+    if not action.vm.matches_uuid(vm_world.users.vms[name].uuid):
         return None  # the recorded shutdown concerns an earlier VM with the same name
     if down.daemon is not world.daemons.get(node) or action.generation != down.generation:
         return None

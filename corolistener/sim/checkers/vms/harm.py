@@ -127,7 +127,7 @@ class HarmChecker(VmRule):
         if not (self.vm_world.options.mirrors or self.vm_world.options.progress):
             return
         for name, row in self.vm_world.newest().placements.items():
-            if (job := moves.job_of(row)) and (name not in self.moving or self.moving[name].job != job):
+            if (job := moves.user_job_of(row)) and (name not in self.moving or self.moving[name].job != job):
                 self.moving[name] = Move(row.to, None, self.world.heap.now, job)
             elif row.to and row.live and mirrors_of(row.vm):
                 self.moving.setdefault(name, Move(row.to, self.world.daemons.get(row.to), self.world.heap.now))
@@ -385,11 +385,11 @@ class HarmChecker(VmRule):
         options, dog = self.world.options, self.vm_world.nodes[node].watchdog
         timeout_ms = min(options.xapi_timeout_ms, dog.most_ms) or self.vm_world.options.watchdog_ms
         starved_at = max(0, self.world.heap.now - timeout_ms - SLACK_MS)
-        if self._was_faulty(node, starved_at) or Allowance.XAPI_OUTAGE.covers(xapi.file.slot(node).excluded):
+        if self._was_faulty(node, starved_at) or Allowance.XAPI_OUTAGE.covers(xapi.file.slot_of(node).excluded):
             return True
         if not options.xapi_timeout_ms and self.replaceable.get(node, -1) >= starved_at:
             return True  # fast timers: a poison request
-        survived_ms = timeout_ms - options.timing.feed_ms(timeout_ms) - endurance.REJOIN_MS
+        survived_ms = timeout_ms - options.timing.feed_interval_ms(timeout_ms) - endurance.REJOIN_MS
         return node in self.vm_world.to_fence or Allowance.XAPI_OUTAGE.covers(self._apart_ms(node) > survived_ms)
 
     def _was_faulty(self, node: NodeId, since: int) -> bool:

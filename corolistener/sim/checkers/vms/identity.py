@@ -79,7 +79,7 @@ def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | No
     if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
         return None
     instance, ledger = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest()
-    if instance is None or not instance.vm.is_same(action.uuid) or ledger.row_of(instance.vm) is not None:
+    if instance is None or not instance.vm.matches_uuid(action.uuid) or ledger.row_of(instance.vm) is not None:
         return None
     row = ledger.placements.get(action.name)
     if row is None or isinstance(action, ResumeVm):
@@ -114,7 +114,7 @@ def adopts(vm_world: VmWorld, row: Placed, members: Collection[NodeId]) -> str |
     members have suspended an instance, only the VM's user can choose.
     """
     stored = vm_world.world.machines[row.node].memory.ledger.placements.get(row.vm.name)
-    if stored is not None and not stored.vm.is_same(row.vm.uuid):
+    if stored is not None and not stored.vm.matches_uuid(row.vm.uuid):
         return f"{row.vm.name} is adopted on node {row.node}, whose disk still has another VM of that name"
     instances = {node: instance_of(vm_world, node, image_of(row.vm)) for node in members}
     halted = [node for node, each in instances.items() if each is not None and each.noted and not each.running]

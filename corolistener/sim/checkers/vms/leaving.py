@@ -44,7 +44,7 @@ def locked_at_farewell(world: World, node: NodeId) -> str | None:
     mine = world.daemons[node].pump.core.state.replica.ledger.placements if node in world.daemons else {}
     if ledger.panic is not None or arming.notice_of(ledger.known.get(node)):
         return None  # nothing starts: the farewell of a disarmed node is no proof
-    for row in ledger.on(node):
+    for row in ledger.placements_on(node):
         name = row.vm.name
         known = name in mine and node in mine[name].holders and mine[name].on and not mine[name].frozen
         if known and _blocks_start(vm_world, node, row):

@@ -73,7 +73,7 @@ class MirrorChecker(VmRule):
         if stale == whole:
             return f"no copy of {resource.name} has all acknowledged writes"
         for each in stale:
-            if each.good and not row.excludes(each.node):
+            if each.good and not row.excludes_copy_on(each.node):
                 return f"the copy of {resource.name} on node {each.node} counts, and lacks acknowledged writes"
         return None
 

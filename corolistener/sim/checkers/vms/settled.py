@@ -41,7 +41,7 @@ def unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State]) -> s
 def _node_unsettled(world: World, vm_world: VmWorld, node: NodeId, s: State, reference: State) -> str | None:
     """Return why a node's ledger, instances or watchdog have not settled. All ledgers must equal that of `reference`."""
     first = reference.replica
-    if not s.replica.open or s.replica.version != first.version or s.replica.ledger.rows() != first.ledger.rows():
+    if not s.replica.open or s.replica.version != first.version or s.replica.ledger.all_rows() != first.ledger.all_rows():
         return f"node {node}: ledger {s.replica.version}, open {s.replica.open}, not as {first.version}"
     if replication.committed_index(s) != first.version.index and not world.machines[node].memory.full:
         return f"node {node}: committed up to {replication.committed_index(s)} of {first.version}"
@@ -56,8 +56,8 @@ def _unannounced(world: World, vm_world: VmWorld, node: NodeId, s: State) -> str
     known, lease_ms = s.replica.ledger.known.get(node), world.daemons[node].config.timing.lease_ms
     if known is not None and known.lease_ms != lease_ms:
         return f"node {node}: the ledger has a lease of {known.lease_ms} ms, and the settings say {lease_ms} ms"
-    if arming.order_of(s.replica.ledger.panic) is not None:
-        return None if arming.stood_down(known, s.replica.ledger.panic) else f"node {node} has not stood down"
+    if arming.disarm_order_of(s.replica.ledger.panic) is not None:
+        return None if arming.has_stood_down(known, s.replica.ledger.panic) else f"node {node} has not stood down"
     if arming.notice_of(known) is not None:
         return f"node {node} is not armed again"
     busy = s.role.acting or bool(s.replica.ledger.at.get(node))
@@ -120,7 +120,7 @@ def _paused_namesake(world: World, node: NodeId, row: Placed) -> bool:
     cluster must not touch such a VM (safety rule 9)."""
     assert world.vm_world is not None
     instance = world.vm_world.nodes[node].hypervisor.instances[row.vm.name]
-    ours = instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.vm_world.halted
+    ours = instance.vm.matches_uuid(row.vm.uuid) or (node, row.vm.name) in world.vm_world.halted
     return Allowance.PAUSED_NAMESAKE.covers(not instance.running and not ours)
 
 
@@ -249,7 +249,9 @@ def undone(vm_world: VmWorld, states: dict[NodeId, State], absent: Sequence[Node
     node.
     """
     ledger = next(iter(states.values())).replica.ledger
-    unproven = [node for node in absent if accounts.proof(ledger, node) is None and any(each.on for each in ledger.on(node))]
+    unproven = [
+        node for node in absent if accounts.proof(ledger, node) is None and any(each.on for each in ledger.placements_on(node))
+    ]
     if unproven:
         return f"there is no proof about node {unproven[0]}, which operators have confirmed to be off"
     lost = [row for row in ledger.placements.values() if row.node in absent and row.on and not row.frozen]

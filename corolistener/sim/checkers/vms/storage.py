@@ -87,7 +87,7 @@ class StorageChecker(VmRule):
         return None
 
     def _ends_locks_early(self, node: NodeId, lost: NodeId) -> str | None:
-        if self.vm_world.newest().proven(lost) is None:
+        if self.vm_world.newest().proof_about(lost) is None:
             return f"node {node} ends the locks of node {lost}, which is not proven"
         return None
 
@@ -139,7 +139,7 @@ class StorageChecker(VmRule):
         s = self.world.daemons[node].pump.core.state
         others = [each for each in s.group.present if each != node and not self._aside(each)]
         may_win = s.arbitrated and 2 * len(others) == len(s.in_force.nodes)  # a half gets the vote when it is alone
-        return s.quorum.holds(others) or may_win
+        return s.quorum.is_reached_by(others) or may_win
 
     def _aside(self, node: NodeId) -> bool:
         return node in self.world.daemons and self.world.daemons[node].pump.core.state.standing.aside
@@ -157,7 +157,7 @@ class StorageChecker(VmRule):
         broken = [node for node, path in self.paths.items() if path.state]
         if len(broken) != 1 or len(self.paths) < 3 or not self._calm() or not self._overdue(node := broken[0]):
             return None
-        stay = [row.vm.name for row in self.vm_world.newest().on(node) if row.on and STORAGE in row.vm.storages]
+        stay = [row.vm.name for row in self.vm_world.newest().placements_on(node) if row.on and STORAGE in row.vm.storages]
         return next((f"{name} stays on node {node}, whose storage has failed" for name in stay if self._free(node, name)), None)
 
     def _overdue(self, node: NodeId) -> bool:

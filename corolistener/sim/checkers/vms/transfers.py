@@ -71,7 +71,7 @@ class TransferChecker(VmRule):
         hangs = now < self.hung_at.get(node, -CALL_MS) + CALL_MS or self._abort_hangs(node, name, job)
         if daemon is None or daemon is not seen.daemon or not daemon.responsive or hypervisor.listener is None or hangs:
             seen.daemon, seen.since = daemon, now
-        if row is not None and moves.cancelled(row) and seen.cancelled_at is None:
+        if row is not None and moves.cancellation_text(row) and seen.cancelled_at is None:
             seen.cancelled_at = now
         seen.parted |= self._is_parted(node, name) or self._is_unattended(node, job)
         return seen
@@ -119,7 +119,7 @@ class TransferChecker(VmRule):
         s = self.world.daemons[machine.id].pump.core.state
         if s.departure.emptying is not None and s.pace.last_step >= s.departure.emptying + EMPTYING_MS:
             return None  # the guest needs the remaining time to shut down
-        failed = s.instances.vms[action.name].move.stuck or moves.cancelled(s.replica.ledger.placements[action.name])
+        failed = s.instances.vms[action.name].move.stuck or moves.cancellation_text(s.replica.ledger.placements[action.name])
         if failed or self._is_excused(machine.id, job, seen) or not (job.users or _converges(job.copy)):
             return None
         return f"node {machine.id} gives up the migration of {action.name}, which would have succeeded"

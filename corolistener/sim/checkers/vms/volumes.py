@@ -29,5 +29,5 @@ def _has_told(vm_world: VmWorld, node: NodeId, other: NodeId) -> bool:
 def frees_a_member(vm_world: VmWorld, node: NodeId, action: FreeDisks) -> str | None:
     """Return a violation if the storage is asked to end the locks of a node that is not both absent and proven."""
     s = vm_world.world.daemons[node].pump.core.state
-    wrong = [each.id for each, _ in action.held if s.replica.ledger.proven(each.id) is None or each.id in s.group.peers]
+    wrong = [each.id for each, _ in action.held if s.replica.ledger.proof_about(each.id) is None or each.id in s.group.peers]
     return f"node {node} ends the locks of node {wrong[0]}, which is a member or not proven" if wrong else None

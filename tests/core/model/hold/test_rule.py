@@ -5,57 +5,57 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.model.hold.records import Beat, Permit, Sighting, Voters
-from corolistener.core.model.hold.rule import Hold, Surroundings, confirming
+from corolistener.core.model.hold.rule import Hold, Surroundings, confirming_keepers
 from corolistener.core.model.quorum import Whole
 
-THREE = Voters((Whole.of_votes({1: 1, 2: 1, 3: 1}, 0),))
+THREE = Voters((Whole.from_votes({1: 1, 2: 1, 3: 1}, 0),))
 ONLY_3 = replace(THREE, without=(frozenset({1, 2}),))
 PERMIT = Permit(voters=THREE, lease_ms=5000, beat_ms=500, granted=True, leased_until=5000)
 RING = 8
 
 
 def beat(hold, at, confirmed_at=None, ring=RING):
-    hold.heard(1, hold.beat(at), at)
-    hold.heard(2, Beat(ring, 0, True, THREE), confirmed_at or at)
+    hold.on_beat_delivered(1, hold.take_due_beat(at), at)
+    hold.on_beat_delivered(2, Beat(ring, 0, True, THREE), confirmed_at or at)
 
 
 @pytest.fixture
 def hold():
     """A hold that lasts until 9000."""
     made = Hold(1)
-    made.look(Surroundings(PERMIT))
-    made.new_ring(RING, 0)
+    made.update_surroundings(Surroundings(PERMIT))
+    made.on_new_ring(RING, 0)
     beat(made, 4000)
     return made
 
 
 def test_a_hold_counts_from_the_sending(hold):
     beat(hold, 6000, confirmed_at=8000)
-    assert hold.feeds(10_999)
-    assert not hold.feeds(11_000)
+    assert hold.may_feed_watchdog(10_999)
+    assert not hold.may_feed_watchdog(11_000)
 
 
 def test_a_lapsed_hold_resumes_only_by_a_lease(hold):
     beat(hold, 8000, confirmed_at=9000)
     beat(hold, 9500)
     assert hold.report.until == 9000
-    hold.look(Surroundings(replace(PERMIT, leased_until=12_000)))
+    hold.update_surroundings(Surroundings(replace(PERMIT, leased_until=12_000)))
     beat(hold, 10_000)
     assert hold.report.until == 15_000
 
 
 @pytest.mark.parametrize(("is_lost", "until"), [(True, 9000), (False, 9500)])
 def test_only_probes_follow_an_overdue_beat_until_the_last_is_back(hold, is_lost, until):
-    overdue = hold.beat(4500)
-    assert hold.beat(6100) is None, "a probe would end a hold that a slow ring can keep"
-    probes = [hold.beat(at) for at in (6200, 8200)]
+    overdue = hold.take_due_beat(4500)
+    assert hold.take_due_beat(6100) is None, "a probe would end a hold that a slow ring can keep"
+    probes = [hold.take_due_beat(at) for at in (6200, 8200)]
     assert probes == [Beat(RING, at, False, Voters(), overdue.drift) for at in (6200, 8200)]
     if not is_lost:
-        hold.heard(1, overdue, 8600)
-        hold.heard(1, probes[0], 8600)
-    assert hold.beat(8600) is None
-    hold.heard(1, probes[1], 8700)
-    hold.heard(2, Beat(RING, 0, True, THREE), 8700)
+        hold.on_beat_delivered(1, overdue, 8600)
+        hold.on_beat_delivered(1, probes[0], 8600)
+    assert hold.take_due_beat(8600) is None
+    hold.on_beat_delivered(1, probes[1], 8700)
+    hold.on_beat_delivered(2, Beat(RING, 0, True, THREE), 8700)
     assert hold.report.until == until
     beat(hold, 8700)
     assert hold.report.until == 13_700
@@ -63,8 +63,8 @@ def test_only_probes_follow_an_overdue_beat_until_the_last_is_back(hold, is_lost
 
 def test_a_beat_of_another_ring_confirms_nothing(hold):
     beat(hold, 6000, ring=4)
-    hold.new_ring(RING + 4, 6000)
-    hold.heard(2, Beat(RING + 4, 0, True, THREE), 6000)
+    hold.on_new_ring(RING + 4, 6000)
+    hold.on_beat_delivered(2, Beat(RING + 4, 0, True, THREE), 6000)
     assert hold.report.until == 9000
 
 
@@ -77,61 +77,61 @@ def test_a_beat_of_another_ring_confirms_nothing(hold):
     ],
 )
 def test_what_prevents_a_renewal(hold, around):
-    hold.look(around)
+    hold.update_surroundings(around)
     beat(hold, 6000)
     assert hold.report.until == 9000
 
 
 @pytest.mark.parametrize(("seen_at", "until"), [([4500], 11_000), ([4500, 5000], 9000)])
 def test_an_older_daemon_ends_the_hold_even_if_it_vanishes(hold, seen_at, until):
-    hold.look(Surroundings(PERMIT, mixed=True))
+    hold.update_surroundings(Surroundings(PERMIT, mixed=True))
     for at in seen_at:
         beat(hold, at)
-    hold.look(Surroundings(PERMIT))
+    hold.update_surroundings(Surroundings(PERMIT))
     beat(hold, 6000)
     assert hold.report.until == until
 
 
 def test_the_bar_outlasts_keepers_and_leases_until_all_nodes_are_heard(hold):
-    hold.look(Surroundings(PERMIT, mixed=True))
+    hold.update_surroundings(Surroundings(PERMIT, mixed=True))
     beat(hold, 4500)
     beat(hold, 5000)
     hold = Hold(1, hold.report)
-    hold.look(Surroundings(replace(PERMIT, leased_until=95_000)))
-    hold.new_ring(RING, 90_000)
+    hold.update_surroundings(Surroundings(replace(PERMIT, leased_until=95_000)))
+    hold.on_new_ring(RING, 90_000)
     for at in (90_000, 90_500, 91_000):
         beat(hold, at)
-    assert not hold.feeds(91_000)
-    hold.heard(3, Beat(RING, 0, False, Voters()), 91_000)
+    assert not hold.may_feed_watchdog(91_000)
+    hold.on_beat_delivered(3, Beat(RING, 0, False, Voters()), 91_000)
     for at in (91_500, 92_000, 92_500):
         beat(hold, at)
-    assert hold.feeds(92_500)
+    assert hold.may_feed_watchdog(92_500)
 
 
 def test_a_barred_keeper_confirms_no_other_node(hold):
-    hold.look(Surroundings(PERMIT, mixed=True))
+    hold.update_surroundings(Surroundings(PERMIT, mixed=True))
     beat(hold, 4500)
     beat(hold, 5000)
-    assert confirming({1: hold.beat(5500).voters, 2: THREE}) == set()
+    assert confirming_keepers({1: hold.take_due_beat(5500).voters, 2: THREE}) == set()
 
 
 def test_a_service_that_overruns_ends_the_feeds_at_once(hold):
-    hold.look(Surroundings(replace(PERMIT, serves_until=6000), serving=True))
-    assert hold.feeds(5999)
-    assert not hold.feeds(6000)
+    hold.update_surroundings(Surroundings(replace(PERMIT, serves_until=6000), serving=True))
+    assert hold.may_feed_watchdog(5999)
+    assert not hold.may_feed_watchdog(6000)
 
 
 def test_a_new_daemon_does_not_undo_a_revocation(hold):
-    hold.look(Surroundings(replace(PERMIT, granted=False)))
-    hold.look(Surroundings(replace(PERMIT, leased_until=0)))
+    hold.update_surroundings(Surroundings(replace(PERMIT, granted=False)))
+    hold.update_surroundings(Surroundings(replace(PERMIT, leased_until=0)))
     beat(hold, 4500)
-    assert not hold.feeds(4500)
+    assert not hold.may_feed_watchdog(4500)
 
 
 def test_a_shorter_lease_shortens_the_hold(hold):
-    hold.look(Surroundings(replace(PERMIT, lease_ms=2000, leased_until=0)))
-    assert hold.feeds(5999)
-    assert not hold.feeds(6000)
+    hold.update_surroundings(Surroundings(replace(PERMIT, lease_ms=2000, leased_until=0)))
+    assert hold.may_feed_watchdog(5999)
+    assert not hold.may_feed_watchdog(6000)
 
 
 def test_a_sighting_brackets_the_making_of_a_beat(hold):
@@ -140,11 +140,11 @@ def test_a_sighting_brackets_the_making_of_a_beat(hold):
 
 
 def test_a_keeper_with_a_newer_permit_confirms_only_by_that_permit():
-    assert confirming({1: THREE, 2: ONLY_3}) == set()
-    assert confirming({1: THREE, 2: ONLY_3, 3: ONLY_3}) == {1, 2, 3}
+    assert confirming_keepers({1: THREE, 2: ONLY_3}) == set()
+    assert confirming_keepers({1: THREE, 2: ONLY_3, 3: ONLY_3}) == {1, 2, 3}
 
 
 def test_the_vote_of_a_device_never_counts():
-    pair = Voters((Whole.of_votes({1: 1, 2: 1}, 1),))
-    assert confirming({1: pair}) == set()
-    assert confirming({1: pair, 2: pair}) == {1, 2}
+    pair = Voters((Whole.from_votes({1: 1, 2: 1}, 1),))
+    assert confirming_keepers({1: pair}) == set()
+    assert confirming_keepers({1: pair, 2: pair}) == {1, 2}

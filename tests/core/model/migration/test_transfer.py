@@ -24,8 +24,8 @@ def rounds(sizes, speed, throttle=99, every_s=1):
 def verdict(looks, memory=GIB):
     progress = Progress(0, 0)
     for second, counters in looks:
-        progress.take(counters, second * 1000)
-        if why := progress.hopeless(TIMEOUT_MS, memory >> 10, second * 1000):
+        progress.record_counters(counters, second * 1000)
+        if why := progress.reason_to_give_up(TIMEOUT_MS, memory >> 10, second * 1000):
             return second, why
     return None
 
@@ -74,5 +74,5 @@ def test_the_target_of_a_large_vm_gets_time_to_prepare():
 
 def test_a_cancellation_belongs_to_one_move():
     row = Placed(Vm("a", 1), 1, to=2, later=OF_ROW.decode((("other", "1"),)))
-    assert moves.cancelled(moves.cancel(row, 'o"p')) == 'it was cancelled by o"p'
-    assert moves.cleared(moves.cancel(row, "op")) == row
+    assert moves.cancellation_text(moves.with_cancellation(row, 'o"p')) == 'it was cancelled by o"p'
+    assert moves.without_move_marks(moves.with_cancellation(row, "op")) == row

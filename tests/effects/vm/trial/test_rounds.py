@@ -4,7 +4,7 @@ import asyncio
 import re
 from dataclasses import replace
 
-from corolistener.core.model.needs import id_of_definitions
+from corolistener.core.model.needs import checksum_of_definitions
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.domain_xml import digest
 from corolistener.effects.vm.trial.rounds import Trials
@@ -25,7 +25,7 @@ def test_a_definition_is_tried_when_it_arrives_and_when_it_changes(qemu, tmp_pat
             async def follow(text):
                 vms = [replace(vm, definition=digest(text))]
                 trials.follow(vms)
-                await eventually(lambda: trials.tried == id_of_definitions(vms))
+                await eventually(lambda: trials.tried == checksum_of_definitions(vms))
 
             await follow(bad)
             assert trials.refused == (), "a missing text is no refusal"

@@ -7,7 +7,7 @@ import operator
 import time
 from functools import reduce
 
-from corolistener.core.model.mirrors import path_of
+from corolistener.core.model.mirrors import device_path_of
 from corolistener.sim.checkers.rule import Violated
 from lab.rack.kernels.pair import OFFSETS
 
@@ -36,7 +36,7 @@ class Guest:
         self._writing = 0
         self._expected = 0
         self._answers = []
-        self.line = kernel.connect(self._hear, "guest", path_of(resource.name), OFFSETS)
+        self.line = kernel.connect(self._hear, "guest", device_path_of(resource.name), OFFSETS)
 
     def _hear(self, answer):
         self.waits = False

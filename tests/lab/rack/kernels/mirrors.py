@@ -102,7 +102,7 @@ class RealMirrors(Mirrors):
     def override(self, resource, staying):
         """The commands promise that a current copy loses nothing."""
         row = mirrors.row_of(self.world.vm_world.newest(), resource.name)
-        if row is None or row.kept or row.excludes(staying) or not resource.devices[staying].good:
+        if row is None or row.kept or row.excludes_copy_on(staying) or not resource.devices[staying].good:
             self.read_disks()
             super().override(resource, staying)
 

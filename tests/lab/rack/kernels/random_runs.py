@@ -176,7 +176,7 @@ class Run:
         elif kind == "grow":
             self.say(f"mirror {at} grow {name} size={(self._row(name).size >> 30) + 1}G")
         elif kind == "offline":
-            self.say(f"mirror {at} offline {name} of=n{self._row(name).other(self._row(name).home)}")
+            self.say(f"mirror {at} offline {name} of=n{self._row(name).peer_of(self._row(name).home)}")
         elif kind in ("repair", "verify"):
             self.say(f"mirror {at} {kind} {name}")
 
