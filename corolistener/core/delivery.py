@@ -131,7 +131,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
         ):
             _on_configuration_message(s, sender, message, now)
         case Refused():
-            vm_requests.answered(s, message)
+            vm_requests.on_answer_delivered(s, message)
             if sender == s.elected.master:
                 change_requests.on_request_refused(s, message)
         case Offer() | Withdrawn() | Verdict():
@@ -172,9 +172,9 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case DefinitionRequest():
             s.definitions.on_definition_request(message, s.me)
         case RequestForwarded():
-            vm_requests.delivered(s, sender, message, now)
+            vm_requests.on_request_delivered(s, sender, message, now)
         case Granted():
-            vm_requests.answered(s, message)
+            vm_requests.on_answer_delivered(s, message)
         case PingRequest() | PingResult():
             vm_witness.on_ping_message(s, sender, message, now)
         case DrillOrder() | DrillEcho():

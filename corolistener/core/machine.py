@@ -298,9 +298,9 @@ class Core(Questions):
             case DrillPrepared():
                 drill_orders.on_drill_prepared(s, event)
             case RequestMade():
-                vm_requests.asked(s, event, now)
+                vm_requests.on_request_made(s, event, now)
             case LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
-                ledger_requests.asked(s, event, now)
+                ledger_requests.on_request(s, event, now)
             case _:
                 assert_never(event)
 
@@ -388,7 +388,7 @@ class Core(Questions):
             s.out.do(action)
         for requests in (s.requests.asked, s.changes.requests, s.shared.requests):
             requests.abandon("broken", EXPLANATION, s.out)
-        results.abandon(s)
+        results.answer_all_as_pending(s)
         timing = s.config.timing
         self.broken = Broken(
             out=s.out,
@@ -412,7 +412,7 @@ class Core(Questions):
             dropping=drop,
             releasing={each.ticket: each for each in releases},
         )
-        return [*self.broken.next_actions(s.pace.last_step), *ledger_requests.abandoned(s)]
+        return [*self.broken.next_actions(s.pace.last_step), *ledger_requests.answers_after_breakdown(s)]
 
     def next_deadline(self) -> Instant | None:
         """Return the time by which `step(TimePassed())` must be called, or None if no call is needed.

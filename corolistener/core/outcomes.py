@@ -58,7 +58,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.STANDBY: standby.on_follow_finished,
     Owner.DELEGATION: delegation.on_hook_finished,
     Owner.LOCATIONS: locations.on_hook_finished,
-    Owner.REQUESTS: vm_requests.finished,
+    Owner.REQUESTS: vm_requests.on_policy_edit_finished,
     Owner.XAPI: xapi.finished,
 }
 """The function that handles outcomes for each owner. The function returns False if the owner no longer waits for the ticket."""

@@ -261,11 +261,11 @@ class Questions:
 
     def preview_recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
         """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""
-        return lost_majority.prospect(self.state, nodes, alive, now)
+        return lost_majority.preview_recovery(self.state, nodes, alive, now)
 
     def mirror_refusal(self, request: MirrorRequest) -> str:
         """Return why the master would refuse a request about a mirror, or ''."""
-        return mirror_requests.refusal(self.state, request)
+        return mirror_requests.why_would_be_refused(self.state, request)
 
     def policy_contradiction(self, request: PolicyRequest, also: Collection[VmName] = ()) -> str:
         """Return why no placement can satisfy this policy, if the VMs `also` get it too; '' if it can be satisfied."""

@@ -45,7 +45,7 @@ Reaction = Callable[[State, Any, Instant], None]
 REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     RingLeft: (replication.on_ring_left,),
     CorosyncGone: (
-        vm_requests.corosync_gone,
+        vm_requests.on_corosync_gone,
         replication.on_corosync_gone,
         coordinator.on_corosync_gone,
         mastership.on_corosync_gone,
@@ -88,13 +88,13 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         eviction.on_view_formed,
         mastership.on_view_formed,
         relocation.on_view_formed,
-        vm_requests.view_formed,
+        vm_requests.on_view_formed,
         paths.on_view_formed,
         xapi.report_again,
     ),
     PrimaryViewJoined: (possible_holders.on_primary_view_joined,),
     HelloDue: (hello.send_hello,),
-    MasterChanged: (change_requests.on_master_changed, vm_requests.master_changed),
+    MasterChanged: (change_requests.on_master_changed, vm_requests.on_master_changed),
 }
 
 

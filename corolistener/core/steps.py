@@ -164,9 +164,9 @@ def _advance_config_changes(s: State, now: Instant) -> Deadlines:
 
 def _answer_requests(s: State, now: Instant) -> Deadlines:
     """Answer operator requests that have ended or have timed out. No other step depends on this step."""
-    grants.confirm(s, now)
+    grants.answer_settled_grants(s, now)
     unanswered = *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
-    return *unanswered, *ledger_requests.answer(s, now), *results.answer(s, now)
+    return *unanswered, *ledger_requests.answer_finished_requests(s, now), *results.answer_finished_requests(s, now)
 
 
 def _send_announcements(s: State, now: Instant) -> Deadlines:
@@ -267,7 +267,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
     def next_requested_rows() -> Rows:
         judge = partial(tolerance.objection, s)
         rows = resignation.next_sync_change(s) or deciding.next_mirror_changes(s) or recovered.rows_for_returning_nodes(s)
-        rows = rows or vm_requests.next_rows(s, judge, now)
+        rows = rows or vm_requests.serve_queued_requests(s, judge, now)
         rows = rows or database.next_lineage_rows(s) or database_hosts.next_host_list_rows(s)
         rows = (
             rows

@@ -32,7 +32,7 @@ def _hides_the_cut(daemon, answer):
     _answer(daemon, replace(answer, fields=tuple(each for each in answer.fields if each[0] != "forced")))
 
 
-AT_ONCE = (results, "_result", lambda s, each: Done(each.where))
+AT_ONCE = (results, "_track_result", lambda s, each: Done(each.where))
 SABOTAGES = [
     (AT_ONCE, "running/member: stop", judge.TRUE, "web is running"),
     (AT_ONCE, "off/member: start", judge.TRUE, "web is off"),

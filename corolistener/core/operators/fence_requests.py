@@ -12,7 +12,7 @@ from corolistener.core.placement import storage
 from corolistener.ids import Instant, NodeId
 
 
-def decided(s: OperatorsScope, node: NodeId) -> Rows:
+def request_fence(s: OperatorsScope, node: NodeId) -> Rows:
     """Begin to fence a node that is not a member. Raises Refusal."""
     held = _may_hold(s, node)
     if held and hold_ending.would_yield_proof(s, node):

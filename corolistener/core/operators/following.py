@@ -25,7 +25,7 @@ Result = Done | str | None
 """Done, or the reason for a failure, or None while the work continues."""
 
 
-def stored(s: OperatorsScope, each: Followed) -> bool:
+def is_change_settled(s: OperatorsScope, each: Followed) -> bool:
     """Return whether the ledger has the request's change, or will never get it.
 
     The master sends the change right after `Granted`, and no other change is in flight then. Until the change arrives, the
@@ -34,7 +34,7 @@ def stored(s: OperatorsScope, each: Followed) -> bool:
     return s.replica.version != each.granted_at
 
 
-def hung(s: OperatorsScope, row: Placed) -> str:
+def why_move_hangs(s: OperatorsScope, row: Placed) -> str:
     """Return why the VM's move does not end although its migration was aborted or has failed, or ''."""
     lag = member_reports.migration_lag_of(s, row)
     return (
@@ -44,7 +44,7 @@ def hung(s: OperatorsScope, row: Placed) -> str:
     )
 
 
-def watch(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> None:
+def track_moves_and_failures(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> None:
     """Record the VM's moves from `source`, and their failures. The source stops reporting an error when the move ends."""
     name = row.vm.name
     if row.to and row.node == source:

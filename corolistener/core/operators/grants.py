@@ -27,17 +27,17 @@ from corolistener.core.protocol.requests import (
 from corolistener.ids import Instant
 
 
-def expect(s: OperatorsScope, event: RequestMade) -> None:
+def remember_request(s: OperatorsScope, event: RequestMade) -> None:
     """Remember a request of this node until its grant arrives."""
     if isinstance(event.body, VmRequest):
         s.requests.unconfirmed[event.request] = Unconfirmed(event.body)
 
 
-def received(s: OperatorsScope, grant: Granted) -> None:
+def on_grant_received(s: OperatorsScope, grant: Granted) -> None:
     each = s.requests.unconfirmed.get(grant.request)
     row = None if each is None else s.replica.ledger.placements.get(each.request.name)
-    if each is None or row is None or not _awaits_commit(s, each.request, row):
-        _pass_on(s, grant)
+    if each is None or row is None or not _must_await_commit(s, each.request, row):
+        _answer_with_grant(s, grant)
         return
     each.grant = grant
     each.at = s.replica.version
@@ -47,7 +47,7 @@ def received(s: OperatorsScope, grant: Granted) -> None:
         s.requests.asked.expect(grant.request, max(followed.until, s.requests.asked.until[grant.request]))
 
 
-def _awaits_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
+def _must_await_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
     match request:
         case StartRequest() | StopRequest() | RestartRequest() | ForgetRequest():
             return True
@@ -61,18 +61,18 @@ def _awaits_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
             assert_never(request)
 
 
-def confirm(s: OperatorsScope, now: Instant) -> None:
+def answer_settled_grants(s: OperatorsScope, now: Instant) -> None:
     """Pass on the grants whose change is committed, and fail those whose change a new term has dropped."""
     for number, each in list(s.requests.unconfirmed.items()):
         if each.grant is not None and s.replica.open:
-            _confirm(s, each, each.grant)
+            _answer_if_committed(s, each, each.grant)
         if number not in s.requests.asked:
             del s.requests.unconfirmed[number]
         elif each.grant is not None and now >= s.requests.asked.until[number]:
-            _give_up(s, each.grant)
+            _answer_as_uncommitted(s, each.grant)
 
 
-def _give_up(s: OperatorsScope, grant: Granted) -> None:
+def _answer_as_uncommitted(s: OperatorsScope, grant: Granted) -> None:
     """Tell the operator that the change is not committed yet. It takes effect with its commit."""
     if grant.request in s.requests.followed:
         s.requests.asked.answer(grant.request, "ok", (("node", str(grant.where)), ("pending", "True")), s.out)
@@ -81,8 +81,9 @@ def _give_up(s: OperatorsScope, grant: Granted) -> None:
     s.requests.asked.answer(grant.request, "timed-out", (("why", why),), s.out)
 
 
-def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
-    """The master's next change after the grant is the one for this request, unless another master has overtaken it."""
+def _answer_if_committed(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
+    """Pass the grant on, or fail the request, once the VM's row is committed. The master's next change after the grant is the
+    one for this request, unless another master has overtaken it."""
     if s.replica.version == each.at:
         return
     shown = _is_in_ledger(s, each)
@@ -90,7 +91,7 @@ def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
     if not replication.is_committed(s, each.request.name, replication.committed_index(s)):
         return
     if shown or (each.applied and is_same_term(each.at, s.replica.version)):
-        _pass_on(s, grant)
+        _answer_with_grant(s, grant)
     elif isinstance(each.request, PolicyRequest):
         pass  # the master has not read the node's report yet
     elif each.applied:
@@ -127,7 +128,7 @@ def _has_wish(s: OperatorsScope, row: Placed, goal: Goal, force: bool) -> bool:
     return wish is not None and wish.goal is goal and wish.force == force
 
 
-def _pass_on(s: OperatorsScope, grant: Granted) -> None:
+def _answer_with_grant(s: OperatorsScope, grant: Granted) -> None:
     """Give the final answer, or the first one if the operator waits for the result (core/operators/results)."""
     number = grant.request
     fields: tuple[tuple[str, str], ...] = (("node", str(grant.where)),)

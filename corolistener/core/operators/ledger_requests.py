@@ -27,23 +27,23 @@ WAIT_MS = 10_000
 because the commit can still happen when quorum returns."""
 
 
-def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
+def on_request(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
     """Refuse a request at once if it is impossible, else send it to all members."""
     message: Confirm | Alarm | OpenLedger | Recover
     delay_ms = 0
     match event:
         case ConfirmAsked(_, node, by):
             known = proofs.announcement_of(s, node)
-            why, message = _against_confirming(s, node), Confirm(node, known.boot, by)
+            why, message = _why_confirm_is_refused(s, node), Confirm(node, known.boot, by)
             since = schedule.timeouts_start_at(s, node) if node in s.fencing.gone else now
             delay_ms = max(0, since + ByOperator().evidence_delay_ms(known) - now)
         case AlarmAsked():
-            message = _alarm(event)
-            why = _against_arming(s, message, now) if event.by else _against_panic(s, message)
+            message = _alarm_message(event)
+            why = _why_arming_is_refused(s, message, now) if event.by else _why_panic_is_refused(s, message)
         case LedgerAsked(_, by):
-            why, message = _against_opening(s, now), OpenLedger(s.group.ring, by)
+            why, message = _why_opening_is_refused(s, now), OpenLedger(s.group.ring, by)
         case RecoveryAsked():
-            why, message = lost_majority.order(s, event, now)
+            why, message = lost_majority.build_recover_order(s, event, now)
         case _:
             assert_never(event)
     if why or not s.group.joined:
@@ -53,11 +53,11 @@ def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
     s.requests.uncommitted.append(Uncommitted(event, Instant(now + WAIT_MS), delay_ms))
 
 
-def _alarm(event: AlarmAsked) -> Alarm:
+def _alarm_message(event: AlarmAsked) -> Alarm:
     return Alarm(event.calm, event.reason, event.at, event.by)
 
 
-def _against_panic(s: OperatorsScope, alarm: Alarm) -> str:
+def _why_panic_is_refused(s: OperatorsScope, alarm: Alarm) -> str:
     if arming.disarm_order_of(s.replica.ledger.panic) is not None:
         return "the cluster is disarmed, which includes a panic: `corolistener arm` ends both"
     if relocation.would_change_panic(alarm, s.replica.ledger.panic):
@@ -65,7 +65,7 @@ def _against_panic(s: OperatorsScope, alarm: Alarm) -> str:
     return "there is no panic" if alarm.calm else "there is a panic already"
 
 
-def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
+def _why_arming_is_refused(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
     """Return why `disarm` or `arm` is refused. Both may be repeated, to wait for the members again."""
     if s.config.xapi is not None and not alarm.calm:
         return "in xapi mode, xapi restarts the VMs and decides on fencing: use `xe pool-ha-disable`"
@@ -78,7 +78,7 @@ def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
     return ""
 
 
-def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
+def _why_confirm_is_refused(s: OperatorsScope, node: NodeId) -> str:
     if ByOperator.kind not in s.config.vms.proofs:
         return "a confirmation is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if node in held_nodes(s):
@@ -91,7 +91,7 @@ def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
     return alone.why_half_is_barred(s)
 
 
-def _against_opening(s: OperatorsScope, now: Instant) -> str:
+def _why_opening_is_refused(s: OperatorsScope, now: Instant) -> str:
     if not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return "this node is not part of a quorum"
     if why := side_text.why_cannot_go_on_alone(s, now):
@@ -105,36 +105,36 @@ def _against_opening(s: OperatorsScope, now: Instant) -> str:
     )
 
 
-def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
+def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
     """Answer the requests that are committed or have timed out. Return the deadlines of the remaining requests."""
     for each in tuple(s.requests.uncommitted):
-        committed = _applied(s, each.event) and replication.committed_index(s) >= s.replica.version.index
+        committed = _is_in_ledger(s, each.event) and replication.committed_index(s) >= s.replica.version.index
         late = disarming.awaited_nodes(s, each.event.calm) if isinstance(each.event, AlarmAsked) and each.event.by else []
         if (committed and not late) or now >= each.until:
             s.requests.uncommitted.remove(each)
-            s.out.do(_answer(each, committed, late))
+            s.out.do(_build_answer(each, committed, late))
     return [each.until for each in s.requests.uncommitted]
 
 
-def abandoned(s: OperatorsScope) -> list[Answer]:
+def answers_after_breakdown(s: OperatorsScope) -> list[Answer]:
     """Return the replies to all pending requests after an invariant violation. Other members may still execute the requests."""
-    return [_answer(each, committed=False) for each in s.requests.uncommitted]
+    return [_build_answer(each, committed=False) for each in s.requests.uncommitted]
 
 
-def _answer(request: Uncommitted, committed: bool, late: Sequence[NodeId] = ()) -> Answer:
+def _build_answer(request: Uncommitted, committed: bool, late: Sequence[NodeId] = ()) -> Answer:
     found = {"wait_ms": str(request.delay_ms or ""), "late": ",".join(map(str, late))}
     fields = tuple((name, text) for name, text in found.items() if text)
     return Answer(request.event.request, True, "ok", fields if committed else (*fields, ("pending", "True")))
 
 
-def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
+def _is_in_ledger(s: OperatorsScope, event: LedgerRequest) -> bool:
     """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
             needed = {*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s), *s.guard.live}
             return node not in needed or s.replica.ledger.proof_about(node) is not None
         case AlarmAsked():
-            return not relocation.would_change_panic(_alarm(event), s.replica.ledger.panic)
+            return not relocation.would_change_panic(_alarm_message(event), s.replica.ledger.panic)
         case LedgerAsked():
             return s.replica.open
         case RecoveryAsked(nodes=nodes):

@@ -41,42 +41,42 @@ class Prospect:
     wait_ms: int
 
 
-def prospect(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> Prospect:
+def preview_recovery(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> Prospect:
     """Return what a recovery without these nodes would do. `alive`: the nodes that answer on a link."""
     found, ledger = witnesses.member_versions(s, trusted=True), s.replica.ledger
     version = max(found.values(), default=Version())
     delay_ms = max((ByOperator().evidence_delay_ms(proofs.announcement_of(s, node)) for node in nodes), default=0)
-    refusal = _unready(s) or _misnamed(s, nodes, alive, now) or _needless(s, nodes)
+    refusal = _why_not_ready(s) or _why_wrongly_named(s, nodes, alive, now) or _why_recovery_is_needless(s, nodes)
     return Prospect(
-        refusal=refusal or _unnamed(s, nodes) or _unable(s, version),
+        refusal=refusal or _why_more_must_be_named(s, nodes) or _why_members_cannot_recover(s, version),
         members=s.group.present,
         source=min((node for node in found if found[node] == version), default=s.me),
         version=version,
-        newer=tuple(node for node in sorted(nodes) if _heard_newer(s, node, version)),
+        newer=tuple(node for node in sorted(nodes) if _has_stored_newer_ledger(s, node, version)),
         vms=tuple(sorted({row.vm.name for node in nodes for row in ledger.placements_on(node) if row.on})),
         wait_ms=max(0, s.group.ring_since + delay_ms - now),
     )
 
 
-def order(s: OperatorsScope, event: RecoveryAsked, now: Instant) -> tuple[str, Recover]:
+def build_recover_order(s: OperatorsScope, event: RecoveryAsked, now: Instant) -> tuple[str, Recover]:
     """Return why the request is refused, or '', and the message that carries it out."""
-    found = prospect(s, event.nodes, event.alive, now)
+    found = preview_recovery(s, event.nodes, event.alive, now)
     early = f"the ring has just changed: try again in {-(-found.wait_ms // 1000)} s" if found.wait_ms else ""
     wall_s, highest = min(event.wall_s, RECOVERY_MOST), s.changes.highest_version
     file = wall_s if wall_s > highest else highest + FILE_STEP
     return found.refusal or early, Recover(s.group.ring, found.members, event.nodes, event.by, wall_s, file)
 
 
-def _heard_newer(s: OperatorsScope, node: NodeId, version: Version) -> bool:
+def _has_stored_newer_ledger(s: OperatorsScope, node: NodeId, version: Version) -> bool:
     """The version in a member's record is from the start of a term, so this node's own version may be higher."""
     return s.replica.heard.get(node, Version()) > max(version, s.replica.version)
 
 
-def _every(s: OperatorsScope) -> set[NodeId]:
+def _all_cluster_nodes(s: OperatorsScope) -> set[NodeId]:
     return {node for whole in s.quorum.wholes for node in whole.nodes}
 
 
-def _unready(s: OperatorsScope) -> str:
+def _why_not_ready(s: OperatorsScope) -> str:
     if not s.group.joined:
         return "corosync is not connected: start it on this node"
     if not s.group.settled or s.me not in s.group.peers or not s.quorum.needed:
@@ -84,24 +84,24 @@ def _unready(s: OperatorsScope) -> str:
     return cluster_identity.describe_mismatch(s)
 
 
-def _misnamed(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> str:
+def _why_wrongly_named(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> str:
     """Return why one of the nodes must not be named; '' if none shows a sign of life."""
     for node in sorted(nodes):
         name = presence.node_name(s, node)
         if node == s.me:
             return f"{name} is this node: name the nodes that are gone"
-        if node not in _every(s):
-            return f"there is no node {node}; there are {presence.format_node_names(s, _every(s))}"
+        if node not in _all_cluster_nodes(s):
+            return f"there is no node {node}; there are {presence.format_node_names(s, _all_cluster_nodes(s))}"
         if presence.is_present(s, node):
             return f"{name} is a member: name only the nodes that are gone"
         if node in held_nodes(s):
             return f"{name} is not off: it is held, and its VMs run; repair the daemon, do not reboot"
-        if sign := _sign_of_life(s, node, alive, now):
+        if sign := _describe_sign_of_life(s, node, alive, now):
             return f"{name} is not off: {sign}; bring it back into the cluster, or switch it off"
     return ""
 
 
-def _sign_of_life(s: OperatorsScope, node: NodeId, alive: Collection[NodeId], now: Instant) -> str:
+def _describe_sign_of_life(s: OperatorsScope, node: NodeId, alive: Collection[NodeId], now: Instant) -> str:
     if node in s.group.ring_nodes:
         return "its corosync is in the ring"
     beat_at = s.disk.moved.get(node, 0)
@@ -110,7 +110,7 @@ def _sign_of_life(s: OperatorsScope, node: NodeId, alive: Collection[NodeId], no
     return "it answers on a link" if node in alive else ""
 
 
-def _needless(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
+def _why_recovery_is_needless(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     """Members that are enough need a recovery only for a copy that DRBD cannot compare with that of a named node."""
     if not s.quorate or not replication.can_commit(s, s.group.present):
         return ""
@@ -118,7 +118,7 @@ def _needless(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     if any(_has_unconfirmed_copy(s, row, row.peer_of(gone)) for row, gone in waiting):
         return ""
     if waiting:
-        return _way_to_mirror(s, *waiting[0])
+        return _advice_for_waiting_mirror(s, *waiting[0])
     if not s.replica.open:
         force = "if it waits for nodes that are gone for good, `corolistener recover --ledger` forces it open"
         return f"the members are enough to go on, but the ledger is not open: see `corolistener status`; {force}"
@@ -143,7 +143,7 @@ def _has_unconfirmed_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> bool:
     return state.disk in WHOLE and not state.failing and not row.excludes_copy_on(node)
 
 
-def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
+def _advice_for_waiting_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
     """Return why a recovery would not help this mirror, and what does."""
     survivor = row.peer_of(gone)
     copy = f"the copy of {row.name} on {presence.node_name(s, survivor)}"
@@ -163,9 +163,9 @@ def _way_to_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> str:
     return f"no recovery can help, because {copy} is stale: {back}, or LOSE its newer writes by {discard}"
 
 
-def _unnamed(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
+def _why_more_must_be_named(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     """Return why the absent nodes that are not named forbid the recovery. They could go on with a named node's votes."""
-    absent = _every(s) - set(s.group.present)
+    absent = _all_cluster_nodes(s) - set(s.group.present)
     if silent := absent.intersection(s.group.ring_nodes):
         return f"corosync runs on {presence.format_node_names(s, silent)}, but no daemon answers there: start it first"
     if missing := absent.difference(nodes):
@@ -174,7 +174,7 @@ def _unnamed(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     return ""
 
 
-def _unable(s: OperatorsScope, newest: Version) -> str:
+def _why_members_cannot_recover(s: OperatorsScope, newest: Version) -> str:
     if ByOperator.kind not in s.config.vms.proofs:
         return "an operator's word is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if newest == Version():

@@ -17,7 +17,7 @@ from corolistener.core.recovery import homes
 from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
 
 
-def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: Admission) -> Rows:
+def decide_request(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: Admission) -> Rows:
     """Return the change that begins or ends the maintenance of a node. Raises Refusal."""
     node, peer = request.node, s.group.peers.get(request.node)
     if s.nodelist_entry(node) is None and node not in s.replica.ledger.maintenance:
@@ -25,7 +25,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     if request.leaving and peer is None:
         return EMPTY  # the node has left. If its daemon is only restarting, maintenance that started now would never end
     if not request.on:
-        return _readmitted(s, request, by)
+        return _end_maintenance(s, request, by)
     incarnation = peer.incarnation if request.leaving and peer is not None else ""
     found = s.replica.ledger.maintenance.get(node)
     if request.leaving and found is not None and not found.incarnation:
@@ -34,18 +34,18 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
         if request.drain and not found.drained:
             return Rows(maintenance=(replace(found, drained=True),))
         return EMPTY
-    admission.maintenance(request)
+    admission.check_maintenance(request)
     if held := holds_endangered_by_loss(s, {node}):
         danger = f"a shutdown of {presence.node_name(s, node)} would reset the held {presence.format_node_names(s, held)}"
-        admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
-    admission.warn(dependence.why_host_must_stay_on(s, node))
+        admission.add_warning(f"{danger}, and stop the VMs there: repair the daemon first")
+    admission.add_warning(dependence.why_host_must_stay_on(s, node))
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.cancel_back_off(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
-    return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, _marks(s, request)),))
+    return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, _maintenance_marks(s, request)),))
 
 
-def _marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
+def _maintenance_marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
     marks = []
     if s.drill.node == request.node and request.node not in s.replica.ledger.maintenance:
         marks.append(MARK)
@@ -54,7 +54,7 @@ def _marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
     return tuple(marks)
 
 
-def _readmitted(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:
+def _end_maintenance(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:
     """The maintenance of a shutdown ends by itself. So `stay` is also accepted after it, while VMs wait to return."""
     node = request.node
     staying = homes.without_homes(homes.vms_away_from(s, node)) if request.stay else ()

@@ -17,7 +17,7 @@ from corolistener.core.protocol.outbox import Out
 from corolistener.ids import NodeId
 
 
-def refusal(s: OperatorsScope, request: MirrorRequest) -> str:
+def why_would_be_refused(s: OperatorsScope, request: MirrorRequest) -> str:
     """Return why the request would be refused now, or ''. Any member can tell, and nothing is logged."""
     answer = open_requests.unreachable(0, s.quorate, s.elected.master)
     if answer is None and s.group.has_member_below_level(request.level):
@@ -27,17 +27,17 @@ def refusal(s: OperatorsScope, request: MirrorRequest) -> str:
     if s.replica.ledger.panic is not None:
         return "{}: run {} first".format(*arming.halt_reason_and_remedy(s.replica.ledger.panic))
     try:
-        decided(replace(s, out=Out()), request)
+        decide_request(replace(s, out=Out()), request)
     except Refusal as refused:
         return refused.why
     return ""
 
 
-def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
+def decide_request(s: OperatorsScope, request: MirrorRequest) -> Rows:
     """Return the change for a request. Raises Refusal."""
     row = s.mirrors.rows.get(request.name)
     if row is None and request.verb is MirrorVerb.CREATE:
-        made = [mirrors.to_ledger_row(_created(s, request))]
+        made = [mirrors.to_ledger_row(_new_mirror_row(s, request))]
         if request.snapshots:
             made.append(upkeep.to_ledger_row(upkeep.Upkeep(request.id, snapshots=request.snapshots)))
         return Rows(extras=tuple(made))
@@ -46,53 +46,53 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
     if row.stage in (MirrorStage.CLOSING, MirrorStage.REMOVING):
         if request.verb is MirrorVerb.REMOVE:
             return EMPTY
-        raise Refusal("refused", f"{row.name} is being removed{_awaited_by_removal(s, row)}")
+        raise Refusal("refused", f"{row.name} is being removed{_removal_wait_hint(s, row)}")
     extras = []
-    if (changed := _changed(s, row, request)) != row:
+    if (changed := _row_after_request(s, row, request)) != row:
         extras.append(mirrors.to_ledger_row(changed))
-    if (tended := upkeep_requests.changed(s, row, request)) != knowledge.upkeep_of(s, row):
+    if (tended := upkeep_requests.upkeep_after_request(s, row, request)) != knowledge.upkeep_of(s, row):
         extras.append(upkeep.to_ledger_row(tended))
     return Rows(extras=tuple(extras))
 
 
-def _awaited_by_removal(s: OperatorsScope, row: Mirror) -> str:
+def _removal_wait_hint(s: OperatorsScope, row: Mirror) -> str:
     for node in row.hosts:
         if node not in s.group.peers and not deciding.is_host_removed(s, node):
             return f", which waits for {presence.node_name(s, node)}; bring that host back, remove it, or use another name"
     return ""
 
 
-def _changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
+def _row_after_request(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     match request.verb:
         case MirrorVerb.CREATE:
-            return _repeated(s, row, request)
+            return _row_after_repeated_create(s, row, request)
         case MirrorVerb.FILLED:
-            return _filled(s, row, request.node)
+            return _row_after_fill(s, row, request.node)
         case MirrorVerb.GROW:
-            return _grown(s, row, request.size)
+            return _row_after_grow(s, row, request.size)
         case MirrorVerb.REMOVE:
-            return _removed(s, row)
+            return _row_after_remove(s, row)
         case MirrorVerb.REPAIR:
-            return _repaired(s, row)
+            return _row_after_repair(s, row)
         case MirrorVerb.DISCARD:
-            return _discarded(s, row, request.node)
+            return _discard_copy(s, row, request.node)
         case MirrorVerb.OFFLINE | MirrorVerb.VERIFY | MirrorVerb.CANCEL_VERIFY:
             return row
         case _:
             assert_never(request.verb)
 
 
-def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
-    first = _with_room(s, request.node, request.size)
-    peer = request.peer or _only_peer(s, request.node, request.degraded)
+def _new_mirror_row(s: OperatorsScope, request: MirrorRequest) -> Mirror:
+    first = _require_host_with_room(s, request.node, request.size)
+    peer = request.peer or _find_only_peer(s, request.node, request.degraded)
     if peer == request.node:
         raise Refusal("refused", "a mirror needs two different hosts")
-    is_alone = request.degraded and _is_down(s, peer)
+    is_alone = request.degraded and _is_host_down(s, peer)
     if is_alone:
-        second = MirrorHost(first.group, _last_address(s, peer))
+        second = MirrorHost(first.group, _last_known_address(s, peer))
     else:
-        second = _with_room(s, peer, request.size)
-        _require_match(s, {request.node: first, peer: second})
+        second = _require_host_with_room(s, peer, request.size)
+        _require_compatible_hosts(s, {request.node: first, peer: second})
     taken = {*first.taken, *second.taken, *(row.slot for row in s.mirrors.rows.values())}
     slot = min(set(range(mirrors.MIRRORS_MOST)) - taken, default=None)
     if slot is None:
@@ -103,7 +103,7 @@ def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     return replace(deciding.name_sole_copy(s, row, request.node), accepted=True) if is_alone else row
 
 
-def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
+def _require_compatible_hosts(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
     first, second = hosts.values()
     one, other = (presence.node_name(s, node) for node in hosts)
     if first.shares_group(second):
@@ -113,7 +113,7 @@ def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
         raise Refusal("refused", f"the disks have sectors of {sizes}; use disks with the same logical sector size")
 
 
-def _is_down(s: OperatorsScope, node: NodeId) -> bool:
+def _is_host_down(s: OperatorsScope, node: NodeId) -> bool:
     """Return whether a node of the nodelist is no member, or has lost its volume group."""
     host = knowledge.mirror_capable_hosts(s).get(node)
     if host is not None:
@@ -121,17 +121,17 @@ def _is_down(s: OperatorsScope, node: NodeId) -> bool:
     return s.nodelist_entry(node) is not None and node not in s.group.present
 
 
-def _last_address(s: OperatorsScope, node: NodeId) -> str:
+def _last_known_address(s: OperatorsScope, node: NodeId) -> str:
     """The master corrects the row when that host reports."""
     known = (row.side_of(node).address for row in s.mirrors.rows.values() if node in row.hosts)
     entry = s.nodelist_entry(node)
     return next(known, "" if entry is None else entry.address)
 
 
-def _only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
+def _find_only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
     others = [each for each in knowledge.mirror_capable_hosts(s) if each != node]
     if degraded and not others:
-        down = [entry.id for entry in s.in_force.nodes if _is_down(s, entry.id)]
+        down = [entry.id for entry in s.in_force.nodes if _is_host_down(s, entry.id)]
         others = [each for each in down if any(each in row.hosts for row in s.mirrors.rows.values())] or down
     if not others:
         remedy = "start or join the other host; if it is down, --degraded begins with one copy"
@@ -141,7 +141,7 @@ def _only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
     return others[0]
 
 
-def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
+def _require_host_with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
     """Return what a member offers, if it has room for `size` more bytes."""
     name = presence.node_name(s, node)
     host = knowledge.mirror_capable_hosts(s).get(node)
@@ -155,7 +155,7 @@ def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
     return host
 
 
-def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
+def _row_after_repeated_create(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     """The same command brings a disk without a VM to its host. It never writes to a finished mirror."""
     if (
         request.size != row.size
@@ -166,16 +166,18 @@ def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     if users := s.mirrors.users.get(row.name):
         raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written")
     report = knowledge.copy_report(s, row, row.home)
-    free = _is_off(s, row.home) if report is None else not report.used
+    free = _is_removed_or_proven_off(s, row.home) if report is None else not report.used
     if request.node != row.home and not free:
         raise Refusal(
-            "refused", f"{row.name} exists, and may be in use on {presence.node_name(s, row.home)}{_or_confirm(s, row.home)}"
+            "refused",
+            f"{row.name} exists, and may be in use on {presence.node_name(s, row.home)}{_fence_confirm_hint(s, row.home)}",
         )
     row = replace(row, home=request.node)
     other = row.peer_of(request.node)
     begins_alone = row.sole == request.node and row.accepted
-    if request.degraded and row.stage is MirrorStage.CREATING and not begins_alone and _is_down(s, other):
-        return replace(deciding.name_sole_copy(s, _blanked(row, other), request.node), accepted=True)  # both have only zeros
+    if request.degraded and row.stage is MirrorStage.CREATING and not begins_alone and _is_host_down(s, other):
+        # both have only zeros
+        return replace(deciding.name_sole_copy(s, _with_blanking_order(row, other), request.node), accepted=True)
     return row
 
 
@@ -187,17 +189,17 @@ def _has_same_content(s: OperatorsScope, row: Mirror, request: MirrorRequest) ->
     return same_source and same_room
 
 
-def _is_off(s: OperatorsScope, node: NodeId) -> bool:
+def _is_removed_or_proven_off(s: OperatorsScope, node: NodeId) -> bool:
     return deciding.is_host_removed(s, node) or s.replica.ledger.proof_about(node) is not None
 
 
-def _or_confirm(s: OperatorsScope, node: NodeId) -> str:
+def _fence_confirm_hint(s: OperatorsScope, node: NodeId) -> str:
     if node in s.group.peers:
         return ""
     return f"; if it is off, run `corolistener fence --confirm {presence.command_argument(s, node)}` first"
 
 
-def _filled(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
+def _row_after_fill(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     if row.stage is MirrorStage.CREATING:
         raise Refusal("refused", f"{row.name} is still being made")
     if row.home != node:
@@ -205,7 +207,7 @@ def _filled(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     return replace(row, stage=MirrorStage.READY)
 
 
-def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
+def _row_after_grow(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
     if row.stage is not MirrorStage.READY:
         raise Refusal("refused", f"{row.name} is unfinished; repeat the command that creates it")
     if size < row.size:
@@ -219,14 +221,15 @@ def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
         _require_owner(s, row, current[0])
     for node in row.hosts:
         volume_size = knowledge.copy_state(s, row, node).volume_size
-        has_kept_up = volume_size >= row.size and not _is_down(s, node)
+        has_kept_up = volume_size >= row.size and not _is_host_down(s, node)
         if node in current or has_kept_up:
-            _with_room(s, node, size - volume_size)
+            _require_host_with_room(s, node, size - volume_size)
     return replace(row, size=size)
 
 
 def _require_owner(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
-    """A device grows alone only on its primary, and while no guest works through the link."""
+    """Raise Refusal unless only this host may be primary. A device grows alone only on its primary, and while no guest works
+    through the link."""
     if knowledge.hosts_allowed_primary(s, row) == (node,):
         return
     name = presence.node_name(s, node)
@@ -240,7 +243,7 @@ def _require_owner(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     raise Refusal("refused", f"{row.name} can grow only on {name}, which has its only current copy; first {remedy}")
 
 
-def _removed(s: OperatorsScope, row: Mirror) -> Mirror:
+def _row_after_remove(s: OperatorsScope, row: Mirror) -> Mirror:
     """An unfinished mirror has never had a link, so no VM has used it."""
     if row.stage is not MirrorStage.READY:
         return replace(row, stage=MirrorStage.REMOVING)
@@ -249,7 +252,7 @@ def _removed(s: OperatorsScope, row: Mirror) -> Mirror:
     return replace(row, stage=MirrorStage.CLOSING, why="")
 
 
-def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:
+def _row_after_repair(s: OperatorsScope, row: Mirror) -> Mirror:
     """A failed copy is written anew from a good one. Without a good one, it is only attached again."""
     for side in row.sides:
         if knowledge.copy_state(s, row, side.node).disk is not Disk.DISKLESS:
@@ -258,18 +261,18 @@ def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:
             row.excludes_copy_on(side.node) and not row.kept and knowledge.is_copy_current(s, row, row.peer_of(side.node))
         )
         if replaceable:
-            row = _blanked(row, side.node)
+            row = _with_blanking_order(row, side.node)
         else:
             row = replace(row, sides=row.sides_with(side.node, replace(side, repairs=side.repairs + 1)))
     return row
 
 
-def _blanked(row: Mirror, node: NodeId) -> Mirror:
+def _with_blanking_order(row: Mirror, node: NodeId) -> Mirror:
     side = row.side_of(node)
     return replace(row, sides=row.sides_with(node, replace(side, serial=side.serial + 1)))
 
 
-def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
+def _discard_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     name = presence.node_name(s, node)
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
@@ -285,14 +288,14 @@ def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
         raise Refusal("refused", f"the copies of {row.name} are connected, and that on {name} is current")
     _refuse_if_used(s, row, node)
     row = deciding.without_blanking_order(row, other, staying.serial)
-    return replace(deciding.name_sole_copy(s, _blanked(row, node), other, accepted=True), kept=NO_NODE)
+    return replace(deciding.name_sole_copy(s, _with_blanking_order(row, node), other, accepted=True), kept=NO_NODE)
 
 
 def _refuse_if_used(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """A guest must not find older data on its disk. A guest that works through the peer's disk would not."""
     name = presence.node_name(s, node)
     report = knowledge.copy_report(s, row, node)
-    if report is None and not _is_off(s, node):
-        raise Refusal("refused", f"{name} may still write to {row.name}: wait for it{_or_confirm(s, node)}")
+    if report is None and not _is_removed_or_proven_off(s, node):
+        raise Refusal("refused", f"{name} may still write to {row.name}: wait for it{_fence_confirm_hint(s, node)}")
     if report is not None and report.used and not (report.state.writable and report.state.peer_good):
         raise Refusal("refused", f"a VM on {name} uses {row.name}: stop it first")

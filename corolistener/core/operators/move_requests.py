@@ -17,7 +17,7 @@ from corolistener.core.recovery.agenda import Agenda, agenda_of
 from corolistener.ids import NodeId, VmName
 
 
-def moved(
+def begin_requested_move(
     s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission, by_user: bool = False
 ) -> tuple[Placed, ...]:
     """Return the rows that move a VM, and the VMs of its node that must be together with it. Raises Refusal.
@@ -26,7 +26,7 @@ def moved(
     `by_user`: a user has begun this migration, and may have begun those of the others too.
     """
     name, others = row.vm.name, inputs.companions(s, row)
-    taken = [each for each in others if not (by_user and _goes_by_itself(s, each, to))]
+    taken = [each for each in others if not (by_user and _is_already_heading_to(s, each, to))]
     _require_movable(s, name, taken)
     if to:
         vms = [inputs.leaving(s, row) if live else row.vm, *(inputs.leaving(s, each) for each in others)]
@@ -34,14 +34,14 @@ def moved(
         if why := inputs.all_fit(s, vms, to, stopped=stopped):
             what = f"{name} with its group" if others else name
             raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}")
-        admission.move(row, to, others)
+        admission.check_move(row, to, others)
     else:
         planned = migration.choose_other_node(s, row, live, others)
         if planned.owed:
             raise Refusal("no-room", f"no other node takes {name}: {inputs.shown(planned.owed[0].refusals)}")
         if others:  # they may be linked only by a VM on another node, and then be planned separately
-            return moved(s, row, planned.placements[0].node, live, admission)
-        admission.move(row, planned.placements[0].node)
+            return begin_requested_move(s, row, planned.placements[0].node, live, admission)
+        admission.check_move(row, planned.placements[0].node)
         to = choices.chosen(s.out, planned.placements[0], "ordered")
     return tuple(
         homes.with_operator_hold(s, migration.begin_move(s, each, to, live or each is not row)) for each in (row, *taken)
@@ -57,7 +57,7 @@ def _require_movable(s: OperatorsScope, name: VmName, companions: list[Placed]) 
             )
 
 
-def _goes_by_itself(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
+def _is_already_heading_to(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
     """Return whether a VM is on its way to the node, or a user has begun a migration for which a hook will ask."""
     if row.to:
         return row.to == to
@@ -65,17 +65,17 @@ def _goes_by_itself(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
     return report is not None and report.job is not None and not report.job.why
 
 
-def followed(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Admission) -> tuple[Placed, ...]:
-    """Like `moved`, for a migration that a user has begun (safety rule 53). Raises Refusal."""
-    if why := migration.why_not_movable_yet(s, row) or inputs.immovable(s, row, job) or _unfollowed(s, row, to, job):
+def follow_user_migration(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Admission) -> tuple[Placed, ...]:
+    """Like `begin_requested_move`, for a migration that a user has begun (safety rule 53). Raises Refusal."""
+    if why := migration.why_not_movable_yet(s, row) or inputs.immovable(s, row, job) or _why_cannot_follow_job(s, row, to, job):
         raise Refusal("refused", why)
     if row.to:
         return (moves.with_job(row, job),)
-    first, *others = moved(s, row, to, True, admission, by_user=True)
+    first, *others = begin_requested_move(s, row, to, True, admission, by_user=True)
     return moves.with_job(first, job), *others
 
 
-def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
+def _why_cannot_follow_job(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
     report = member_reports.instance_report(s, row.vm.name, row.node)
     instead = f"use `{commands.about_vm('migrate', row.vm.name)}`"
     if report is None or report.job is None or report.job.id != job or to == row.node:
@@ -91,7 +91,7 @@ def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
     return ""
 
 
-def balanced(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:
+def decide_balance(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:
     """Return the change that begins or cancels an operator's agenda. Raises Refusal."""
     agenda = agenda_of(s.replica.ledger)
     if not request.most:

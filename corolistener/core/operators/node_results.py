@@ -1,4 +1,4 @@
-"""The results of `balance`, `maintenance` and `drain` (core/operators/results)."""
+"""The results of `balance`, `maintenance_result` and `drain` (core/operators/results)."""
 
 from typing import assert_never
 
@@ -7,7 +7,15 @@ from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
 from corolistener.core.model.rows import Placed
-from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
+from corolistener.core.operators.following import (
+    NAMED_MOST,
+    UNSTORED,
+    Done,
+    Result,
+    is_change_settled,
+    track_moves_and_failures,
+    why_move_hangs,
+)
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import inputs
@@ -23,10 +31,10 @@ from corolistener.ids import NodeId, VmName
 # -- balance
 
 
-def balanced(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Result:
+def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Result:
     """A balance has ended when its agenda is gone. It is done if each VM is where the agenda wanted it."""
     agenda, rows = agenda_of(s.replica.ledger), s.replica.ledger.placements
-    if not stored(s, each):
+    if not is_change_settled(s, each):
         return None
     if agenda.by:
         each.targets = each.targets or {name: move.to for move in agenda.moves for name, _ in move.vms}
@@ -43,11 +51,11 @@ def balanced(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Resu
 # -- a node
 
 
-def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
+def maintenance_result(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
     """A maintenance is done when the ledger has it, and a drain when the VMs have left too."""
     node, name = request.node, presence.node_name(s, request.node)
     found = s.replica.ledger.maintenance.get(node)
-    if not stored(s, each):
+    if not is_change_settled(s, each):
         return None
     if (found is not None) != request.on or (request.drain and found is not None and not found.drained):
         return f"the maintenance of {name} was changed by another request, or {UNSTORED}"
@@ -56,7 +64,7 @@ def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) 
     cancel = f"`corolistener maintenance {presence.command_argument(s, node)} off`"
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
-            return _drained(s, each, node)
+            return _track_drain_result(s, each, node)
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             why = f"{name} has no working daemon, and VMs may still run there: repair the daemon, do not reboot"
             return f"{why}; the drain then continues, unless {cancel} ends it"
@@ -66,23 +74,23 @@ def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) 
             assert_never(state)
 
 
-def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
+def _track_drain_result(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
     """A drain is done when no VM should run on the node, and no resync needs it.
 
     It has failed when none of the remaining VMs can be moved, or when a VM elsewhere works on the node's disk.
     """
     ledger = s.replica.ledger
     for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
-        watch(s, each, ledger.placements[name], node)
+        track_moves_and_failures(s, each, ledger.placements[name], node)
     left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
     if dependence.resyncs_awaited_by_drain(s, node):
         return None
     if not left:
         danger = dependence.why_host_must_stay_on(s, node)
         return f"no VM runs on {presence.node_name(s, node)}, but {danger}" if danger else Done(node)
-    if any(row.to and not row.frozen and not hung(s, row) for row in left):
+    if any(row.to and not row.frozen and not why_move_hangs(s, row) for row in left):
         return None
-    stay = _staying(s, each, left, node)
+    stay = _unmovable_vms(s, each, left, node)
     if len(stay) < len(left):
         return None
     reasons = "; ".join(f"{name}: {why}" for name, why in sorted(stay.items())[:NAMED_MOST])
@@ -90,13 +98,13 @@ def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
     return f"{count} left on {presence.node_name(s, node)}; {reasons}; the cluster will retry"
 
 
-def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId) -> dict[VmName, str]:
+def _unmovable_vms(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId) -> dict[VmName, str]:
     """Return those of the VMs `left` that this drain cannot move, with the reasons."""
     stay = {row.vm.name: f"frozen: it {row.frozen}" for row in left if row.frozen}
     for row in left:
         failures = each.failures.get(row.vm.name, [])
         spent = len(failures) >= DRAIN_ATTEMPTS or (bool(failures) and row.vm.name in each.final)
-        if why := hung(s, row) or (failures[-1] if spent else ""):
+        if why := why_move_hangs(s, row) or (failures[-1] if spent else ""):
             stay[row.vm.name] = f"it could not be moved: {why}"
     rest = [row for row in left if row.vm.name not in stay and not _obstacle_may_end(s, each, row)]
     return stay | {owed.vm.name: inputs.shown(owed.refusals) for owed in inputs.choose(s, rest, {node}, live=True).owed}

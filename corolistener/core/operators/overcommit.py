@@ -34,32 +34,34 @@ class Admission:
         self._s, self._message, self._judge = s, message, judge
         self.warning = ""
 
-    def start(self, before: Placed, row: Placed) -> None:
+    def check_start(self, before: Placed, row: Placed) -> None:
         """Check the start of a VM that was off."""
         if not before.on:
-            self._check(Rows(placed=(row,)), f"{row.vm.name} is not started")
+            self._check_change(Rows(placed=(row,)), f"{row.vm.name} is not started")
 
-    def move(self, row: Placed, to: NodeId, companions: Sequence[Placed] = ()) -> None:
+    def check_move(self, row: Placed, to: NodeId, companions: Sequence[Placed] = ()) -> None:
         """Check a move, unless the VM's storage has failed or its node shuts down."""
         closed = self._s.replica.ledger.maintenance.get(row.node)
         if not storage.lost(self._s, row.vm, row.node) and not (closed is not None and closed.incarnation):
             change = Rows(placed=tuple(replace(each, to=to) for each in (row, *companions)))
-            self._object(_against_crowding(self._s, change) or self._judge(change), f"{row.vm.name} is not moved")
+            self._refuse_or_warn(_crowding_objection(self._s, change) or self._judge(change), f"{row.vm.name} is not moved")
 
-    def maintenance(self, request: MaintenanceRequest) -> None:
+    def check_maintenance(self, request: MaintenanceRequest) -> None:
         """Check the start of a maintenance, unless the node shuts down or a storage of its VMs has failed."""
         if not request.leaving and not storage.stranded(self._s, request.node):
             closed = Maintenance(request.node, request.drain, "", "")
-            self._check(Rows(maintenance=(closed,)), f"{presence.node_name(self._s, request.node)} is not put into maintenance")
+            self._check_change(
+                Rows(maintenance=(closed,)), f"{presence.node_name(self._s, request.node)} is not put into maintenance"
+            )
 
-    def warn(self, why: str) -> None:
+    def add_warning(self, why: str) -> None:
         """Add a warning to the grant."""
         self.warning = "; ".join(filter(None, (why, self.warning)))
 
-    def _check(self, change: Rows, refused: str) -> None:
-        self._object(self._judge(change), refused)
+    def _check_change(self, change: Rows, refused: str) -> None:
+        self._refuse_or_warn(self._judge(change), refused)
 
-    def _object(self, found: Objection | None, refused: str) -> None:
+    def _refuse_or_warn(self, found: Objection | None, refused: str) -> None:
         request = self._message.body
         if found is None:
             return
@@ -70,17 +72,17 @@ class Admission:
         self._s.out.note(NoteCode.OVERCOMMITTED, why=found.why, by=self._message.by)
 
 
-def _against_crowding(s: OperatorsScope, change: Rows) -> Objection | None:
+def _crowding_objection(s: OperatorsScope, change: Rows) -> Objection | None:
     """Return an objection if the change takes the only room of a VM whose node is lost."""
     if not proofs.nodes_awaiting_recovery(s):
         return None
-    crowded = sorted(_without_room(layout_of(s, change)) - _without_room(layout_of(s)))
+    crowded = sorted(_lost_vms_without_room(layout_of(s, change)) - _lost_vms_without_room(layout_of(s)))
     if not crowded:
         return None
     why = f"it would take the only room of {crowded[0]}, whose node is lost"
     return Objection(why, s.config.vms.refuses_overcommit, caused=True)
 
 
-def _without_room(layout: Layout) -> set[VmName]:
+def _lost_vms_without_room(layout: Layout) -> set[VmName]:
     _, plan = layout.relocated(vm for vm, node in layout.vms if node in layout.absent)
     return {each.vm.name for each in plan.owed}

@@ -20,7 +20,15 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.model.wish import Goal
 from corolistener.core.operators import node_results
-from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
+from corolistener.core.operators.following import (
+    NAMED_MOST,
+    UNSTORED,
+    Done,
+    Result,
+    is_change_settled,
+    track_moves_and_failures,
+    why_move_hangs,
+)
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import holds, inputs, storage
@@ -43,7 +51,7 @@ FOLLOWED_MOST = 256
 REPLACED = "a later command or a start by hand has replaced this one"
 
 
-def granted(s: OperatorsScope, grant: Granted) -> None:
+def record_state_at_grant(s: OperatorsScope, grant: Granted) -> None:
     """Record the state before a granted request, if the operator waits for its result."""
     each = s.requests.followed.get(grant.request)
     if each is None or each.granted_at is not None:
@@ -53,11 +61,11 @@ def granted(s: OperatorsScope, grant: Granted) -> None:
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
         each.was_on = each.before is not None and may_vm_be_on(s, each.before)
-        each.ran = each.before is not None and _lives(s, each.before)
+        each.ran = each.before is not None and _is_running_or_user_paused(s, each.before)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
 
 
-def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
+def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
     """Answer the followed requests that have ended or are out of time. Return the deadlines of the other requests."""
     followed = s.requests.followed
     for number, each in list(followed.items()):
@@ -68,21 +76,21 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
                 del followed[number]
             continue
         each.forced = each.forced or _has_cut_power(s, each)  # the next daemon of that node does not know it
-        result = _result(s, each) if s.quorate and s.replica.open else None
+        result = _track_result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
-            s.out.do(_answer(number, followed.pop(number), result))
+            s.out.do(_build_answer(number, followed.pop(number), result))
     return [at for each in followed.values() for at in (each.until, each.stale_until, dependence.reports_settle_at(s))]
 
 
-def abandon(s: OperatorsScope) -> None:
+def answer_all_as_pending(s: OperatorsScope) -> None:
     """Stop following after an invariant violation. The other members continue the work."""
     for number, each in s.requests.followed.items():
         if each.accepted:
-            s.out.do(_answer(number, each, None))
+            s.out.do(_build_answer(number, each, None))
     s.requests.followed.clear()
 
 
-def _answer(number: int, each: Followed, result: Result) -> Answer:
+def _build_answer(number: int, each: Followed, result: Result) -> Answer:
     if isinstance(result, str):
         return Answer(number, True, "failed", (("why", result),))
     if result is None:
@@ -92,20 +100,20 @@ def _answer(number: int, each: Followed, result: Result) -> Answer:
     return Answer(number, True, "ok", (("node", str(result.node)),))
 
 
-def _result(s: OperatorsScope, each: Followed) -> Result:
+def _track_result(s: OperatorsScope, each: Followed) -> Result:
     request = each.request
     if isinstance(request, BalanceRequest):
-        result = node_results.balanced(s, each, request)
+        result = node_results.balance_result(s, each, request)
     elif isinstance(request, MaintenanceRequest):
-        result = node_results.maintenance(s, each, request)
+        result = node_results.maintenance_result(s, each, request)
     else:
-        result = _vm(s, each, request)
+        result = _vm_request_result(s, each, request)
     if isinstance(result, Done):
         # "Done" must outlast a loss of power, so it waits for the commit of the change that shows it.
         each.done_at = each.done_at if each.done_at and is_same_term(each.done_at, s.replica.version) else s.replica.version
         return result if replication.committed_index(s) >= each.done_at.index else None
     each.done_at = None
-    if result is None and s.replica.ledger.panic is not None and stored(s, each):
+    if result is None and s.replica.ledger.panic is not None and is_change_settled(s, each):
         return "{}: the work continues after {}".format(*arming.halt_reason_and_remedy(s.replica.ledger.panic))
     return result
 
@@ -113,44 +121,44 @@ def _result(s: OperatorsScope, each: Followed) -> Result:
 # -- one VM
 
 
-def _vm(
+def _vm_request_result(
     s: OperatorsScope, each: Followed, request: StartRequest | StopRequest | RestartRequest | MoveRequest | CancelRequest
 ) -> Result:
     row = s.replica.ledger.placements.get(request.name)
     if row is None or each.before is None:
         return f"{request.name} is not managed any more"
     if isinstance(request, StopRequest):
-        return _stopped(s, row, each.before)
-    if isinstance(request, StartRequest) and _runs_on(s, row):
+        return _stop_result(s, row, each.before)
+    if isinstance(request, StartRequest) and _is_running_steadily(s, row):
         return Done(row.node)
-    if not stored(s, each):
+    if not is_change_settled(s, each):
         return None
     if row.frozen:
         return f"{request.name} is frozen: it {row.frozen}"
     if isinstance(request, CancelRequest):
-        return _not_stopped(s, row) if request.stop else _cancelled(s, row, each.where)
+        return _cancel_stop_result(s, row) if request.stop else _cancel_migration_result(s, row, each.where)
     if isinstance(request, MoveRequest):
-        return _moved(s, each, row, each.before.node)
+        return _track_move_result(s, each, row, each.before.node)
     if isinstance(request, RestartRequest):
-        return _restarted(s, row, each.before)
-    return f"{request.name} was not started: {UNSTORED}" if row == each.before and not row.on else _hopeless(s, row)
+        return _restart_result(s, row, each.before)
+    return f"{request.name} was not started: {UNSTORED}" if row == each.before and not row.on else _why_vm_will_not_run(s, row)
 
 
-def _runs(s: OperatorsScope, row: Placed) -> bool:
+def _is_running(s: OperatorsScope, row: Placed) -> bool:
     report = member_reports.instance_report(s, row.vm.name, row.node)
     return row.on and not row.to and report is not None and report.state is VmState.RUNNING
 
 
-def _lives(s: OperatorsScope, row: Placed) -> bool:
+def _is_running_or_user_paused(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM runs, or its user has paused it."""
     report = member_reports.instance_report(s, row.vm.name, row.node)
     return row.on and not row.to and report is not None and migration.can_migrate(report)
 
 
-def _runs_on(s: OperatorsScope, row: Placed) -> bool:
+def _is_running_steadily(s: OperatorsScope, row: Placed) -> bool:
     """Return whether the VM runs, and its guest neither sleeps nor may obey an earlier press of its power button."""
     report = member_reports.instance_report(s, row.vm.name, row.node)
-    if report is None or not _runs(s, row) or report.ending or wishes.wish_of(s, row) is not None:
+    if report is None or not _is_running(s, row) or report.ending or wishes.wish_of(s, row) is not None:
         return False
     return report.pause != Pause.ASLEEP.value
 
@@ -166,11 +174,11 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     if row is None or peer is None:
         return False
     wish = wishes.wish_of(s, row)
-    forces = wish is not None and wish.force and _runs(s, row)
+    forces = wish is not None and wish.force and _is_running(s, row)
     return forces or (name, each.before.generation) in peer.inventory.forced
 
 
-def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
+def _stop_result(s: OperatorsScope, row: Placed, before: Placed) -> Result:
     name = row.vm.name
     if not row.on:
         gone = all(member_reports.instance_report(s, name, node) is None for node in s.group.present)
@@ -196,40 +204,40 @@ def _is_known_off(s: OperatorsScope, row: Placed) -> bool:
             assert_never(state)
 
 
-def _restarted(s: OperatorsScope, row: Placed, before: Placed) -> Result:
+def _restart_result(s: OperatorsScope, row: Placed, before: Placed) -> Result:
     if row.generation != before.generation:
-        return Done(row.node) if _runs_on(s, row) else _hopeless(s, row)
+        return Done(row.node) if _is_running_steadily(s, row) else _why_vm_will_not_run(s, row)
     if wishes.goal_of(s, row) is Goal.RESTART or row.to or not presence.is_present(s, row.node):
-        return _hopeless(s, row)
+        return _why_vm_will_not_run(s, row)
     return f"{row.vm.name} was not restarted: {REPLACED}"
 
 
-def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Result:
+def _track_move_result(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Result:
     name = row.vm.name
-    watch(s, each, row, source)
+    track_moves_and_failures(s, each, row, source)
     if row.to:
-        return f"{name} was not moved from {presence.node_name(s, source)}: {why}" if (why := hung(s, row)) else None
+        return f"{name} was not moved from {presence.node_name(s, source)}: {why}" if (why := why_move_hangs(s, row)) else None
     if row.on and row.node == source and (presence.is_present(s, source) or not each.stranded):
         return f"{name} was not moved from {presence.node_name(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
-    if _lost_on_the_way(s, each, row, source):
+    if _has_migration_lost_memory(s, each, row, source):
         why = "it has ended on the way" if presence.is_present(s, source) else f"{presence.node_name(s, source)} is lost"
         return f"{name} was not migrated: {why}, so it boots on {presence.node_name(s, row.node)}"
-    if not _lives(s, row):
-        return _hopeless(s, row)
+    if not _is_running_or_user_paused(s, row):
+        return _why_vm_will_not_run(s, row)
     if row.node != each.where and not each.stranded:
         return f"{name} runs on {presence.node_name(s, row.node)}, not on {presence.node_name(s, each.where)}"
-    return None if copies.is_restore_pending(s, row) else _followed(s, row, source)
+    return None if copies.is_restore_pending(s, row) else _group_move_result(s, row, source)
 
 
-def _lost_on_the_way(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> bool:
+def _has_migration_lost_memory(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> bool:
     """Return whether a live migration has lost the VM's memory."""
     live = isinstance(each.request, MoveRequest) and each.request.live and not each.stranded
     boots = row.on and each.before is not None and row.generation != each.before.generation
     return live and boots and (each.ran or not presence.is_present(s, source))
 
 
-def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
-    """A VM has arrived. Return whether the VMs that must be together with it have left `source` too."""
+def _group_move_result(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
+    """Return the result for a VM that has arrived. It is done when the VMs that must be with it have left `source` too."""
     left = inputs.companions(s, replace(row, node=source))
     if any(each.to for each in left):
         return None
@@ -239,7 +247,7 @@ def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     return Done(row.node)
 
 
-def _not_stopped(s: OperatorsScope, row: Placed) -> Result:
+def _cancel_stop_result(s: OperatorsScope, row: Placed) -> Result:
     """A stop is cancelled when the VM's node no longer takes the guest's end for its own doing."""
     if wishes.goal_of(s, row) is Goal.STOP or not row.on:
         return f"the stop of {row.vm.name} was not cancelled: a later command stops it, or {UNSTORED}"
@@ -247,18 +255,18 @@ def _not_stopped(s: OperatorsScope, row: Placed) -> Result:
     return None if report is not None and report.ending else Done(row.node)
 
 
-def _cancelled(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
+def _cancel_migration_result(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     name = row.vm.name
     if row.to and not moves.cancellation_text(row):
         return f"the migration of {name} was not cancelled: another has begun, or {UNSTORED}"
     if row.to:
-        return f"the migration of {name} has not ended: {why}" if (why := hung(s, row)) else None
+        return f"the migration of {name} has not ended: {why}" if (why := why_move_hangs(s, row)) else None
     if row.node != source:
         return f"the migration of {name} was not cancelled in time: {name} is on {presence.node_name(s, row.node)}"
-    return Done(source) if _lives(s, row) else _hopeless(s, row)
+    return Done(source) if _is_running_or_user_paused(s, row) else _why_vm_will_not_run(s, row)
 
 
-def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
+def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
     """Return why a VM is not going to run, or None. The planner is asked what the master asks it (core/recovery)."""
     name, where = row.vm.name, presence.node_name(s, row.node)
     if not row.on:
@@ -274,10 +282,10 @@ def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
         )
     if needs.ties_of(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
         return f"{name} is not started: {holds.advice(row.vm, where)}"
-    return _given_up(s, row)
+    return _why_given_up_everywhere(s, row)
 
 
-def _given_up(s: OperatorsScope, row: Placed) -> str | None:
+def _why_given_up_everywhere(s: OperatorsScope, row: Placed) -> str | None:
     """Return the reason if the VM's node has given up, and no untried node can take the VM."""
     peer, where = s.group.peers.get(row.node), presence.node_name(s, row.node)
     for trouble in peer.inventory.troubles if peer is not None else ():

@@ -26,25 +26,29 @@ from corolistener.core.recovery import adoption, homes
 from corolistener.ids import NodeId, VmName
 
 
-def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission: Admission) -> Placed:
+def decide_start(s: OperatorsScope, before: Placed, request: StartRequest, admission: Admission) -> Placed:
     """Return the row that starts the VM. Raises Refusal."""
-    row = _started(s, _cleared(s, before, request), request.node)
-    admission.start(before, row)
-    admission.warning = _unforced(s, before, request) or _blank(s, before, request) or admission.warning
+    row = _row_after_start(s, _require_data_or_force(s, before, request), request.node)
+    admission.check_start(before, row)
+    admission.warning = (
+        _ineffective_force_warning(s, before, request) or _blank_state_warning(s, before, request) or admission.warning
+    )
     if request.force and (mirror := dependence.find_unserved_mirror(s, row.vm)):
-        admission.warn(f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps")
-    _note_start(s, before, row)
+        admission.add_warning(
+            f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps"
+        )
+    _log_new_placement(s, before, row)
     if row.node != before.node:
         return homes.with_operator_hold(s, wishes.without_wish(row))
     return wishes.with_wish(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.without_wish(row)
 
 
-def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admission) -> Placed:
+def decide_return_to_cluster(s: OperatorsScope, before: Placed, to: NodeId, admission: Admission) -> Placed:
     """Return the row that lets a VM migrate back into the cluster. It keeps its mark until it runs on `to`. Raises Refusal."""
     if not outside.has_left(before):
         raise Refusal("refused", f"{before.vm.name} has not left the cluster")
-    row = _started(s, replace(before, vm=needs.for_live_migration(before.vm)), to)
-    admission.start(before, row)
+    row = _row_after_start(s, replace(before, vm=needs.for_live_migration(before.vm)), to)
+    admission.check_start(before, row)
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
     return homes.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
 
@@ -67,7 +71,7 @@ def _stays_tied(s: OperatorsScope, row: Placed) -> bool:
     )
 
 
-def _unforced(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
+def _ineffective_force_warning(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
     """Return a warning if `--force` has no effect."""
     if not request.force or not _stays_tied(s, row):
         return ""
@@ -75,14 +79,14 @@ def _unforced(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
     return f"{row.vm.name} still waits for {where}, where it may change again: fence that node, then repeat this command"
 
 
-def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
+def _blank_state_warning(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
     """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
     away = request.node not in (NodeId(0), row.node) or not presence.is_present(s, row.node)
     blank = holds.blank_state(row.vm) if away and request.force and not request.blank_state else ""
     return blank and f"{row.vm.name} starts {blank}"
 
 
-def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
+def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
     name, where, here = row.vm.name, presence.node_name(s, row.node), presence.is_present(s, row.node)
     if here and member_reports.instance_report(s, name, row.node) is not None:
@@ -91,7 +95,7 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if here and away and adoption.is_edit_pending(s, row):
         raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
     if request.force:
-        return _forced(s, row, request)
+        return _row_for_forced_start(s, row, request)
     if here and name in s.group.peers[row.node].inventory.saved:
         use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
@@ -102,7 +106,7 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     return row
 
 
-def _forced(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
+def _row_for_forced_start(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if _stays_tied(s, row):
         return row
     if row.node in s.group.present and has_undefined_disks(s, row):
@@ -117,17 +121,17 @@ def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
     return needs.has_drifted(row.vm) and not presence.is_present(s, row.node) and not _may_run_unseen(s, row)
 
 
-def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
+def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     name, instance = row.vm.name, member_reports.instance_report(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if node in (NodeId(0), row.node) and _may_run_unseen(s, row):
         return replace(row, tried=())  # the node would destroy an instance of an older generation
     if not presence.is_present(s, row.node):
-        return _started_elsewhere(s, anew, node)
+        return _row_started_off_lost_node(s, anew, node)
     if node in (NodeId(0), row.node):
         return replace(row, on=True) if instance is not None else anew
     if instance is not None and instance.unmanaged:
-        raise unmanaged(s, name, row.node, instance)
+        raise unmanaged_vm_refusal(s, name, row.node, instance)
     if wishes.goal_of(s, row) is Goal.STOP:
         raise Refusal("runs", f"{name} is still shutting down on {presence.node_name(s, row.node)}: ask again when it is off")
     if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
@@ -148,7 +152,7 @@ def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
     return node_state_of(s, row.node) is not NodeState.OFF
 
 
-def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
+def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
     """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
     name, lost = anew.vm.name, presence.node_name(s, anew.node)
     if node in (NodeId(0), anew.node):
@@ -167,13 +171,13 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
     return replace(anew, node=node, frozen="")
 
 
-def _note_start(s: OperatorsScope, before: Placed, row: Placed) -> None:
+def _log_new_placement(s: OperatorsScope, before: Placed, row: Placed) -> None:
     if row.node != before.node:
         if not presence.is_present(s, before.node):
             s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
         choices.chosen(s.out, Placement(row.vm, row.node), "ordered")
 
 
-def unmanaged(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
+def unmanaged_vm_refusal(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
     """Return the refusal for a VM that runs, but is not managed."""
     return Refusal("unmanaged", f"{name} is not managed; runs on {presence.node_name(s, node)}: {report.unmanaged}")

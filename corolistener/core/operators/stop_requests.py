@@ -18,17 +18,17 @@ from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import RestartRequest, StartRequest, StopRequest
 
 
-def stopped(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
+def decide_stop(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
     """Return the row that stops the VM."""
-    if _may_run(s, row):
+    if _may_be_running(s, row):
         return wishes.with_wish(s, row, Goal.STOP, request.force)
     return replace(wishes.without_wish(row), on=False)
 
 
-def cancelled(s: OperatorsScope, row: Placed) -> Placed:
+def decide_cancel_stop(s: OperatorsScope, row: Placed) -> Placed:
     """Return the row without its stop. Raises Refusal."""
     name = row.vm.name
-    if not row.on or (member_reports.has_seen_current_row(s, name, row.node) and _is_gone(s, row)):
+    if not row.on or (member_reports.has_seen_current_row(s, name, row.node) and _has_no_instance(s, row)):
         raise Refusal("not-running", f"{name} does not run; `{commands.about_vm('start', name)}` starts it")
     wish = wishes.wish_of(s, row)
     if wish is None or wish.goal is not Goal.STOP:
@@ -40,25 +40,25 @@ def cancelled(s: OperatorsScope, row: Placed) -> Placed:
     return wishes.without_wish(row)
 
 
-def _is_gone(s: OperatorsScope, row: Placed) -> bool:
+def _has_no_instance(s: OperatorsScope, row: Placed) -> bool:
     return (
         member_reports.is_inventory_complete(s, row.node) and member_reports.instance_report(s, row.vm.name, row.node) is None
     )
 
 
-def _may_run(s: OperatorsScope, row: Placed) -> bool:
+def _may_be_running(s: OperatorsScope, row: Placed) -> bool:
     if node_state_of(s, row.node) is NodeState.OFF:
         return False
     report = member_reports.instance_report(s, row.vm.name, row.node)
     return may_vm_be_on(s, row) or (report is not None and report.state is not None)
 
 
-def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission: Admission) -> Placed:
+def decide_restart(s: OperatorsScope, row: Placed, request: RestartRequest, admission: Admission) -> Placed:
     """Return the row that restarts the VM. Raises Refusal if it is known that the VM would stay down."""
     name = row.vm.name
     node = presence.node_name(s, row.node)
-    if not _may_run(s, row):
-        return start_requests.decided(s, row, StartRequest(name), admission)
+    if not _may_be_running(s, row):
+        return start_requests.decide_start(s, row, StartRequest(name), admission)
     if disks := needs.ties_of(row.vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', name)}` on {node}"
         raise Refusal(

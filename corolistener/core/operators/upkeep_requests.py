@@ -13,14 +13,14 @@ from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.ids import NodeId
 
 
-def changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
+def upkeep_after_request(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
     """Return the mirror's upkeep after a request. Raises Refusal."""
     found = knowledge.upkeep_of(s, row)
     match request.verb:
         case MirrorVerb.OFFLINE:
-            return _offline(s, row, found, request.node)
+            return _with_copy_offline(s, row, found, request.node)
         case MirrorVerb.VERIFY:
-            return _wanted(s, row, found)
+            return _with_scrub_requested(s, row, found)
         case MirrorVerb.CANCEL_VERIFY if found.scrub is not ScrubStage.IDLE:
             return upkeeping.upkeep_after_scrub(s, row, found, "")
         case MirrorVerb.REPAIR | MirrorVerb.DISCARD if knowledge.is_resync_held_up(s, row):
@@ -29,7 +29,7 @@ def changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
             return found
 
 
-def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upkeep:
+def _with_copy_offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upkeep:
     name = presence.node_name(s, node)
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
@@ -49,7 +49,7 @@ def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upk
     return replace(found, offline=node)
 
 
-def _wanted(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:
+def _with_scrub_requested(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:
     if found.scrub is not ScrubStage.IDLE:
         return found
     if not knowledge.is_mirror_whole(s, row):

@@ -27,29 +27,29 @@ from corolistener.core.recovery import migration, voluntary
 from corolistener.ids import NodeId, VmName
 
 
-def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission) -> tuple[Rows, NodeId]:
+def decide_request(s: OperatorsScope, request: VmRequest, by: str, admission: Admission) -> tuple[Rows, NodeId]:
     """Return the ledger change for a request, and the affected node. Raises Refusal."""
-    row = _changeable(s, request)
+    row = _require_changeable_row(s, request)
     others: list[Placed] = []
     match request:
         case StartRequest():
-            row = start_requests.decided(s, row, request, admission)
+            row = start_requests.decide_start(s, row, request, admission)
         case MoveRequest(to=to, job=outside.RETURN):
-            row = start_requests.returning(s, row, to, admission)
+            row = start_requests.decide_return_to_cluster(s, row, to, admission)
         case MoveRequest(to=to, job=job) if job:
-            row, *others = move_requests.followed(s, row, to, job, admission)
+            row, *others = move_requests.follow_user_migration(s, row, to, job, admission)
         case MoveRequest(to=to, live=live):
-            row, *others = _moved(s, row, to, live, admission)
+            row, *others = _decide_move(s, row, to, live, admission)
         case StopRequest():
-            row = stop_requests.stopped(s, row, request)
+            row = stop_requests.decide_stop(s, row, request)
         case RestartRequest():
-            row = stop_requests.restarted(s, row, request, admission)
+            row = stop_requests.decide_restart(s, row, request, admission)
         case CancelRequest(stop=True):
-            row = stop_requests.cancelled(s, row)
+            row = stop_requests.decide_cancel_stop(s, row)
         case CancelRequest():
-            return Rows(placed=(_cancelled(s, row, by),)), row.node
+            return Rows(placed=(_decide_cancel_migration(s, row, by),)), row.node
         case ForgetRequest():
-            return _forgotten(s, row, by), row.node
+            return _decide_forget(s, row, by), row.node
         case PolicyRequest():
             raise AssertionError("only the VM's node writes a policy")
         case _:
@@ -58,25 +58,25 @@ def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission
     return Rows(placed=(row, *others)), row.to or row.node
 
 
-def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
+def _require_changeable_row(s: OperatorsScope, request: VmRequest) -> Placed:
     """Return the row of the requested VM. Raises Refusal if the VM is unknown, or if the request must not change it now."""
     row = s.replica.ledger.placements.get(request.name)
     if row is None:
-        raise _unknown(s, request.name)
-    if refusal := vm_guards.refusal(s, request, row):
+        raise _unknown_vm_refusal(s, request.name)
+    if refusal := vm_guards.find_refusal(s, request, row):
         raise refusal
     return row
 
 
-def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
+def _unknown_vm_refusal(s: OperatorsScope, name: VmName) -> Refusal:
     for node in s.group.present:
         report = s.group.peers[node].inventory.by_name.get(name)
         if report is not None and report.unmanaged:
-            return start_requests.unmanaged(s, name, node, report)
+            return start_requests.unmanaged_vm_refusal(s, name, node, report)
     return Refusal("unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`")
 
 
-def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
+def _decide_forget(s: OperatorsScope, row: Placed, by: str) -> Rows:
     """Return the change that removes a VM from the ledger. Raises Refusal if the VM would be adopted again at once."""
     for node in s.group.present:
         report = s.group.peers[node].inventory.instance_of(row.vm)
@@ -87,14 +87,14 @@ def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
     return Rows(forgotten=(row.vm.name,))
 
 
-def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
+def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
     name = row.vm.name
     if not row.on:
         mend = commands.about_vm("start --on NODE", name)
         raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
     instance = member_reports.instance_report(s, name, row.node)
     if instance is not None and instance.unmanaged:
-        raise start_requests.unmanaged(s, name, row.node, instance)
+        raise start_requests.unmanaged_vm_refusal(s, name, row.node, instance)
     if live and (
         why := "its storage hangs"
         if storage.hangs(s, row)
@@ -104,10 +104,10 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:
         raise Refusal("there-already", f"{name} is on {presence.node_name(s, to)} already")
-    return move_requests.moved(s, row, to, live, admission)
+    return move_requests.begin_requested_move(s, row, to, live, admission)
 
 
-def _cancelled(s: OperatorsScope, row: Placed, by: str) -> Placed:
+def _decide_cancel_migration(s: OperatorsScope, row: Placed, by: str) -> Placed:
     name = row.vm.name
     if not row.to:
         raise Refusal("not-moving", f"{name} is not migrating: it is on {presence.node_name(s, row.node)}")

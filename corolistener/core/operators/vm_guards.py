@@ -28,20 +28,20 @@ from corolistener.core.protocol.requests import (
 )
 
 
-def refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
+def find_refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
     """Return why the request is refused, or None. The first match decides."""
     name = row.vm.name
     if isinstance(request, CancelRequest):
         return None
-    if row.frozen and not _works_while_frozen(s, request, row):
+    if row.frozen and not _is_allowed_while_frozen(s, request, row):
         return Refusal("frozen", f"{name} is frozen: it {row.frozen}")
     if row.to and not (isinstance(request, MoveRequest) and request.job and moves.may_user_job_take_over(row, request.to)):
         way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
-    return _by_mark(s, request, row) or _by_node(s, request, row)
+    return _refusal_by_outside_mark(s, request, row) or _refusal_by_node_state(s, request, row)
 
 
-def _by_mark(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
+def _refusal_by_outside_mark(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
     """Refuse what would boot a VM that may run outside the cluster (safety rule 55)."""
     name = row.vm.name
     mark = outside.mark_of(row.vm)
@@ -57,7 +57,7 @@ def _by_mark(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | No
     return Refusal("left", f"{name} is not started: {holds.about_leaving(row.vm, mark if row.on else outside.Mark.LEFT)}")
 
 
-def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
+def _is_allowed_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
     match request:
         case ForgetRequest() | CancelRequest():
             return True
@@ -74,45 +74,46 @@ def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> b
 
 
 def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether another member reports an instance of the VM too."""
     others = (node for node in s.group.present if node != row.node)
     return any(member_reports.instance_report(s, row.vm.name, node) is not None for node in others)
 
 
-def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
+def _refusal_by_node_state(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
     where = f"{row.vm.name} is on {presence.node_name(s, row.node)}"
     state = node_state_of(s, row.node)
     match state:
         case NodeState.MEMBER:
-            return _on_member(s, request, row, where)
+            return _refusal_on_member(s, request, row, where)
         case NodeState.RESTARTING:
             return Refusal("busy", f"{where}, whose daemon is restarting; ask again in a moment")
         case NodeState.HELD | NodeState.PERHAPS_HELD:
-            return _on_held(s, request, row, where)
+            return _refusal_on_held_node(s, request, row, where)
         case NodeState.LOST if isinstance(request, ForgetRequest) and may_vm_be_on(s, row):
             confirm = f"corolistener fence --confirm {presence.command_argument(s, row.node)}"
             return Refusal("no-proof", f"{where}, which is lost, and may still run it: if that node is off, run `{confirm}`")
         case NodeState.LOST | NodeState.OFF:
             outlook = ": it is started elsewhere after a proof" if row.on else ""
-            return _on_absent(s, request, row, f"{where}, which is not here{outlook}")
+            return _refusal_on_absent_node(s, request, row, f"{where}, which is not here{outlook}")
         case _:
             assert_never(state)
 
 
-def _on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
+def _refusal_on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
     if isinstance(request, ForgetRequest) and row.on and not member_reports.is_inventory_complete(s, row.node):
         return Refusal("runs", f"{where}, whose hypervisor does not answer, and may still run it: start libvirt there")
     return None
 
 
-def _on_held(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
+def _refusal_on_held_node(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
     fence = f"corolistener fence {presence.command_argument(s, row.node)}"
     why = f"{where}, whose VMs may run on without a daemon: repair that daemon, or give the node up with `{fence}`"
     if may_vm_be_on(s, row) and isinstance(request, ForgetRequest):
         return Refusal("no-proof", why)
-    return _on_absent(s, request, row, why)
+    return _refusal_on_absent_node(s, request, row, why)
 
 
-def _on_absent(s: OperatorsScope, request: VmRequest, row: Placed, why: str) -> Refusal | None:
+def _refusal_on_absent_node(s: OperatorsScope, request: VmRequest, row: Placed, why: str) -> Refusal | None:
     """Refuse what needs the node's daemon now. A start or a stop waits in the ledger."""
     match request:
         case StartRequest() | StopRequest() | ForgetRequest() | CancelRequest():

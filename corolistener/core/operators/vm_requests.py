@@ -47,7 +47,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 QUEUE_MOST = 64
 
 
-def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
+def on_request_made(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     """Send an operator request from this node to all members. Refuse the request if there is no quorum or no master."""
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
@@ -55,7 +55,7 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if s.group.has_member_below_level(event.body.level):
         s.out.do(unknown_to_some(event.request))
         return
-    grants.expect(s, event)
+    grants.remember_request(s, event)
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
         until = Instant(now + event.wait_ms)
         stale_until = min(until, Instant(now + REPORT_LAG_MS))  # or a short timeout would turn a failure into "pending"
@@ -65,14 +65,14 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     )
 
 
-def answered(s: OperatorsScope, message: Granted | Refused) -> None:
+def on_answer_delivered(s: OperatorsScope, message: Granted | Refused) -> None:
     """Pass an answer to the operator who made the request at this node."""
     if message.node != s.me:
         return
     match message:
         case Granted():
-            results.granted(s, message)
-            grants.received(s, message)
+            results.record_state_at_grant(s, message)
+            grants.on_grant_received(s, message)
         case Refused(code=code, why=why):
             s.requests.asked.answer(message.request, code, (("why", why),), s.out)
         case _:
@@ -82,11 +82,11 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
 # -- delivered requests
 
 
-def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> None:
+def on_request_delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> None:
     """Handle a delivered request. The master queues it, unless it is left to the VM's node."""
     request = message.body
-    _noticed(s, message, now)
-    if isinstance(request, PolicyRequest) and (row := _left_to_its_node(s, request)):
+    _apply_on_every_member(s, message, now)
+    if isinstance(request, PolicyRequest) and (row := _row_if_vm_node_handles(s, request)):
         voluntary.on_policy_request(s, request, now)
         if row.node == s.me:
             ticket = s.out.ticket(Owner.REQUESTS)
@@ -105,7 +105,7 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
         s.requests.queued_at[sender, message.request] = now
 
 
-def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None:
+def _apply_on_every_member(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None:
     """Do what every member does about a request."""
     request = message.body
     if request == ServiceRequest():
@@ -114,17 +114,17 @@ def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None
         database.accept_data_loss(s, message.by, now)
 
 
-def _left_to_its_node(s: OperatorsScope, request: PolicyRequest) -> Placed | None:
+def _row_if_vm_node_handles(s: OperatorsScope, request: PolicyRequest) -> Placed | None:
     """Return the VM's row if the VM's node must change the policy, and None if the master must answer the request."""
     if s.replica.ledger.panic is not None:
         return None
     row = s.replica.ledger.placements.get(request.name)
-    if row is None or row.node not in s.group.present or vm_guards.refusal(s, request, row) is not None:
+    if row is None or row.node not in s.group.present or vm_guards.find_refusal(s, request, row) is not None:
         return None
     return row
 
 
-def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_policy_edit_finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Reply to the operator once a VM policy change has finished. Return False if the ticket belongs to another action."""
     found = s.requests.edits.pop(ticket, None)
     if found is None:
@@ -140,22 +140,22 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
 # -- decisions of the master
 
 
-def next_rows(s: OperatorsScope, judge: Judge, now: Instant) -> Rows:
+def serve_queued_requests(s: OperatorsScope, judge: Judge, now: Instant) -> Rows:
     """Answer queued requests in order until a request changes the ledger, and return that change."""
-    _drop_expired(s, now)
+    _drop_expired_requests(s, now)
     for sender, message in [each for each in s.requests.queue if not _awaits_copy(s, each[1].body)]:
         admission = Admission(s, message, judge)
         try:
-            rows, where = _decided(s, message, admission)
+            rows, where = _decide_request(s, message, admission)
         except Refusal as refusal:
-            if refusal.code == "immovable" and _awaits_report(s, sender, message, now):
+            if refusal.code == "immovable" and _wait_for_newer_report(s, sender, message, now):
                 continue
             _dequeue(s, sender, message)
             s.out.do(Multicast(Refused(sender, message.request, refusal.code, refusal.why)))
             if admission.warning:  # one search in each pass; the delivery of this refusal causes the next pass
                 break
             continue
-        _refuse_overtaken(s, sender, message)
+        _refuse_overtaken_starts(s, sender, message)
         _dequeue(s, sender, message)
         s.out.do(Multicast(Granted(sender, message.request, where, admission.warning)))
         if rows:
@@ -169,7 +169,7 @@ def _dequeue(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> No
     s.requests.queued_at.pop((sender, message.request), None)
 
 
-def _drop_expired(s: OperatorsScope, now: Instant) -> None:
+def _drop_expired_requests(s: OperatorsScope, now: Instant) -> None:
     """Drop the requests whose commands have timed out, so that they do not strike later. A drill's result stays true."""
     for sender, message in list(s.requests.queue):
         since = s.requests.queued_at.get((sender, message.request), now)
@@ -177,7 +177,7 @@ def _drop_expired(s: OperatorsScope, now: Instant) -> None:
             _dequeue(s, sender, message)
 
 
-def _refuse_overtaken(s: OperatorsScope, sender: NodeId, granted: RequestForwarded) -> None:
+def _refuse_overtaken_starts(s: OperatorsScope, sender: NodeId, granted: RequestForwarded) -> None:
     """Refuse an earlier start of the same VM that still waits for its copy, because the last command must win."""
     if not isinstance(granted.body, VmRequest):
         return
@@ -188,7 +188,7 @@ def _refuse_overtaken(s: OperatorsScope, sender: NodeId, granted: RequestForward
             s.out.do(Multicast(Refused(node, message.request, "busy", f"a later command about {name} has replaced this one")))
 
 
-def _awaits_report(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> bool:
+def _wait_for_newer_report(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> bool:
     """Return whether the report that forbids a migration may be older than the request. The first call begins the wait."""
     return now < s.requests.held.setdefault((sender, message.request), Instant(now + REPORT_LAG_MS))
 
@@ -201,11 +201,11 @@ def _awaits_copy(s: OperatorsScope, request: OperatorRequest) -> bool:
     return elsewhere and request.name in s.group.peers[row.node].inventory.belongings.unsaved
 
 
-def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission) -> tuple[Rows, NodeId]:
+def _decide_request(s: OperatorsScope, message: RequestForwarded, admission: Admission) -> tuple[Rows, NodeId]:
     """Return the ledger change for a request, and the affected node. Raises Refusal if the request is rejected."""
     request = message.body
     if isinstance(request, MaintenanceRequest):
-        return maintenance.changed(s, request, message.by, admission), request.node
+        return maintenance.decide_request(s, request, message.by, admission), request.node
     if isinstance(request, AcceptLossRequest):
         if not database.is_promotion_awaiting_operator(s):
             raise Refusal("refused", "there is no loss to accept: no promotion is waiting for an operator")
@@ -220,22 +220,22 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
     if s.replica.ledger.panic is not None:
         raise Refusal("panic", "{}: run {} first".format(*arming.halt_reason_and_remedy(s.replica.ledger.panic)))
     if isinstance(request, MirrorRequest):
-        return mirror_requests.decided(s, request), s.me
+        return mirror_requests.decide_request(s, request), s.me
     if isinstance(request, FenceRequest):
-        return fence_requests.decided(s, request.node), request.node
+        return fence_requests.request_fence(s, request.node), request.node
     if isinstance(request, BalanceRequest):
-        return move_requests.balanced(s, request, message.by), s.me
-    if isinstance(request, PolicyRequest) and _left_to_its_node(s, request):
+        return move_requests.decide_balance(s, request, message.by), s.me
+    if isinstance(request, PolicyRequest) and _row_if_vm_node_handles(s, request):
         raise Refusal("busy", f"the state of {request.name} has changed while the request waited; ask again")
-    return vm_decisions.decided(s, request, message.by, admission)
+    return vm_decisions.decide_request(s, request, message.by, admission)
 
 
-def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
+def on_corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
     """Discard queued requests, because this node cannot be master without corosync."""
     s.requests.discard_queue()
 
 
-def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
+def on_view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
     """Drop the queued maintenance requests of leaving nodes, so that such a request is not applied to a restarted daemon.
 
     A node that is still leaving sends its request again.
@@ -245,6 +245,6 @@ def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
     ]
 
 
-def master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
+def on_master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
     """Discard queued requests, because the master has changed. The requests time out and must be sent again."""
     s.requests.discard_queue()

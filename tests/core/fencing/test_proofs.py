@@ -127,7 +127,7 @@ def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
     s = acting().state
     s.config = replace(s.config, vms=replace(s.config.vms, agents=(GONE,)))
     s.requests.queue.append((ME, RequestForwarded(4, FenceRequest(GONE))))
-    assert vm_requests.next_rows(s, lambda change: None, Instant(0)) == EMPTY
+    assert vm_requests.serve_queued_requests(s, lambda change: None, Instant(0)) == EMPTY
     (said,) = s.out.take()
     assert isinstance(said, Multicast)
     assert isinstance(said.message, Refused)

@@ -18,15 +18,15 @@ def test_a_confirmation_waits_for_its_proof_if_an_agent_failed_on_a_node_without
     s.group.joined, s.replica.committed = True, s.replica.version.index
     s.replica.ledger.apply_rows(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
     s.group.peers[s.me] = replace(s.group.peers[s.me], unfenced=((LOST, "no route"),))
-    ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
-    assert ledger_requests.answer(s, NOW) == [NOW + ledger_requests.WAIT_MS]
+    ledger_requests.on_request(s, ConfirmAsked(1, LOST, "root"), NOW)
+    assert ledger_requests.answer_finished_requests(s, NOW) == [NOW + ledger_requests.WAIT_MS]
 
 
 def test_a_confirmation_is_refused_if_the_settings_do_not_accept_it() -> None:
     s = acting().state
     s.group.joined, s.config = True, replace(s.config, vms=replace(s.config.vms, proofs=(ProofKind.FAREWELL,)))
     s.replica.ledger.apply_rows(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
-    ledger_requests.asked(s, ConfirmAsked(1, LOST, "root"), NOW)
+    ledger_requests.on_request(s, ConfirmAsked(1, LOST, "root"), NOW)
     answer = s.out.take()[-1]
     assert isinstance(answer, Answer)
     assert answer.code == "refused"
@@ -36,7 +36,7 @@ def test_a_confirmation_is_refused_if_the_settings_do_not_accept_it() -> None:
 def test_a_core_that_breaks_answers_after_it_has_released_everything() -> None:
     core = acting()
     core.state.group.joined = True
-    ledger_requests.asked(core.state, AlarmAsked(1, False, "smoke", "now"), NOW)
+    ledger_requests.on_request(core.state, AlarmAsked(1, False, "smoke", "now"), NOW)
     assert core.enter_broken_mode()[-1] == Answer(1, True, "ok", (("pending", "True"),))
 
 

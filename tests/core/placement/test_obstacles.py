@@ -31,9 +31,9 @@ SNAPSHOTS = "it has 2 snapshots"
 def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
     """Submit an operator request, and return the resulting ledger change and the reply."""
     s.requests.queue.append((HERE, RequestForwarded(7, request, "root")))
-    rows = vm_requests.next_rows(s, lambda change: None, NOW)
+    rows = vm_requests.serve_queued_requests(s, lambda change: None, NOW)
     if s.requests.held:
-        rows = vm_requests.next_rows(s, lambda change: None, NOW + REPORT_LAG_MS)
+        rows = vm_requests.serve_queued_requests(s, lambda change: None, NOW + REPORT_LAG_MS)
     sent = [each.message for each in s.out.take() if isinstance(each, Multicast)]
     (answer,) = [each for each in sent if isinstance(each, Granted | Refused)]
     return rows, answer
