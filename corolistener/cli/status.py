@@ -11,7 +11,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.colour import RED, YELLOW, coloured
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
-from corolistener.core.placement.obstacles import loss_of
+from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.problems import diagnosed, well_duties
 from corolistener.text import database_text, hold_text, mirror_text, render, vm_text, watchdog_text
@@ -193,10 +193,10 @@ def tolerated(found: Tolerance) -> str:
     if not found["any"]:
         return "perhaps not even the loss of one node; see `corolistener plan --any 1`"
     if not found["pinned"]:
-        return loss_of(found["any"])
+        return format_loss_of(found["any"])
     if not found["covered"]:
         return "no loss of a node with VMs: no VM can fail over"
-    return f"{loss_of(found['any'])}, except for {vm_text.count(len(found['pinned']))} that cannot fail over"
+    return f"{format_loss_of(found['any'])}, except for {vm_text.count(len(found['pinned']))} that cannot fail over"
 
 
 def nodes(status: Status) -> Iterator[str]:

@@ -257,7 +257,7 @@ class Questions:
 
     def local_networks(self) -> list[LocalNetwork]:
         """Return the networks of VMs that end at the host."""
-        return networks.local(self.state)
+        return networks.host_local_networks(self.state)
 
     def preview_recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
         """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""
@@ -269,7 +269,7 @@ class Questions:
 
     def policy_contradiction(self, request: PolicyRequest, also: Collection[VmName] = ()) -> str:
         """Return why no placement can satisfy this policy, if the VMs `also` get it too; '' if it can be satisfied."""
-        return contradictions.objection(self.state, request, also)
+        return contradictions.why_policy_is_impossible(self.state, request, also)
 
     def preview_balance(self, most: int) -> Balance:
         """Return what `corolistener balance` would do, or still has to do. Raises RequestRefused."""

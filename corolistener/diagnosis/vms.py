@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.vms import Gap, Loss, Notable, Vm
-from corolistener.core.placement.obstacles import loss_of
+from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import mirrors
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
@@ -199,7 +199,7 @@ def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
     if mirrors.are_awaited(answers):
         return
     if "tolerance" in answers and answers["tolerance"]["any"] < (wanted := answers["tolerance"]["tolerate"]):
-        text = f"the reserve is too small: it is not certain that all VMs survive {loss_of(wanted)} ([vms] tolerate)"
+        text = f"the reserve is too small: it is not certain that all VMs survive {format_loss_of(wanted)} ([vms] tolerate)"
         yield Fault(text, f"see `corolistener plan --any {wanted}`")
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from corolistener.answers.losses import AnyLosses, Stage, Tolerance
 from corolistener.answers.vms import Layout
 from corolistener.core.placement import losses, obstacles
-from corolistener.core.placement.obstacles import loss_of
+from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.text import render, vm_text
 from corolistener.wire.control.layout import layout_in
 
@@ -16,13 +16,13 @@ WORK = 500_000
 def summary(answer: Layout) -> Tolerance:
     """Return the largest number of nodes that can be lost, and the load."""
     layout = layout_in(answer)
-    pinned = layout.pinned()
-    survived = losses.survived(layout, pinned, answer["bearable"], WORK)
-    short = {} if survived else losses.shortfalls(layout, pinned)
+    pinned = layout.pinned_vms()
+    survived = losses.count_survivable_losses(layout, pinned, answer["bearable"], WORK)
+    short = {} if survived else losses.shortfalls_by_node(layout, pinned)
     return {
         "any": survived,
         "tolerate": answer["tolerate"],
-        "load_percent": layout.load_percent(pinned),
+        "load_percent": layout.load_without_biggest_percent(pinned),
         "pinned": sorted(pinned),
         "covered": sum(vm.name not in pinned for vm, _ in layout.vms),
         "blocked": [] if answer["bearable"] else [{"lose": answer["lose"], "gaps": answer["gaps"]}],
@@ -33,8 +33,8 @@ def summary(answer: Layout) -> Tolerance:
 def judged(answer: Layout, count: int) -> AnyLosses:
     """Return whether any `count` nodes can be lost."""
     layout, borne = layout_in(answer), count <= answer["bearable"]
-    pinned, homes = layout.pinned(), {vm.name: node for vm, node in layout.vms}
-    found = losses.search(layout, pinned, count, WORK)
+    pinned, homes = layout.pinned_vms(), {vm.name: node for vm, node in layout.vms}
+    found = losses.search_worst_case(layout, pinned, count, WORK)
     worst = found.worst or losses.LossCase((), (), 0)
     return {
         "any": count,
@@ -45,13 +45,14 @@ def judged(answer: Layout, count: int) -> AnyLosses:
         "gaps": [] if borne else answer["gaps"],
         "worst": [{"lose": sorted(lost), "proven": sorted(proven)} for lost, proven in worst.stages],
         "owed": [
-            {"vm": each.vm.name, "from": homes[each.vm.name], "refusals": obstacles.listed(each.refusals)}
+            {"vm": each.vm.name, "from": homes[each.vm.name], "refusals": obstacles.refusals_as_answers(each.refusals)}
             for each in worst.owed
         ],
         "free_mib": worst.free_kib // 1024,
-        "waiting": list(layout.waiting(pinned)),
+        "waiting": list(layout.vms_already_down(pinned)),
         "pinned": [
-            {"vm": name, "from": homes[name], "refusals": obstacles.listed(why)} for name, why in sorted(pinned.items())
+            {"vm": name, "from": homes[name], "refusals": obstacles.refusals_as_answers(why)}
+            for name, why in sorted(pinned.items())
         ],
         "local_networks": answer["local_networks"],
     }
@@ -80,7 +81,7 @@ def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
 
 
 def _verdict(found: AnyLosses) -> str:
-    loss = loss_of(found["any"])
+    loss = format_loss_of(found["any"])
     if found["possible"]:
         how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
         return f"yes: the {'other ' * bool(found['pinned'])}VMs survive {loss} ({how})"

@@ -18,7 +18,7 @@ from corolistener.answers.vms import (
     VmList,
 )
 from corolistener.core.model.preferences import FAILURES_MOST
-from corolistener.core.placement.obstacles import explained
+from corolistener.core.placement.obstacles import format_refusal_tuples
 from corolistener.text import failover_time, hold_text, render
 from corolistener.wire.control.arguments import one_line
 
@@ -77,7 +77,7 @@ def shown_state(vm: Vm) -> str:
 
 def refusals(found: Iterable[Refusal]) -> str:
     """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
-    return explained((each["obstacle"], each["subject"], each["nodes"]) for each in found)
+    return format_refusal_tuples((each["obstacle"], each["subject"], each["nodes"]) for each in found)
 
 
 PAUSES = {

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Forecast, Vm
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
-from corolistener.core.placement.obstacles import Obstacle, explained
+from corolistener.core.placement.obstacles import Obstacle, format_refusal_tuples
 from corolistener.core.protocol import commands
 from corolistener.history.overview import NodeFacts
 from corolistener.text import hold_text, render, vm_text
@@ -48,7 +48,7 @@ def takes(candidate: Candidate) -> str:
         return f"can take it: {vm_text.memory(candidate['free_mib'])} are free"
     if candidate["obstacle"] == Obstacle.MEMORY.value:
         return f"can take it as soon as {candidate['missing_mib']} MiB more memory is free there"
-    return f"cannot take it: {explained([(candidate['obstacle'], candidate['subject'], 0)])}"
+    return f"cannot take it: {format_refusal_tuples([(candidate['obstacle'], candidate['subject'], 0)])}"
 
 
 def carries(node: NodeFacts) -> str:

@@ -21,7 +21,7 @@ from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement import balance
 from corolistener.core.placement.board import Resident
 from corolistener.core.placement.layout import Layout
-from corolistener.core.placement.planner import Placement, Plan, plan
+from corolistener.core.placement.planner import Placement, Plan, plan_placements
 from corolistener.ids import NodeId, VmName
 from corolistener.text import tolerance
 from corolistener.wire.control.layout import packed
@@ -76,7 +76,7 @@ def measured(case: Case, rounds: int = ROUNDS) -> tuple[Plan, tuple[float, ...]]
     took = []
     for _ in range(rounds):
         begin = time.perf_counter()
-        result = plan(*case)
+        result = plan_placements(*case)
         took.append((time.perf_counter() - begin) * 1000)
     return result, tuple(took)
 
@@ -121,7 +121,7 @@ def balancing(rounds: int = ROUNDS, count: int = 100_000) -> list[Figure]:
     took = []
     for _ in range(rounds):
         begin = time.perf_counter()
-        moves = balance.plan(nodes, residents, balance.Goals(True, 10), 1000).moves
+        moves = balance.plan_moves(nodes, residents, balance.Goals(True, 10), 1000).moves
         took.append((time.perf_counter() - begin) * 1000)
     causes = ", ".join(f"{number} {cause}" for cause, number in Counter(each.cause for each in moves).items())
     return [Figure(f"balance, {len(nodes)} nodes, {count} VMs", "ms", tuple(took), median=5000.0, note=f"balance: {causes}.")]
@@ -134,7 +134,7 @@ def pool(lists: bool, hosts: int = 32, count: int = 1000) -> Layout:
     vms = [replace(vm, nodes=frozenset(dice.sample(ids, 10)) if vm.nodes and lists else None) for vm in drawn]
     memory = sum(vm.memory_kib for vm in vms) * 100 // 75 // hosts
     nodes = tuple(_node("full", node, memory, count, dice) for node in ids)
-    return Layout(nodes, nodes, tuple((each.vm, each.node) for each in plan(nodes, (), vms).placements))
+    return Layout(nodes, nodes, tuple((each.vm, each.node) for each in plan_placements(nodes, (), vms).placements))
 
 
 def any_losses(lists: bool, rounds: int = ROUNDS) -> list[Figure]:

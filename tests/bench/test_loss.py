@@ -15,7 +15,7 @@ WORK = (
     (inventory, "_build_report"),
     (inventory, "send_whole_or_change"),
     (adoption, "_apply_instance_report"),
-    (planner, "plan"),
+    (planner, "plan_placements"),
 )
 
 
@@ -34,7 +34,7 @@ def test_the_work_for_a_lost_vm_does_not_depend_on_the_vms_that_stay_or_find_no_
         "_build_report": 20 * each,
         "send_whole_or_change": 2 * placed,
         "_apply_instance_report": 5 * each,
-        "plan": 3,
+        "plan_placements": 3,
     }
     assert {name: counts[name] for name in most if not 0 < counts[name] <= most[name]} == {}
 

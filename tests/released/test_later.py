@@ -19,7 +19,7 @@ from corolistener.core.model.vm import Capacity
 from corolistener.core.model.vm_later import Copy
 from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.placement import holds
-from corolistener.core.placement.planner import plan
+from corolistener.core.placement.planner import plan_placements
 from corolistener.core.protocol.messages import Append
 from corolistener.core.recovery import homes
 from corolistener.effects.vm.domain_xml import content
@@ -62,7 +62,7 @@ def of_vm(vm):
 
 def obstacle(vm, *lacks):
     """Return the need for which another node does not get the VM, or ''."""
-    owed = plan([Capacity(2, 99, 9, lacks=frozenset(lacks))], [], [vm]).owed
+    owed = plan_placements([Capacity(2, 99, 9, lacks=frozenset(lacks))], [], [vm]).owed
     return owed[0].refusals[0].subject if owed else ""
 
 
@@ -124,7 +124,7 @@ def test_the_ties_of_holds_and_of_migrations_out_of_the_cluster():
         "its last disks (it was changed during an earlier hold)",
         "its possible changes during the hold (a keeper could not check)",
     ]
-    forced = holds.overruled(held)
+    forced = holds.without_local_needs(held)
     assert of_vm(forced) == [("loses", '["its changes during the hold"]'), ("needs", "[]")]
     assert of_vm(needs.without_hold_ties(forced)) == [("loses", "[]"), ("needs", "[]")]
     assert [of_vm(outside.with_mark(ROW.vm, mark)) for mark in (outside.Mark.MAY_HAVE_LEFT, outside.Mark.LEFT, None)] == [
@@ -218,19 +218,19 @@ def test_a_sentence_ties_the_vm(sentence, kind):
     vm = needing(sentence)
     assert obstacle(vm) == sentence
     assert [each for each in KINDS if needs.ties_of(vm, each)] == ([kind] if kind else [])
-    assert holds.advice(vm, "n1")
+    assert holds.advice_for_tied_vm(vm, "n1")
     assert of_vm(needs.for_live_migration(vm)) == [("needs", "[]")]
     freed = sentence in ("its TPM state", "its firmware variables")
     assert obstacle(needing(sentence, COPIED)) == ("" if freed else sentence)
 
 
 def test_the_sentences_in_advice():
-    assert holds.advice(needing(*LAST_DISKS[:2]), "n1").startswith(
+    assert holds.advice_for_tied_vm(needing(*LAST_DISKS[:2]), "n1").startswith(
         "its definition does not have its last disks, its last disks (it ran with /a, without /b): "
     )
-    assert holds.advice(needing("its saved memory"), "n1").startswith("only n1 has its saved memory: ")
-    assert holds.advice(TPM, "n1").startswith("only n1 has its TPM state, its firmware variables: ")
-    assert "in place of its firmware variables and its TPM state;" in holds.blank_state(TPM)
+    assert holds.advice_for_tied_vm(needing("its saved memory"), "n1").startswith("only n1 has its saved memory: ")
+    assert holds.advice_for_tied_vm(TPM, "n1").startswith("only n1 has its TPM state, its firmware variables: ")
+    assert "in place of its firmware variables and its TPM state;" in holds.blank_state_warning(TPM)
 
 
 def test_the_other_needs():

@@ -10,7 +10,7 @@ from gate import few
 
 from corolistener.core import invariants
 from corolistener.core.machine import Core
-from corolistener.core.placement.inputs import what_if
+from corolistener.core.placement.inputs import plan_for_loss_or_drain
 from corolistener.core.protocol.events import Delivered
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.requests import (
@@ -91,7 +91,7 @@ class Operator:
         core.status(s.pace.last_step)
         vms_of(s, Selection())
         for entry in s.in_force.nodes:
-            what_if(s, {entry.id})
+            plan_for_loss_or_drain(s, {entry.id})
         for name in s.replica.ledger.placements:
             core.reason_not_to_start(name, s.pace.last_step)
 

@@ -67,7 +67,7 @@ def test_a_changed_vm_waits_for_force_however_the_hold_ends(story):
     site = site_with_two(nodes, options)
     site.play(f"{fault} n2", "advance 18s")
     snapshot(site)
-    assert [each.vm.name for each in inputs.what_if(state(site), {2}).owed] == ["v2"]
+    assert [each.vm.name for each in inputs.plan_for_loss_or_drain(state(site), {2}).owed] == ["v2"]
     site.play(*end)
     assert_only_v2_waits(site)
     version = state(site).replica.version

@@ -25,7 +25,11 @@ SABOTAGES = {
         "runs on \\[\\]",
     ),
     "the plan names another target": (
-        (forecast, "what_if", lambda s, lost, drained: inputs.choose(s, s.replica.ledger.placements_on(min(lost)), {*lost, 4})),
+        (
+            forecast,
+            "plan_for_loss_or_drain",
+            lambda s, lost, drained: inputs.choose_nodes(s, s.replica.ledger.placements_on(min(lost)), {*lost, 4}),
+        ),
         ("nodes 4", "vms", *VMS),
         "runs on \\[4\\]",
     ),

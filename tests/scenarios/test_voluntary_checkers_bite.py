@@ -10,12 +10,12 @@ from corolistener.core.recovery import calm, homes, migration, voluntary
 from corolistener.sim.runs import script
 
 STORIES = Path(__file__).parent / "placement"
-SINGLY = type("Singly", (), {"parts": staticmethod(lambda vms: [[vm] for vm in vms.values()])})
+SINGLY = type("Singly", (), {"split_by_affinity": staticmethod(lambda vms: [[vm] for vm in vms.values()])})
 
 
 def _any_part(on: board.Board, *_: object) -> tuple[int, int]:
     """Send the first VM back and forth between two nodes."""
-    return 0, 3 - min(on.nodes_of(0))
+    return 0, 3 - min(on.vm_counts_by_node(0))
 
 
 def _runs(report: Report) -> bool:
@@ -32,9 +32,9 @@ SABOTAGES = {
     "after 3 failures": ("three-failures", [(homes, "with_marks", lambda row, marks: row)]),
     "it swings": (
         "automatic-balance",
-        [(balance, "_relief", _any_part)],
+        [(balance, "_find_relieving_move", _any_part)],
     ),
-    "of its group": ("automatic-balance", [(board, "planner", SINGLY), (inputs, "all_fit", lambda *_, **__: "")]),
+    "of its group": ("automatic-balance", [(board, "planner", SINGLY), (inputs, "why_vms_do_not_fit", lambda *_, **__: "")]),
 }
 
 

@@ -9,7 +9,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Fi
 from corolistener.cli.checks.patience import local_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
-from corolistener.core.placement.obstacles import loss_of
+from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agent_facts, holder_program, trial
 from corolistener.effects.fencing import agents as fence
@@ -42,7 +42,7 @@ def failover(found: Found) -> Iterator[Finding]:
             text = vm_text.gap(halves[0], vm_text.names_of(status["nodes"]))
             yield Finding(NOTE, "failover", f"if half of the nodes were lost, {text}")
     if "tolerance" in status and 0 < (wanted := status["tolerance"]["tolerate"]) <= status["tolerance"]["any"]:
-        yield Finding(OK, "failover", f"all VMs that can fail over survive {loss_of(wanted)} ([vms] tolerate)")
+        yield Finding(OK, "failover", f"all VMs that can fail over survive {format_loss_of(wanted)} ([vms] tolerate)")
 
 
 def _fencers(rows: Sequence[Node], node: int) -> tuple[list[int], list[int]]:

@@ -198,7 +198,7 @@ def is_fencing_needless(s: FencingScope, node: NodeId) -> bool:
         return False
     rows = _rows_to_run_on(s, node)
     smallest = sorted(rows, key=lambda row: row.vm.memory_kib)[:1]  # it usually fits, which saves the plan of all
-    if not rows or inputs.choose(s, smallest, sure=True).placements or inputs.choose(s, rows, sure=True).placements:
+    if not rows or inputs.choose_nodes(s, smallest, sure=True).placements or inputs.choose_nodes(s, rows, sure=True).placements:
         return False
     own = (row for member in s.group.present for row in _rows_to_run_on(s, member))
     return not replication.is_quorate_but_cannot_commit(s) or all(

@@ -75,9 +75,9 @@ def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:
     members, futile = s.group.present, s.fencing.futile
     was = node in futile
     futile.discard(node)
-    if node not in s.holders.unattended and all(storage.failures(s, member) for member in members):
+    if node not in s.holders.unattended and all(storage.failures_on_node(s, member) for member in members):
         vms = (row.vm for row in s.replica.ledger.placements_on(node) if row.on)
-        if all(storage.lost(s, vm, member) for vm in vms for member in members):
+        if all(storage.failures_affecting_vm(s, vm, member) for vm in vms for member in members):
             futile.add(node)
     if was or node in futile:
         s.fencing.delay_fencing((node,), Instant(now + s.config.timing.start_grace_ms))

@@ -102,7 +102,7 @@ def _call_relocate_hook(s: MastershipScope, owed: list[Placed]) -> None:
     delegation = s.delegation
     delegation.ticket = s.out.ticket(Owner.DELEGATION)
     owed.sort(key=lambda row: (-row.vm.priority, row.vm.start_order, row.vm.name))
-    entries = (s.nodelist_entry(each.node) for each in inputs.takers(s))
+    entries = (s.nodelist_entry(each.node) for each in inputs.nodes_taking_vms(s))
     s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
 
 

@@ -25,24 +25,27 @@ def begin_requested_move(
     `live` is about the named VM. The others always migrate live, because the operator has not asked for their restart.
     `by_user`: a user has begun this migration, and may have begun those of the others too.
     """
-    name, others = row.vm.name, inputs.companions(s, row)
+    name, others = row.vm.name, inputs.together_vms_on_same_node(s, row)
     taken = [each for each in others if not (by_user and _is_already_heading_to(s, each, to))]
     _require_movable(s, name, taken)
     if to:
-        vms = [inputs.leaving(s, row) if live else row.vm, *(inputs.leaving(s, each) for each in others)]
-        stopped = () if live else inputs.with_instance(s, [row])
-        if why := inputs.all_fit(s, vms, to, stopped=stopped):
+        vms = [
+            inputs.vm_with_migration_needs(s, row) if live else row.vm,
+            *(inputs.vm_with_migration_needs(s, each) for each in others),
+        ]
+        stopped = () if live else inputs.vms_with_instance(s, [row])
+        if why := inputs.why_vms_do_not_fit(s, vms, to, stopped=stopped):
             what = f"{name} with its group" if others else name
             raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}")
         admission.check_move(row, to, others)
     else:
         planned = migration.choose_other_node(s, row, live, others)
         if planned.owed:
-            raise Refusal("no-room", f"no other node takes {name}: {inputs.shown(planned.owed[0].refusals)}")
+            raise Refusal("no-room", f"no other node takes {name}: {inputs.format_refusals(planned.owed[0].refusals)}")
         if others:  # they may be linked only by a VM on another node, and then be planned separately
             return begin_requested_move(s, row, planned.placements[0].node, live, admission)
         admission.check_move(row, planned.placements[0].node)
-        to = choices.chosen(s.out, planned.placements[0], "ordered")
+        to = choices.log_chosen_node(s.out, planned.placements[0], "ordered")
     return tuple(
         homes.with_operator_hold(s, migration.begin_move(s, each, to, live or each is not row)) for each in (row, *taken)
     )
@@ -67,7 +70,11 @@ def _is_already_heading_to(s: OperatorsScope, row: Placed, to: NodeId) -> bool:
 
 def follow_user_migration(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Admission) -> tuple[Placed, ...]:
     """Like `begin_requested_move`, for a migration that a user has begun (safety rule 53). Raises Refusal."""
-    if why := migration.why_not_movable_yet(s, row) or inputs.immovable(s, row, job) or _why_cannot_follow_job(s, row, to, job):
+    if (
+        why := migration.why_not_movable_yet(s, row)
+        or inputs.why_immovable(s, row, job)
+        or _why_cannot_follow_job(s, row, to, job)
+    ):
         raise Refusal("refused", why)
     if row.to:
         return (moves.with_job(row, job),)
@@ -82,7 +89,7 @@ def _why_cannot_follow_job(s: OperatorsScope, row: Placed, to: NodeId, job: str)
         return f"{presence.node_name(s, row.node)} reports no such migration; try again"
     if not row.on or not migration.can_migrate(report) or report.pause == Pause.ASLEEP.value:
         return "it is not running; resume it first"
-    if storage.hangs(s, row):
+    if storage.hangs_for_vm(s, row):
         return "its storage hangs"
     if report.unkept or report.vm.definition != row.vm.definition:
         return f"the other nodes lack its newest definition; {instead}"

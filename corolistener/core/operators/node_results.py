@@ -107,7 +107,9 @@ def _unmovable_vms(s: OperatorsScope, each: Followed, left: list[Placed], node: 
         if why := why_move_hangs(s, row) or (failures[-1] if spent else ""):
             stay[row.vm.name] = f"it could not be moved: {why}"
     rest = [row for row in left if row.vm.name not in stay and not _obstacle_may_end(s, each, row)]
-    return stay | {owed.vm.name: inputs.shown(owed.refusals) for owed in inputs.choose(s, rest, {node}, live=True).owed}
+    return stay | {
+        owed.vm.name: inputs.format_refusals(owed.refusals) for owed in inputs.choose_nodes(s, rest, {node}, live=True).owed
+    }
 
 
 def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
@@ -117,6 +119,6 @@ def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
     """
     if wishes.wants_instance_ended(s, row):
         return True
-    if not inputs.immovable(s, row):
+    if not inputs.why_immovable(s, row):
         return False
     return each.stale_until is not None or bool(migration.why_not_movable_yet(s, row))

@@ -12,7 +12,7 @@ from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.operators.pending import Objection, Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import storage
-from corolistener.core.placement.current_layout import layout_of
+from corolistener.core.placement.current_layout import cluster_layout
 from corolistener.core.placement.layout import Layout
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
@@ -42,13 +42,13 @@ class Admission:
     def check_move(self, row: Placed, to: NodeId, companions: Sequence[Placed] = ()) -> None:
         """Check a move, unless the VM's storage has failed or its node shuts down."""
         closed = self._s.replica.ledger.maintenance.get(row.node)
-        if not storage.lost(self._s, row.vm, row.node) and not (closed is not None and closed.incarnation):
+        if not storage.failures_affecting_vm(self._s, row.vm, row.node) and not (closed is not None and closed.incarnation):
             change = Rows(placed=tuple(replace(each, to=to) for each in (row, *companions)))
             self._refuse_or_warn(_crowding_objection(self._s, change) or self._judge(change), f"{row.vm.name} is not moved")
 
     def check_maintenance(self, request: MaintenanceRequest) -> None:
         """Check the start of a maintenance, unless the node shuts down or a storage of its VMs has failed."""
-        if not request.leaving and not storage.stranded(self._s, request.node):
+        if not request.leaving and not storage.stranded_vms(self._s, request.node):
             closed = Maintenance(request.node, request.drain, "", "")
             self._check_change(
                 Rows(maintenance=(closed,)), f"{presence.node_name(self._s, request.node)} is not put into maintenance"
@@ -76,7 +76,7 @@ def _crowding_objection(s: OperatorsScope, change: Rows) -> Objection | None:
     """Return an objection if the change takes the only room of a VM whose node is lost."""
     if not proofs.nodes_awaiting_recovery(s):
         return None
-    crowded = sorted(_lost_vms_without_room(layout_of(s, change)) - _lost_vms_without_room(layout_of(s)))
+    crowded = sorted(_lost_vms_without_room(cluster_layout(s, change)) - _lost_vms_without_room(cluster_layout(s)))
     if not crowded:
         return None
     why = f"it would take the only room of {crowded[0]}, whose node is lost"
@@ -84,5 +84,5 @@ def _crowding_objection(s: OperatorsScope, change: Rows) -> Objection | None:
 
 
 def _lost_vms_without_room(layout: Layout) -> set[VmName]:
-    _, plan = layout.relocated(vm for vm, node in layout.vms if node in layout.absent)
+    _, plan = layout.after_relocating(vm for vm, node in layout.vms if node in layout.absent)
     return {each.vm.name for each in plan.owed}

@@ -62,7 +62,7 @@ def record_state_at_grant(s: OperatorsScope, grant: Granted) -> None:
         each.before = s.replica.ledger.placements.get(each.request.name)
         each.was_on = each.before is not None and may_vm_be_on(s, each.before)
         each.ran = each.before is not None and _is_running_or_user_paused(s, each.before)
-        each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
+        each.stranded = each.before is not None and bool(storage.failures_affecting_vm(s, each.before.vm, each.before.node))
 
 
 def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
@@ -238,7 +238,7 @@ def _has_migration_lost_memory(s: OperatorsScope, each: Followed, row: Placed, s
 
 def _group_move_result(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     """Return the result for a VM that has arrived. It is done when the VMs that must be with it have left `source` too."""
-    left = inputs.companions(s, replace(row, node=source))
+    left = inputs.together_vms_on_same_node(s, replace(row, node=source))
     if any(each.to for each in left):
         return None
     if left:
@@ -276,12 +276,14 @@ def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
     if row.to:
         return None
     if not presence.is_present(s, row.node):
-        owed = inputs.choose(s, [row]).owed if s.replica.ledger.proof_about(row.node) is not None else ()
+        owed = inputs.choose_nodes(s, [row]).owed if s.replica.ledger.proof_about(row.node) is not None else ()
         return (
-            f"{name} does not run: {where} is lost, and no node can take it: {inputs.shown(owed[0].refusals)}" if owed else None
+            f"{name} does not run: {where} is lost, and no node can take it: {inputs.format_refusals(owed[0].refusals)}"
+            if owed
+            else None
         )
     if needs.ties_of(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
-        return f"{name} is not started: {holds.advice(row.vm, where)}"
+        return f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where)}"
     return _why_given_up_everywhere(s, row)
 
 
@@ -291,9 +293,9 @@ def _why_given_up_everywhere(s: OperatorsScope, row: Placed) -> str | None:
     for trouble in peer.inventory.troubles if peer is not None else ():
         if trouble.name != row.vm.name or row.generation not in (trouble.given_up, trouble.elsewhere):
             continue
-        if inputs.choose(s, [row], (*row.tried, row.node)).owed:
+        if inputs.choose_nodes(s, [row], (*row.tried, row.node)).owed:
             tried = ", ".join(presence.node_name(s, node) for node in row.tried)
-            more = (tried and f"failed to run on {tried}", holds.advice(row.vm, where), "the cluster will retry")
+            more = (tried and f"failed to run on {tried}", holds.advice_for_tied_vm(row.vm, where), "the cluster will retry")
             why = f"{trouble.name} does not run: {where}: {trouble.why or 'it does not stay running'}, given up"
             return "; ".join(filter(None, (why, *more)))
     return None

@@ -82,7 +82,7 @@ def _ineffective_force_warning(s: OperatorsScope, row: Placed, request: StartReq
 def _blank_state_warning(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
     """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
     away = request.node not in (NodeId(0), row.node) or not presence.is_present(s, row.node)
-    blank = holds.blank_state(row.vm) if away and request.force and not request.blank_state else ""
+    blank = holds.blank_state_warning(row.vm) if away and request.force and not request.blank_state else ""
     return blank and f"{row.vm.name} starts {blank}"
 
 
@@ -102,7 +102,7 @@ def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
     code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
     if code or _would_lack_data(s, row, away):
-        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
+        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where)}")
     return row
 
 
@@ -111,7 +111,7 @@ def _row_for_forced_start(s: OperatorsScope, row: Placed, request: StartRequest)
         return row
     if row.node in s.group.present and has_undefined_disks(s, row):
         raise Refusal("busy", f"{presence.node_name(s, row.node)} is still recording its hold; ask again in a moment")
-    return replace(row, vm=holds.overruled(row.vm, request.blank_state))
+    return replace(row, vm=holds.without_local_needs(row.vm, request.blank_state))
 
 
 def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
@@ -138,7 +138,7 @@ def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
         raise Refusal(
             "runs", f"{name} is on {presence.node_name(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
         )
-    if why := inputs.fits(s, row.vm, node):
+    if why := inputs.why_vm_does_not_fit(s, row.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}")
     return replace(anew, node=node)
 
@@ -166,7 +166,7 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
     for other in s.group.present:
         if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
             raise Refusal("runs", f"{name} is on {presence.node_name(s, other)} as well: destroy that instance first")
-    if why := inputs.fits(s, anew.vm, node):
+    if why := inputs.why_vm_does_not_fit(s, anew.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}")
     return replace(anew, node=node, frozen="")
 
@@ -175,7 +175,7 @@ def _log_new_placement(s: OperatorsScope, before: Placed, row: Placed) -> None:
     if row.node != before.node:
         if not presence.is_present(s, before.node):
             s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
-        choices.chosen(s.out, Placement(row.vm, row.node), "ordered")
+        choices.log_chosen_node(s.out, Placement(row.vm, row.node), "ordered")
 
 
 def unmanaged_vm_refusal(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:

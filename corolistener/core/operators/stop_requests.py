@@ -64,7 +64,7 @@ def decide_restart(s: OperatorsScope, row: Placed, request: RestartRequest, admi
         raise Refusal(
             "disks", f"{name} would not start again, because its definition lacks {need_texts.join_needs(disks)}: {mend}"
         )
-    if any(not each.vm for each in storage.lost(s, row.vm, row.node)):
+    if any(not each.vm for each in storage.failures_affecting_vm(s, row.vm, row.node)):
         mend = f"`{commands.about_vm('relocate', name)}` restarts it on another node"
         raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")
     return wishes.with_wish(s, row, Goal.RESTART, request.force)

@@ -97,8 +97,8 @@ def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admissi
         raise start_requests.unmanaged_vm_refusal(s, name, row.node, instance)
     if live and (
         why := "its storage hangs"
-        if storage.hangs(s, row)
-        else migration.why_not_movable_yet(s, row) or inputs.immovable(s, row)
+        if storage.hangs_for_vm(s, row)
+        else migration.why_not_movable_yet(s, row) or inputs.why_immovable(s, row)
     ):
         mend = commands.about_vm("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")

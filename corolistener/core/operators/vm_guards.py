@@ -54,7 +54,9 @@ def _refusal_by_outside_mark(s: OperatorsScope, request: VmRequest, row: Placed)
         return None
     if isinstance(request, MoveRequest) and request.job == outside.RETURN and not row.on:
         return None
-    return Refusal("left", f"{name} is not started: {holds.about_leaving(row.vm, mark if row.on else outside.Mark.LEFT)}")
+    return Refusal(
+        "left", f"{name} is not started: {holds.advice_for_departed_vm(row.vm, mark if row.on else outside.Mark.LEFT)}"
+    )
 
 
 def _is_allowed_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:

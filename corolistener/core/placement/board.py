@@ -63,9 +63,9 @@ class Board:
         known = {each.vm.name: each for each in sorted(residents, key=lambda each: each.vm.name)}
         self.usable = {each.node: each.usable_kib for each in takers}
         self.account = Account(takers)
-        self.account.hold([(each.vm, each.node) for each in known.values()])
+        self.account.record_existing_vms([(each.vm, each.node) for each in known.values()])
         self.where = {name: each.node for name, each in known.items()}
-        parts = planner.parts({name: each.vm for name, each in known.items()})
+        parts = planner.split_by_affinity({name: each.vm for name, each in known.items()})
         self.parts = [[known[vm.name] for vm in part] for part in parts]
         self.moves: list[GroupMove] = []
         self.work = self.broken = 0
@@ -74,10 +74,10 @@ class Board:
         self._on = defaultdict[NodeId, set[VmName]](set)
         self._rivals = Counter[tuple[str, NodeId]]()
         for each in known.values():
-            self._count(each.vm, each.node, 1)
-        self.broken += sum(len(self.nodes_of(at)) - 1 for at, part in enumerate(parts) if len(part) > 1)
+            self._count_vm_on_node(each.vm, each.node, 1)
+        self.broken += sum(len(self.vm_counts_by_node(at)) - 1 for at, part in enumerate(parts) if len(part) > 1)
 
-    def nodes_of(self, part: int) -> Counter[NodeId]:
+    def vm_counts_by_node(self, part: int) -> Counter[NodeId]:
         """Return how many VMs of the part each node has."""
         return Counter(self.where[each.vm.name] for each in self.parts[part])
 
@@ -98,102 +98,108 @@ class Board:
         members = self.parts[part]
         return members[0].vm.memory_kib if len(members) == 1 else sum(each.vm.memory_kib for each in members)
 
-    def movers(self, part: int, to: NodeId) -> list[Resident]:
+    def vms_to_move(self, part: int, to: NodeId) -> list[Resident]:
         """Return the VMs of the part that are not on this node."""
         return [each for each in self.parts[part] if self.where[each.vm.name] != to]
 
-    def misplaced(self, part: int) -> bool:
+    def is_misplaced(self, part: int) -> bool:
         """Return whether the part is split, or is on a node that it must not use."""
-        return not self.allows(part, node := self.where[self.parts[part][0].vm.name]) or bool(self.movers(part, node))
+        return not self.is_node_allowed(part, node := self.where[self.parts[part][0].vm.name]) or bool(
+            self.vms_to_move(part, node)
+        )
 
-    def crowded(self, part: int) -> bool:
+    def breaks_apart_rule(self, part: int) -> bool:
         """Return whether a VM of the part shares its node with a VM of one of its `apart` groups."""
         return any(self._rivals[group, self.where[each.vm.name]] > 1 for each in self.parts[part] for group in each.vm.apart)
 
-    def allows(self, part: int, node: NodeId) -> bool:
+    def is_node_allowed(self, part: int, node: NodeId) -> bool:
         """Return whether the rule `nodes` allows this node for all VMs of the part."""
         return all(each.vm.nodes is None or node in each.vm.nodes for each in self.parts[part])
 
-    def obstacle(self, part: int, to: NodeId) -> tuple[Obstacle, str] | None:
+    def obstacle_to_move(self, part: int, to: NodeId) -> tuple[Obstacle, str] | None:
         """Return why the part cannot move to this node now, or None."""
         self.work += 1
-        movers = self.movers(part, to)
+        movers = self.vms_to_move(part, to)
         stay = (each.fixed or to in each.avoids or self.where[each.vm.name] not in self.usable for each in movers)
         if not movers or to not in self.usable or any(stay):
             return Obstacle.IMMOVABLE, ""
-        return self.account.obstacle(self._unit(movers), to)
+        return self.account.obstacle_on_node(self._cached_unit(movers), to)
 
-    def targets(self, part: int) -> Iterator[NodeId]:
+    def allowed_targets(self, part: int) -> Iterator[NodeId]:
         """Yield the allowed nodes in the planner's order, beginning with those that have most of a split part."""
-        own = self.nodes_of(part)
-        ranked = (room.node for room in self.account.ranked(self._unit(self.parts[part])))
+        own = self.vm_counts_by_node(part)
+        ranked = (room.node for room in self.account.ranked_rooms(self._cached_unit(self.parts[part])))
         if len(own) > 1:
             ranked = (node for node in sorted(ranked, key=lambda node: -own[node]))
         for node in ranked:
             self.work += 1
-            if self.allows(part, node):
+            if self.is_node_allowed(part, node):
                 yield node
 
-    def target(self, part: int) -> NodeId | None:
+    def best_target(self, part: int) -> NodeId | None:
         """Return the best node to which the part can move now, or None."""
-        return next((node for node in self.targets(part) if self.obstacle(part, node) is None), None)
+        return next((node for node in self.allowed_targets(part) if self.obstacle_to_move(part, node) is None), None)
 
-    def move(self, part: int, to: NodeId, cause: str) -> None:
+    def move_part(self, part: int, to: NodeId, cause: str) -> None:
         """Make a move that has no obstacle."""
-        made = GroupMove(tuple(sorted((each.vm.name, self.where[each.vm.name]) for each in self.movers(part, to))), to, cause)
-        self._put([(name, to) for name, _ in made.vms])
+        made = GroupMove(
+            tuple(sorted((each.vm.name, self.where[each.vm.name]) for each in self.vms_to_move(part, to))), to, cause
+        )
+        self._put_vms_on_nodes([(name, to) for name, _ in made.vms])
         self.moves.append(made)
 
-    def undo(self, kept: int) -> None:
+    def undo_moves_after(self, kept: int) -> None:
         """Take back all moves but the first `kept`."""
         while len(self.moves) > kept:
-            self._put(self.moves.pop().vms)
+            self._put_vms_on_nodes(self.moves.pop().vms)
 
-    def move_with_room(self, part: int, to: NodeId, cause: str, evictable: Callable[[int], bool] | None) -> bool:
+    def try_move_making_room(self, part: int, to: NodeId, cause: str, evictable: Callable[[int], bool] | None) -> bool:
         """Move a part, after `evictable` parts have made room if necessary. If that fails, change nothing and return False."""
         kept = len(self.moves)
-        while (obstacle := self.obstacle(part, to)) is not None:
+        while (obstacle := self.obstacle_to_move(part, to)) is not None:
             hopeless = obstacle[0] in PERMANENT or obstacle[0] is Obstacle.IMMOVABLE or len(self.moves) - kept >= EVICTIONS_MOST
             victims = (
-                () if hopeless or evictable is None else (each for each in self._victims(part, to, obstacle) if evictable(each))
+                ()
+                if hopeless or evictable is None
+                else (each for each in self._eviction_candidates(part, to, obstacle) if evictable(each))
             )
-            ways = ((each, self.target(each)) for each in islice(victims, VICTIMS_MOST))
+            ways = ((each, self.best_target(each)) for each in islice(victims, VICTIMS_MOST))
             victim, elsewhere = next((way for way in ways if way[1] is not None), (part, None))
             if elsewhere is None:
-                self.undo(kept)
+                self.undo_moves_after(kept)
                 return False
-            self.move(victim, elsewhere, ROOM)
-        self.move(part, to, cause)
+            self.move_part(victim, elsewhere, ROOM)
+        self.move_part(part, to, cause)
         return True
 
-    def _victims(self, part: int, node: NodeId, obstacle: tuple[Obstacle, str]) -> list[int]:
+    def _eviction_candidates(self, part: int, node: NodeId, obstacle: tuple[Obstacle, str]) -> list[int]:
         """Return the parts whose move would lessen the obstacle: first the smallest that frees enough, last the least help."""
         others = [each for each in self.parts_on(node) if each != part]
         if obstacle[0] is Obstacle.APART:
             return [each for each in others if each == self._part[VmName(obstacle[1])]]
-        missing = sum(each.vm.memory_kib for each in self.movers(part, node)) - self.account.free_kib(node)
+        missing = sum(each.vm.memory_kib for each in self.vms_to_move(part, node)) - self.account.free_kib(node)
         size = {each: self.memory_kib(each) for each in others}
         return sorted(others, key=lambda each: (max(0, missing - size[each]), len(self.parts[each]), size[each]))
 
-    def _unit(self, residents: Sequence[Resident]) -> Unit:
+    def _cached_unit(self, residents: Sequence[Resident]) -> Unit:
         names = tuple(each.vm.name for each in residents)
         if names not in self._units:
-            self._units[names] = self.account.unit((each.vm for each in residents), CHECKED)
+            self._units[names] = self.account.build_unit((each.vm for each in residents), CHECKED)
         return self._units[names]
 
-    def _put(self, places: Sequence[tuple[VmName, NodeId]]) -> None:
+    def _put_vms_on_nodes(self, places: Sequence[tuple[VmName, NodeId]]) -> None:
         """Put VMs of one part on other nodes."""
         part = self._part[places[0][0]]
-        self.broken -= len(self.nodes_of(part))
+        self.broken -= len(self.vm_counts_by_node(part))
         for name, to in places:
             vm, source = self._known[name].vm, self.where[name]
-            self.account.move(vm, source, to)
-            self._count(vm, source, -1)
-            self._count(vm, to, 1)
+            self.account.move_vm(vm, source, to)
+            self._count_vm_on_node(vm, source, -1)
+            self._count_vm_on_node(vm, to, 1)
             self.where[name] = to
-        self.broken += len(self.nodes_of(part))
+        self.broken += len(self.vm_counts_by_node(part))
 
-    def _count(self, vm: Vm, node: NodeId, more: int) -> None:
+    def _count_vm_on_node(self, vm: Vm, node: NodeId, more: int) -> None:
         """Count a VM that comes to a node (1) or leaves it (-1)."""
         (self._on[node].add if more > 0 else self._on[node].discard)(vm.name)
         if vm.nodes is not None and node not in vm.nodes:

@@ -16,23 +16,23 @@ class Breach(NamedTuple):
     other: str = ""
 
 
-def ruled(vm: Vm) -> bool:
+def has_placement_rule(vm: Vm) -> bool:
     """Return whether a VM has any rule."""
     return bool(vm.together or vm.apart) or vm.nodes is not None
 
 
-def breaches(there: Iterable[tuple[Vm, NodeId]]) -> dict[VmName, list[Breach]]:
+def find_breaches(there: Iterable[tuple[Vm, NodeId]]) -> dict[VmName, list[Breach]]:
     """Return the VMs that break a rule. Of a split `together` group, the VMs on the node with most of it break none."""
     vms, where, found = dict[VmName, Vm](), dict[VmName, NodeId](), defaultdict[VmName, list[Breach]](list)
     rivals = defaultdict[tuple[str, NodeId], list[VmName]](list)
-    for vm, node in sorted((each for each in there if ruled(each[0])), key=lambda each: each[0].name):
+    for vm, node in sorted((each for each in there if has_placement_rule(each[0])), key=lambda each: each[0].name):
         vms[vm.name], where[vm.name] = vm, node
         if vm.nodes is not None and node not in vm.nodes:
             found[vm.name].append(Breach("nodes"))
         for group in sorted(vm.apart):
             rivals[group, node].append(vm.name)
-    for part in planner.parts(vms):
-        for name, other in _astray({vm.name: where[vm.name] for vm in part}):
+    for part in planner.split_by_affinity(vms):
+        for name, other in _vms_apart_from_majority({vm.name: where[vm.name] for vm in part}):
             found[name].append(Breach("together", other))
     for names in (each for each in rivals.values() if len(each) > 1):
         for name in names:
@@ -40,7 +40,7 @@ def breaches(there: Iterable[tuple[Vm, NodeId]]) -> dict[VmName, list[Breach]]:
     return {name: list(dict.fromkeys(each)) for name, each in found.items()}
 
 
-def _astray(where: dict[VmName, NodeId]) -> list[tuple[VmName, VmName]]:
+def _vms_apart_from_majority(where: dict[VmName, NodeId]) -> list[tuple[VmName, VmName]]:
     """Return the VMs of one group that are not with its majority, each with a VM on another node. A tie has no majority."""
     ranked = Counter(where.values()).most_common(2)
     if len(ranked) < 2:

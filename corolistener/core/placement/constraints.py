@@ -34,7 +34,7 @@ class Room:
     storages: frozenset[str]
     lacks: frozenset[str] = frozenset()
 
-    def take(self, memory_kib: int, cpus: int, vms: int) -> None:
+    def subtract_resources(self, memory_kib: int, cpus: int, vms: int) -> None:
         """Subtract the given resources from the node's free capacity."""
         self.memory_kib -= memory_kib
         self.cpus -= cpus
@@ -52,20 +52,20 @@ class Constraint(ABC, Generic[W]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         """Create the constraint for one plan. `nodes`: all nodes of the plan."""
 
-    def hold(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
+    def record_placements(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
         """Record which nodes these VMs are on. Called for existing placements and for placements made by this plan."""
 
-    def release(self, vm: Vm, node: NodeId) -> None:
-        """Record that a VM has left a node. A constraint that defines `hold` must define this too."""
+    def forget_placement(self, vm: Vm, node: NodeId) -> None:
+        """Record that a VM has left a node. A constraint that defines `record_placements` must define this too."""
 
     @abstractmethod
-    def wants(self, vms: Sequence[Vm]) -> W:
+    def requirement_of(self, vms: Sequence[Vm]) -> W:
         """Return the VMs' requirement for a node, or a falsy value if every node fits.
 
         Results are used as cache keys, so equal results must exclude the same nodes."""
 
     @abstractmethod
-    def excludes(self, wants: W, room: Room) -> str | None:
+    def why_excluded(self, wants: W, room: Room) -> str | None:
         """Return None if the node fits. Otherwise return the name of the storage, requirement, VM or group that excludes the
         node, or '' if there is nothing to name."""
 
@@ -75,11 +75,11 @@ class Contradiction(Constraint[str]):
 
     obstacle = Obstacle.CONTRADICTION
 
-    def wants(self, vms: Sequence[Vm]) -> str:
+    def requirement_of(self, vms: Sequence[Vm]) -> str:
         groups = Counter(group for vm in vms for group in vm.apart)
         return min((group for group, members in groups.items() if members > 1), default="")
 
-    def excludes(self, wants: str, room: Room) -> str | None:
+    def why_excluded(self, wants: str, room: Room) -> str | None:
         return wants
 
 
@@ -88,12 +88,12 @@ class Allowed(Constraint[tuple[frozenset[NodeId], ...]]):
 
     obstacle = Obstacle.FORBIDDEN
 
-    def wants(self, vms: Sequence[Vm]) -> tuple[frozenset[NodeId], ...]:
+    def requirement_of(self, vms: Sequence[Vm]) -> tuple[frozenset[NodeId], ...]:
         # `Needs` excludes every node for a VM whose data is on its own node, and names that data.
         lists = [vm.nodes for vm in vms if vm.nodes is not None and not ties_of(vm)]
         return (frozenset.intersection(*lists),) if lists else ()
 
-    def excludes(self, wants: tuple[frozenset[NodeId], ...], room: Room) -> str | None:
+    def why_excluded(self, wants: tuple[frozenset[NodeId], ...], room: Room) -> str | None:
         return None if room.node in wants[0] else ""
 
 
@@ -105,10 +105,10 @@ class NameFree(Constraint[tuple[VmName, ...]]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         self._lacks = frozenset[str]().union(*(each.lacks for each in nodes))
 
-    def wants(self, vms: Sequence[Vm]) -> tuple[VmName, ...]:
+    def requirement_of(self, vms: Sequence[Vm]) -> tuple[VmName, ...]:
         return tuple(vm.name for vm in vms if free_name_need(vm.name) in self._lacks) if self._lacks else ()
 
-    def excludes(self, wants: tuple[VmName, ...], room: Room) -> str | None:
+    def why_excluded(self, wants: tuple[VmName, ...], room: Room) -> str | None:
         return next((name for name in wants if free_name_need(name) in room.lacks), None)
 
 
@@ -117,10 +117,10 @@ class Storage(Constraint[frozenset[str]]):
 
     obstacle = Obstacle.STORAGE
 
-    def wants(self, vms: Sequence[Vm]) -> frozenset[str]:
+    def requirement_of(self, vms: Sequence[Vm]) -> frozenset[str]:
         return frozenset().union(*(vm.storages for vm in vms))
 
-    def excludes(self, wants: frozenset[str], room: Room) -> str | None:
+    def why_excluded(self, wants: frozenset[str], room: Room) -> str | None:
         return min(wants - room.storages, default=None)
 
 
@@ -129,10 +129,10 @@ class Mirrored(Constraint[frozenset[str]]):
 
     obstacle = Obstacle.MIRROR
 
-    def wants(self, vms: Sequence[Vm]) -> frozenset[str]:
+    def requirement_of(self, vms: Sequence[Vm]) -> frozenset[str]:
         return frozenset[str]().union(*map(mirrors_of, vms))
 
-    def excludes(self, wants: frozenset[str], room: Room) -> str | None:
+    def why_excluded(self, wants: frozenset[str], room: Room) -> str | None:
         return min((name for name in wants if mirror_need(name) in room.lacks), default=None)
 
 
@@ -144,10 +144,10 @@ class Needs(Constraint[frozenset[Need]]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         self._lacks = frozenset[str]().union(*(each.lacks for each in nodes))
 
-    def wants(self, vms: Sequence[Vm]) -> frozenset[Need]:
+    def requirement_of(self, vms: Sequence[Vm]) -> frozenset[Need]:
         return frozenset[Need]().union(*(unmet_needs(needs_of(vm), self._lacks) for vm in vms))
 
-    def excludes(self, wants: frozenset[Need], room: Room) -> str | None:
+    def why_excluded(self, wants: frozenset[Need], room: Room) -> str | None:
         return first_unmet_need(wants, room.lacks)
 
 
@@ -159,10 +159,10 @@ class Trial(Constraint[frozenset[tuple[NodeId, str]]]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         self._failed = [(each.node, why, names) for each in nodes for why, names in each.refused]
 
-    def wants(self, vms: Sequence[Vm]) -> frozenset[tuple[NodeId, str]]:
+    def requirement_of(self, vms: Sequence[Vm]) -> frozenset[tuple[NodeId, str]]:
         return frozenset((node, why) for node, why, names in self._failed for vm in vms if vm.name in names)
 
-    def excludes(self, wants: frozenset[tuple[NodeId, str]], room: Room) -> str | None:
+    def why_excluded(self, wants: frozenset[tuple[NodeId, str]], room: Room) -> str | None:
         return min((why for node, why in wants if node == room.node), default=None)
 
 
@@ -177,22 +177,22 @@ class Together(Constraint[Mates]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         self._there: dict[str, set[tuple[VmName, NodeId]]] = {}
 
-    def hold(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
+    def record_placements(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
         for vm, node in there:
             for group in vm.together:
                 self._there.setdefault(group, set()).add((vm.name, node))
 
-    def release(self, vm: Vm, node: NodeId) -> None:
+    def forget_placement(self, vm: Vm, node: NodeId) -> None:
         for group in vm.together:
             self._there[group].discard((vm.name, node))
 
-    def wants(self, vms: Sequence[Vm]) -> Mates:
+    def requirement_of(self, vms: Sequence[Vm]) -> Mates:
         names: dict[NodeId, list[VmName]] = {}
         for name, node in {each for vm in vms for group in vm.together for each in self._there.get(group, ())}:
             names.setdefault(node, []).append(name)
         return tuple(sorted((min(there), node, len(there)) for node, there in names.items())) if names else ()
 
-    def excludes(self, wants: Mates, room: Room) -> str | None:
+    def why_excluded(self, wants: Mates, room: Room) -> str | None:
         return None if any(node == room.node for _, node, _ in wants) else wants[0][0]
 
 
@@ -204,19 +204,19 @@ class Apart(Constraint[tuple[str, ...]]):
     def __init__(self, nodes: Sequence[Capacity]) -> None:
         self._there: dict[tuple[str, NodeId], set[VmName]] = {}
 
-    def hold(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
+    def record_placements(self, there: Iterable[tuple[Vm, NodeId]]) -> None:
         for vm, node in there:
             for group in vm.apart:
                 self._there.setdefault((group, node), set()).add(vm.name)
 
-    def release(self, vm: Vm, node: NodeId) -> None:
+    def forget_placement(self, vm: Vm, node: NodeId) -> None:
         for group in vm.apart:
             self._there[group, node].discard(vm.name)
 
-    def wants(self, vms: Sequence[Vm]) -> tuple[str, ...]:
+    def requirement_of(self, vms: Sequence[Vm]) -> tuple[str, ...]:
         return tuple(sorted({group for vm in vms for group in vm.apart}))
 
-    def excludes(self, wants: tuple[str, ...], room: Room) -> str | None:
+    def why_excluded(self, wants: tuple[str, ...], room: Room) -> str | None:
         return next((min(names) for group in wants if (names := self._there.get((group, room.node)))), None)
 
 
@@ -225,10 +225,10 @@ class Limit(Constraint[int]):
 
     obstacle = Obstacle.LIMIT
 
-    def wants(self, vms: Sequence[Vm]) -> int:
+    def requirement_of(self, vms: Sequence[Vm]) -> int:
         return len(vms)
 
-    def excludes(self, wants: int, room: Room) -> str | None:
+    def why_excluded(self, wants: int, room: Room) -> str | None:
         return "" if room.vms < wants else None
 
 
@@ -237,10 +237,10 @@ class Cpus(Constraint[int]):
 
     obstacle = Obstacle.CPUS
 
-    def wants(self, vms: Sequence[Vm]) -> int:
+    def requirement_of(self, vms: Sequence[Vm]) -> int:
         return sum(vm.cpus for vm in vms)
 
-    def excludes(self, wants: int, room: Room) -> str | None:
+    def why_excluded(self, wants: int, room: Room) -> str | None:
         return "" if room.cpus < wants else None
 
 

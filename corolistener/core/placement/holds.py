@@ -11,14 +11,14 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
 
-def advice(vm: Vm, node: str) -> str:
+def advice_for_tied_vm(vm: Vm, node: str) -> str:
     """Return which data of the VM only its node has, and what an operator can type; '' if the VM has no such data.
 
     `node` is the name of the VM's node.
     """
     force = f"`{commands.about_vm('start --force', vm.name)}`"
     if (mark := outside.mark_of(vm)) is not None:
-        return about_leaving(vm, mark)
+        return advice_for_departed_vm(vm, mark)
     if last := needs.ties_of(vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', vm.name)}` on {node}, or {force} starts it as defined"
         return f"its definition does not have {need_texts.join_needs(last)}: {mend}"
@@ -27,11 +27,11 @@ def advice(vm: Vm, node: str) -> str:
         saved = need_texts.format_need(Tie(needs.SAVED))
         return f"only {node} has {saved}: there, `{use}` continues with it; {force} discards it and boots the VM"
     if data := needs.ties_of(vm):
-        return f"only {node} has {need_texts.join_needs(data)}: bring {node} back, or {_way_out(vm, force)}"
+        return f"only {node} has {need_texts.join_needs(data)}: bring {node} back, or {_forced_start_advice(vm, force)}"
     return ""
 
 
-def about_leaving(vm: Vm, mark: Mark) -> str:
+def advice_for_departed_vm(vm: Vm, mark: Mark) -> str:
     """Return the advice for a VM that has no instance here, and may have one outside the cluster."""
     force = f"if it runs nowhere, `{commands.about_vm('start --force', vm.name)}` boots it from its old definition"
     force += ", which lacks the writes after any later snapshot"
@@ -42,8 +42,8 @@ def about_leaving(vm: Vm, mark: Mark) -> str:
     return f"it may have left the cluster, so look at the target of its migration: {stop}; {force}"
 
 
-def _way_out(vm: Vm, force: str) -> str:
-    if blank := blank_state(vm):
+def _forced_start_advice(vm: Vm, force: str) -> str:
+    if blank := blank_state_warning(vm):
         return f"`{commands.about_vm('start --blank-state', vm.name)}` starts it {blank}"
     if needs.has_drifted(vm):
         return f"{force} starts it as it was defined before the hold, perhaps from outdated disks or state"
@@ -52,7 +52,7 @@ def _way_out(vm: Vm, force: str) -> str:
     return f"{force} starts it from its last stored definition, whose disks may be outdated"
 
 
-def blank_state(vm: Vm) -> str:
+def blank_state_warning(vm: Vm) -> str:
     """Return what a start on another node means for a VM whose state has no copy, or ''."""
     if copy_of(vm) is not None or not needs.state_kinds_of(vm):
         return ""
@@ -60,7 +60,7 @@ def blank_state(vm: Vm) -> str:
     return f"with blank state in place of {state}; an encrypted disk may stay locked"
 
 
-def overruled(vm: Vm, blank: bool = False) -> Vm:
+def without_local_needs(vm: Vm, blank: bool = False) -> Vm:
     """Return the VM without the needs that only its node meets. The next node that reports the VM sets all needs anew."""
     nodes = None if needs.ties_of(vm, needs.LOCAL_DISK) else vm.nodes
     if blank:

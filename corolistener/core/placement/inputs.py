@@ -16,7 +16,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.wish import Goal
 from corolistener.core.placement import paused, planner, storage
-from corolistener.core.placement.obstacles import Obstacle, Refusal, explained
+from corolistener.core.placement.obstacles import Obstacle, Refusal, format_refusal_tuples
 from corolistener.core.placement.planner import Placement, Plan, Unplaced
 from corolistener.core.protocol import commands
 from corolistener.ids import NodeId, VmName
@@ -24,17 +24,19 @@ from corolistener.ids import NodeId, VmName
 NONE: frozenset[str] = frozenset()
 
 
-def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool = False, quick: bool = False) -> list[Capacity]:
+def nodes_taking_vms(
+    s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool = False, quick: bool = False
+) -> list[Capacity]:
     """Return the members that may get VMs now, except those in `without`. Members in maintenance, or with a failed state
     disk, are included only if `maintained` is True. With `quick`, a name is taken only if the member reports that itself."""
-    found, cut_off = [], _cut_off(s)
-    closed = set() if maintained else {*s.replica.ledger.maintenance, *_unwritable(s)}
+    found, cut_off = [], _lost_uplink_needs(s)
+    closed = set() if maintained else {*s.replica.ledger.maintenance, *_closed_for_failed_state_disk(s)}
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
         able = able and not paths.has_lost_disk_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
-            taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
+            taken, used = _taken_name_needs(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
             taken |= knowledge.unmet_mirror_needs(s, node)
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
@@ -45,14 +47,14 @@ def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool =
     return found
 
 
-def _unwritable(s: MirrorsScope) -> Collection[NodeId]:
+def _closed_for_failed_state_disk(s: MirrorsScope) -> Collection[NodeId]:
     """Return the members whose state disk has failed, unless all hypervisors have that problem: a start may still succeed."""
     failed = state_disk.unwritable_members(s)
     others = (node for node in s.group.present if node not in failed and s.group.peers[node].capacity is not None)
     return failed if failed and any(others) else ()
 
 
-def _cut_off(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
+def _lost_uplink_needs(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
     """Return, for each member, the bridges and devices that have lost their uplink, as unmet requirements.
 
     A bridge that has lost its uplink on all hypervisors is omitted, because no node is better than another.
@@ -63,7 +65,7 @@ def _cut_off(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
     return {node: each - everywhere for node, each in lost.items()}
 
 
-def _taken(s: MirrorsScope, said: Inventory, quick: bool) -> frozenset[str]:
+def _taken_name_needs(s: MirrorsScope, said: Inventory, quick: bool) -> frozenset[str]:
     """Return the VM names that are already in use on a member, each as the unmet requirement `need_texts.free_name_need`.
 
     A name from the ledger is in use if a different VM with that name runs or is defined on the member."""
@@ -73,26 +75,28 @@ def _taken(s: MirrorsScope, said: Inventory, quick: bool) -> frozenset[str]:
     return frozenset(map(need_texts.free_name_need, taken.union(name for name, _ in said.blocked)))
 
 
-def occupied(s: MirrorsScope, without: Collection[VmName] = ()) -> list[Placement]:
+def existing_placements(s: MirrorsScope, without: Collection[VmName] = ()) -> list[Placement]:
     """Return each VM with every node on which it uses or will use memory. A moving VM is listed for both nodes."""
     rows = s.replica.ledger.placements
     there = [row for name, row in sorted(rows.items()) if row.on and name not in without]
-    away = {node for node in s.replica.ledger.nodes_with_vms() if leaves(s, node)}
+    away = {node for node in s.replica.ledger.nodes_with_vms() if is_node_being_vacated(s, node)}
     free = {row.vm.name: replace(row.vm, together=NONE) for row in there if row.vm.together}
     return [Placement(free.get(row.vm.name, row.vm) if node in away else row.vm, node) for row in there for node in row.holders]
 
 
-def leaves(s: MirrorsScope, node: NodeId) -> bool:
+def is_node_being_vacated(s: MirrorsScope, node: NodeId) -> bool:
     """Return whether `node` is drained or lost, or has VMs whose storage has failed.
 
     The planner ignores such a node for `together` (affinity) groups, so that a group can move to another node."""
     maintenance = s.replica.ledger.maintenance.get(node)
     return (
-        (maintenance is not None and maintenance.drained) or not presence.is_present(s, node) or bool(storage.stranded(s, node))
+        (maintenance is not None and maintenance.drained)
+        or not presence.is_present(s, node)
+        or bool(storage.stranded_vms(s, node))
     )
 
 
-def choose(
+def choose_nodes(
     s: MirrorsScope,
     rows: Collection[Placed],
     without: Collection[NodeId] = (),
@@ -108,48 +112,50 @@ def choose(
     A node on which a VM's trial start has failed is the last resort, because the trial may be wrong. It is not chosen if `sure`
     is True, or if the attempt would cost the memory of an instance.
     """
-    stay = {row.vm.name: why for row in rows if live and (why := immovable(s, row))}
-    vms = {row.vm.name: leaving(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
+    stay = {row.vm.name: why for row in rows if live and (why := why_immovable(s, row))}
+    vms = {row.vm.name: vm_with_migration_needs(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
     refusals = {name: Refusal(Obstacle.IMMOVABLE, 0, why) for name, why in stay.items()}
     bound = tuple(Unplaced(row.vm, (refusals[row.vm.name],), (row.vm.name,)) for row in rows if row.vm.name in stay)
     if not vms:
         return Plan((), bound)
-    nodes = takers(s, without)
+    nodes = nodes_taking_vms(s, without)
     if resynced:
         nodes = [replace(each, lacks=each.lacks - dependence.needs_met_after_resync(s, each.node)) for each in nodes]
-    there = occupied(s, vms.keys())
-    planned = planner.plan(nodes, there, [vms[name] for name in sorted(vms)])
+    there = existing_placements(s, vms.keys())
+    planned = planner.plan_placements(nodes, there, [vms[name] for name in sorted(vms)])
     if planned.owed and not sure:
-        planned = _with_last_attempts(planned, nodes, there, _stopped(s, rows, live))
+        planned = _replan_despite_failed_trials(planned, nodes, there, _vms_stopped_by_move(s, rows, live))
     return Plan(planned.placements, (*planned.owed, *bound))
 
 
-def _with_last_attempts(planned: Plan, nodes: list[Capacity], there: list[Placement], stopped: Collection[VmName]) -> Plan:
+def _replan_despite_failed_trials(
+    planned: Plan, nodes: list[Capacity], there: list[Placement], stopped: Collection[VmName]
+) -> Plan:
     """Return the plan after the VMs that it leaves down have been planned again, despite their failed trial starts."""
     if not any(each.refused for each in nodes):
         return planned
-    willing = [_despite_trials(each, stopped) for each in nodes]
-    last = planner.plan(willing, [*there, *planned.placements], [each.vm for each in planned.owed])
+    willing = [_ignoring_failed_trials(each, stopped) for each in nodes]
+    last = planner.plan_placements(willing, [*there, *planned.placements], [each.vm for each in planned.owed])
     return Plan((*planned.placements, *last.placements), last.owed)
 
 
-def _stopped(s: MirrorsScope, rows: Iterable[Placed], live: bool) -> set[VmName]:
+def _vms_stopped_by_move(s: MirrorsScope, rows: Iterable[Placed], live: bool) -> set[VmName]:
     """Return the VMs whose instance the move would end. A drain also restarts a VM whose storage hangs."""
-    return with_instance(s, (row for row in rows if not (live and _would_migrate(s, row))))
+    return vms_with_instance(s, (row for row in rows if not (live and _would_migrate(s, row))))
 
 
-def with_instance(s: MirrorsScope, rows: Iterable[Placed]) -> set[VmName]:
+def vms_with_instance(s: MirrorsScope, rows: Iterable[Placed]) -> set[VmName]:
     """Return the VMs whose node is a member, and reports an instance of them."""
     present = (row for row in rows if presence.is_present(s, row.node))
     return {row.vm.name for row in present if member_reports.instance_report(s, row.vm.name, row.node) is not None}
 
 
-def _despite_trials(capacity: Capacity, stopped: Collection[VmName]) -> Capacity:
+def _ignoring_failed_trials(capacity: Capacity, stopped: Collection[VmName]) -> Capacity:
     """Return the capacity in which failed trial starts count only for the VMs that the move would stop."""
     return replace(capacity, refused=tuple((why, names.intersection(stopped)) for why, names in capacity.refused))
 
 
-def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
+def why_immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
     """Return why the VM cannot be migrated live, and how to correct that; '' if a migration is possible.
 
     `job` is a migration that a user has begun, and so is no obstacle.
@@ -159,7 +165,7 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
         return ""
     if report.unmanaged:
         return f"it is not managed any more: {report.unmanaged}"
-    if report.pause == Pause.USER.value and (why := paused.obstacle(row.vm, s.config.vms.migration.latched)):
+    if report.pause == Pause.USER.value and (why := paused.why_cannot_migrate(row.vm, s.config.vms.migration.latched)):
         return f"its user has suspended it, and {why}; `{commands.about_vm('start', row.vm.name)}` resumes it"
     if others := knowledge.vms_sharing_mirror(s, row.vm):
         return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"
@@ -170,10 +176,10 @@ def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
 
 def _would_migrate(s: MirrorsScope, row: Placed) -> bool:
     report = member_reports.instance_report(s, row.vm.name, row.node)
-    return report is not None and report.state is VmState.RUNNING and not storage.hangs(s, row)
+    return report is not None and report.state is VmState.RUNNING and not storage.hangs_for_vm(s, row)
 
 
-def leaving(s: MirrorsScope, row: Placed) -> Vm:
+def vm_with_migration_needs(s: MirrorsScope, row: Placed) -> Vm:
     """Return the VM with the requirements of a live migration, which differ from those of a start.
 
     A VM that is not running, or whose storage hangs, is returned unchanged: it is started on the destination, not migrated.
@@ -186,38 +192,43 @@ def leaving(s: MirrorsScope, row: Placed) -> Vm:
     return needs.for_live_migration(row.vm, needs.live_migration_needs(row.vm) - (home.lacks if home is not None else NONE))
 
 
-def fits(s: MirrorsScope, vm: Vm, node: NodeId, there: bool = False) -> str:
+def why_vm_does_not_fit(s: MirrorsScope, vm: Vm, node: NodeId, there: bool = False) -> str:
     """Return why the VM cannot be placed on `node`, or ''. If `there` is True, a node in maintenance is accepted too."""
-    return all_fit(s, [vm], node, there)
+    return why_vms_do_not_fit(s, [vm], node, there)
 
 
-def all_fit(s: MirrorsScope, vms: Collection[Vm], node: NodeId, there: bool = False, stopped: Collection[VmName] = ()) -> str:
-    """As `fits`, for VMs that go to the node at the same time. A failed trial start counts only for those in `stopped`."""
-    able = [_despite_trials(each, stopped) for each in takers(s, maintained=there) if each.node == node]
+def why_vms_do_not_fit(
+    s: MirrorsScope, vms: Collection[Vm], node: NodeId, there: bool = False, stopped: Collection[VmName] = ()
+) -> str:
+    """As `why_vm_does_not_fit`, for VMs that go to the node at the same time. A failed trial start counts only for those in
+    `stopped`."""
+    able = [_ignoring_failed_trials(each, stopped) for each in nodes_taking_vms(s, maintained=there) if each.node == node]
     if not able:
         return f"{presence.node_name(s, node)} takes no VMs now"
-    owed = planner.plan(able, occupied(s, {vm.name for vm in vms}), vms).owed
-    return shown(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
+    owed = planner.plan_placements(able, existing_placements(s, {vm.name for vm in vms}), vms).owed
+    return format_refusals(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
 
 
-def companions(s: MirrorsScope, row: Placed) -> list[Placed]:
+def together_vms_on_same_node(s: MirrorsScope, row: Placed) -> list[Placed]:
     """Return the other VMs on this VM's node that must be together with it."""
     if not row.vm.together:
         return []
     rows = {name: each for name, each in s.replica.ledger.placements.items() if each.on and each.vm.together}
     part = next(
-        each for each in planner.parts({name: each.vm for name, each in (rows | {row.vm.name: row}).items()}) if row.vm in each
+        each
+        for each in planner.split_by_affinity({name: each.vm for name, each in (rows | {row.vm.name: row}).items()})
+        if row.vm in each
     )
     return [rows[name] for name in sorted(vm.name for vm in part) if name != row.vm.name and rows[name].node == row.node]
 
 
-def what_if(s: MirrorsScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
+def plan_for_loss_or_drain(s: MirrorsScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
     """Plan where the VMs of these nodes would go if the nodes were lost or `drained` now, for `corolistener plan`."""
     rows = [row for _, row in sorted(s.replica.ledger.placements.items()) if row.on and not row.frozen and row.node in lost]
     rows = [row for row in rows if wishes.goal_of(s, row) is not Goal.STOP]
-    return choose(s, rows, lost, live=drained, sure=True, resynced=drained)
+    return choose_nodes(s, rows, lost, live=drained, sure=True, resynced=drained)
 
 
-def shown(refusals: Iterable[Refusal]) -> str:
+def format_refusals(refusals: Iterable[Refusal]) -> str:
     """Return a text that explains why no node can take a VM."""
-    return explained((each.obstacle.value, each.subject, each.nodes) for each in refusals)
+    return format_refusal_tuples((each.obstacle.value, each.subject, each.nodes) for each in refusals)

@@ -35,7 +35,7 @@ class Layout:
     absent: frozenset[NodeId] = frozenset()
     leaving: frozenset[NodeId] = frozenset()
 
-    def relocated(self, vms: Iterable[Vm], lost: Set[NodeId] = frozenset()) -> tuple["Layout", Plan]:
+    def after_relocating(self, vms: Iterable[Vm], lost: Set[NodeId] = frozenset()) -> tuple["Layout", Plan]:
         """Return the layout after the planner has placed these VMs while the nodes in `lost` are gone, and the plan."""
         going, away = {vm.name: vm for vm in vms}, self.leaving | lost
         staying = [
@@ -43,19 +43,19 @@ class Layout:
             for vm, node in self.vms
             if vm.name not in going
         ]
-        plan = planner.plan((each for each in self.takers if each.node not in lost), staying, going.values())
+        plan = planner.plan_placements((each for each in self.takers if each.node not in lost), staying, going.values())
         to = {each.vm.name: each.node for each in plan.placements}
         return replace(self, vms=tuple((vm, to.get(vm.name, node)) for vm, node in self.vms)), plan
 
-    def units(self, without: Set[VmName]) -> Iterator[tuple[NodeId, list[Vm]]]:
+    def units_by_node(self, without: Set[VmName]) -> Iterator[tuple[NodeId, list[Vm]]]:
         """Yield the VMs that would leave a node together, with that node."""
         on = defaultdict[NodeId, dict[VmName, Vm]](dict)
         for vm, node in self.vms:
             if vm.name not in without:
                 on[node][vm.name] = vm
-        return ((node, part) for node, vms in on.items() for part in planner.parts(vms))
+        return ((node, part) for node, vms in on.items() for part in planner.split_by_affinity(vms))
 
-    def pinned(self) -> Pinned:
+    def pinned_vms(self) -> Pinned:
         """Return the frozen VMs, and the VMs that no other host could run even if it were empty.
 
         A host in maintenance counts, or a maintenance could pin a VM and so pass as harmless. For the same reason, the lack of
@@ -63,16 +63,16 @@ class Layout:
         """
         found: dict[VmName, tuple[Refusal, ...]] = dict.fromkeys(sorted(self.frozen), ())
         account = Account(self.hosts)
-        for node, vms in self.units(self.frozen):
-            if refusals := account.barred(account.unit(vms, PERMANENT), node):
+        for node, vms in self.units_by_node(self.frozen):
+            if refusals := account.refusals_if_pinned(account.build_unit(vms, PERMANENT), node):
                 found |= {vm.name: refusals for vm in vms}
         return found
 
-    def waiting(self, pinned: Pinned) -> list[VmName]:
+    def vms_already_down(self, pinned: Pinned) -> list[VmName]:
         """Return the VMs that are down because their node is lost already."""
         return [vm.name for vm, node in self.vms if node in self.absent and vm.name not in pinned]
 
-    def load_percent(self, pinned: Pinned) -> int | None:
+    def load_without_biggest_percent(self, pinned: Pinned) -> int | None:
         """Return how full the memory would be without the biggest node; None if no memory would be left."""
         sizes = sorted((each.usable_kib, each.node) for each in self.takers)
         usable = sum(size for size, _ in sizes[:-1])

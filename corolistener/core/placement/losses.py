@@ -24,7 +24,7 @@ Stage = tuple[Nodes, Nodes]
 WORK_PER_VM, WORK_PER_MOVE, WORK_PER_NODE = 3, 25, 10
 """The work of one plan for each VM of the cluster, for each VM to place, and for each node."""
 SETUP_PER_VM = 40
-"""The work that `Layout.pinned` and `Reserve` need for each VM."""
+"""The work that `Layout.pinned_vms` and `Reserve` need for each VM."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,41 +45,44 @@ class LossSearch:
     worst: LossCase | None
 
 
-def search(layout: Layout, pinned: Pinned, losses: int, work: int) -> LossSearch:
+def search_worst_case(layout: Layout, pinned: Pinned, losses: int, work: int) -> LossSearch:
     """Judge the loss of up to `losses` nodes, and find the worst case."""
-    nodes = _by_weight(layout)
-    exhaustive = _affordable(layout, losses, work)
-    cases = _all(layout, pinned, (), nodes, (), losses) if exhaustive else _likely(layout, pinned, nodes[:losses])
-    worst = max(cases, key=_harm, default=None)
-    fits = (worst is None or not worst.owed) and (exhaustive or Reserve(layout, pinned).covers(losses, work) == losses)
-    return LossSearch(fits and not layout.waiting(pinned), exhaustive, worst)
+    nodes = _nodes_heaviest_first(layout)
+    exhaustive = _can_try_all_cases(layout, losses, work)
+    cases = _all_cases(layout, pinned, (), nodes, (), losses) if exhaustive else _likely_cases(layout, pinned, nodes[:losses])
+    worst = max(cases, key=_severity_key, default=None)
+    fits = (worst is None or not worst.owed) and (
+        exhaustive or Reserve(layout, pinned).count_covered_losses(losses, work) == losses
+    )
+    return LossSearch(fits and not layout.vms_already_down(pinned), exhaustive, worst)
 
 
-def survived(layout: Layout, pinned: Pinned, most: int, work: int) -> int:
-    """Return the largest number of losses, up to `most`, for which `search` finds that the VMs fit."""
-    if not most or layout.waiting(pinned):
+def count_survivable_losses(layout: Layout, pinned: Pinned, most: int, work: int) -> int:
+    """Return the largest number of losses, up to `most`, for which `search_worst_case` finds that the VMs fit."""
+    if not most or layout.vms_already_down(pinned):
         return 0
-    nodes, losses = _by_weight(layout), Reserve(layout, pinned).covers(most, work)
-    while losses < most and _affordable(layout, losses + 1, work):
-        if any(case.owed for case in _all(layout, pinned, (), nodes, (), losses + 1)):
+    nodes, losses = _nodes_heaviest_first(layout), Reserve(layout, pinned).count_covered_losses(most, work)
+    while losses < most and _can_try_all_cases(layout, losses + 1, work):
+        if any(case.owed for case in _all_cases(layout, pinned, (), nodes, (), losses + 1)):
             break
         losses += 1
     return losses
 
 
-def shortfalls(layout: Layout, pinned: Pinned) -> dict[NodeId, int]:
+def shortfalls_by_node(layout: Layout, pinned: Pinned) -> dict[NodeId, int]:
     """Return the nodes whose loss alone would leave VMs down, each with the number of these VMs. Takes one plan a node."""
-    cases = ((node, _played(layout, pinned, (((node,), (node,)),))[1]) for node in _by_weight(layout))
+    cases = ((node, _play_last_stage(layout, pinned, (((node,), (node,)),))[1]) for node in _nodes_heaviest_first(layout))
     return {node: len(case.owed) for node, case in cases if case.owed}
 
 
-def _harm(case: LossCase) -> tuple[int, ...]:
-    """Of cases that are equally bad, the simplest counts as the worst, because it is the easiest to understand."""
+def _severity_key(case: LossCase) -> tuple[int, ...]:
+    """Return a key that sorts the worst case last. Of cases that are equally bad, the simplest counts as the worst, because it
+    is the easiest to understand."""
     simple = -sum(len(lost) for lost, _ in case.stages), -len(case.stages)
     return (len(case.owed), *simple, -case.free_kib) if case.owed else (0, -case.free_kib, *simple)
 
 
-def _by_weight(layout: Layout) -> Nodes:
+def _nodes_heaviest_first(layout: Layout) -> Nodes:
     """Return the nodes whose loss matters to a plan. Those whose loss costs the most memory come first."""
     used = Counter[NodeId]()
     for vm, node in layout.vms:
@@ -89,59 +92,63 @@ def _by_weight(layout: Layout) -> Nodes:
     return tuple(sorted(nodes, key=lambda node: (-max(usable.get(node, 0), used[node]), -used[node], node)))
 
 
-def _affordable(layout: Layout, losses: int, work: int) -> bool:
+def _can_try_all_cases(layout: Layout, losses: int, work: int) -> bool:
     counts = Counter(node for _, node in layout.vms)
     nodes = len({*counts, *(each.node for each in layout.takers)} - layout.absent)
     moves = sum(count for _, count in counts.most_common(losses))
     plan = WORK_PER_VM * len(layout.vms) + WORK_PER_MOVE * moves + WORK_PER_NODE * (nodes + 5)
     # The number of plans grows fast. Counting for fewer losses first keeps the count itself cheap.
-    return all(_plans(nodes, 0, each) * plan <= work for each in range(1, min(losses, nodes) + 1))
+    return all(_count_cases(nodes, 0, each) * plan <= work for each in range(1, min(losses, nodes) + 1))
 
 
 @cache
-def _plans(alive: int, unproven: int, losses: int) -> int:
-    """Return the number of cases that `_all` yields."""
+def _count_cases(alive: int, unproven: int, losses: int) -> int:
+    """Return the number of cases that `_all_cases` yields."""
     return sum(
-        comb(alive, lost) * comb(unproven + lost, proven) * (1 + _plans(alive - lost, unproven + lost - proven, losses - lost))
+        comb(alive, lost)
+        * comb(unproven + lost, proven)
+        * (1 + _count_cases(alive - lost, unproven + lost - proven, losses - lost))
         for lost in range(min(losses, alive) + 1)
         for proven in range(1, unproven + lost + 1)
     )
 
 
-def _all(
+def _all_cases(
     layout: Layout, pinned: Pinned, before: tuple[Stage, ...], alive: Nodes, unproven: Nodes, losses: int
 ) -> Iterator[LossCase]:
     """Yield every case that continues the stages `before` with at most `losses` further losses."""
-    for lost in _subsets(alive, range(losses, -1, -1)):
-        rest, gone = _without(alive, lost), (*unproven, *lost)
-        for proven in _subsets(gone, range(len(gone), 0, -1)):
-            after, case = _played(layout, pinned, (*before, (lost, proven)))
+    for lost in _subsets_of_sizes(alive, range(losses, -1, -1)):
+        rest, gone = _without_nodes(alive, lost), (*unproven, *lost)
+        for proven in _subsets_of_sizes(gone, range(len(gone), 0, -1)):
+            after, case = _play_last_stage(layout, pinned, (*before, (lost, proven)))
             yield case
-            yield from _all(after, pinned, case.stages, rest, _without(gone, proven), losses - len(lost))
+            yield from _all_cases(after, pinned, case.stages, rest, _without_nodes(gone, proven), losses - len(lost))
 
 
-def _likely(layout: Layout, pinned: Pinned, nodes: Nodes) -> Iterator[LossCase]:
+def _likely_cases(layout: Layout, pinned: Pinned, nodes: Nodes) -> Iterator[LossCase]:
     """Yield the loss of these nodes at once, and one after another."""
     if nodes:
-        yield _played(layout, pinned, ((nodes, nodes),))[1]
+        yield _play_last_stage(layout, pinned, ((nodes, nodes),))[1]
     stages: tuple[Stage, ...] = ()
     for node in reversed(nodes):
-        layout, case = _played(layout, pinned, stages := (*stages, ((node,), (node,))))
+        layout, case = _play_last_stage(layout, pinned, stages := (*stages, ((node,), (node,))))
         yield case
 
 
-def _played(layout: Layout, pinned: Pinned, stages: tuple[Stage, ...]) -> tuple[Layout, LossCase]:
+def _play_last_stage(layout: Layout, pinned: Pinned, stages: tuple[Stage, ...]) -> tuple[Layout, LossCase]:
     """Play the last stage, as core/recovery/relocation would: VMs that an earlier stage left down are planned again."""
     lost, proven = ({node for nodes in column for node in nodes} for column in zip(*stages, strict=True))
-    after, plan = layout.relocated((vm for vm, node in layout.vms if node in proven and vm.name not in layout.frozen), lost)
+    after, plan = layout.after_relocating(
+        (vm for vm, node in layout.vms if node in proven and vm.name not in layout.frozen), lost
+    )
     usable = {each.node: each.usable_kib for each in layout.takers if each.node not in lost}
     free = sum(usable.values()) - sum(vm.memory_kib for vm, node in after.vms if node in usable)
     return after, LossCase(stages, tuple(each for each in plan.owed if each.vm.name not in pinned), free)
 
 
-def _subsets(nodes: Sequence[NodeId], sizes: range) -> Iterator[Nodes]:
+def _subsets_of_sizes(nodes: Sequence[NodeId], sizes: range) -> Iterator[Nodes]:
     return (subset for size in sizes for subset in combinations(nodes, size))
 
 
-def _without(nodes: Nodes, others: Nodes) -> Nodes:
+def _without_nodes(nodes: Nodes, others: Nodes) -> Nodes:
     return tuple(node for node in nodes if node not in others)

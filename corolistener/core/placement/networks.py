@@ -15,7 +15,7 @@ Meanings = Mapping[str, list[answers.Network]]
 """For each need, one entry for each thing that it is on some members."""
 
 
-def meanings(s: LedgerScope) -> Meanings:
+def networks_by_need(s: LedgerScope) -> Meanings:
     """Return what the members report about their networks."""
     nodes = defaultdict[Network, list[int]](list)
     for node in sorted(s.group.present):
@@ -28,14 +28,14 @@ def meanings(s: LedgerScope) -> Meanings:
     return found
 
 
-def of_vm(known: Meanings, vm: Vm) -> list[answers.Network]:
+def networks_of_vm(known: Meanings, vm: Vm) -> list[answers.Network]:
     """Return the networks that the VM uses."""
     return [each for need in sorted(known.keys() & resources_of(vm)) for each in known[need]]
 
 
-def local(s: LedgerScope) -> list[answers.LocalNetwork]:
+def host_local_networks(s: LedgerScope) -> list[answers.LocalNetwork]:
     """Return the networks that end at the host, if a VM that should run uses them."""
-    ending = [each for entries in meanings(s).values() for each in entries if each["local"]]
+    ending = [each for entries in networks_by_need(s).values() for each in entries if each["local"]]
     if not ending:
         return []
     users = defaultdict[str, list[Vm]](list)
@@ -45,16 +45,16 @@ def local(s: LedgerScope) -> list[answers.LocalNetwork]:
     return [_with_users(each, users[each["need"]]) for each in ending if users[each["need"]]]
 
 
-def crossed(s: LedgerScope, placements: Iterable[planner.Placement]) -> list[answers.LocalNetwork]:
-    """Return those of `local` that a VM would leave or enter by these placements."""
+def local_networks_crossed(s: LedgerScope, placements: Iterable[planner.Placement]) -> list[answers.LocalNetwork]:
+    """Return those of `host_local_networks` that a VM would leave or enter by these placements."""
     ends = defaultdict[str, set[NodeId]](set)
     for each in placements:
         for need in resources_of(each.vm):
             ends[need] |= {s.replica.ledger.placements[each.vm.name].node, each.node}
-    return [each for each in local(s) if not ends[each["need"]].isdisjoint(each["nodes"])]
+    return [each for each in host_local_networks(s) if not ends[each["need"]].isdisjoint(each["nodes"])]
 
 
 def _with_users(network: answers.Network, vms: Collection[Vm]) -> answers.LocalNetwork:
     names: list[str] = sorted(vm.name for vm in vms)
-    parts = list(planner.parts({vm.name: vm for vm in vms}))
+    parts = list(planner.split_by_affinity({vm.name: vm for vm in vms}))
     return {**network, "count": len(names), "vms": names[:NAMES_MOST], "together": len(parts) == 1}

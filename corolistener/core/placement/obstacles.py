@@ -68,7 +68,7 @@ class Refusal:
     subject: str = ""
 
 
-def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
+def format_refusal_tuples(refusals: Iterable[tuple[str, str, int]]) -> str:
     """Return a text that explains why no node can take a VM.
 
     Each refusal is a tuple of obstacle code, subject and number of nodes. An unknown code from a newer daemon is shown
@@ -81,11 +81,11 @@ def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
     return ", ".join(found) or "no node takes VMs now"
 
 
-def loss_of(count: int) -> str:
+def format_loss_of(count: int) -> str:
     """Return `the loss of any node`, `the loss of any 2 nodes` and so on."""
     return f"the loss of any {count} nodes" if count > 1 else "the loss of any node"
 
 
-def listed(refusals: Iterable[Refusal]) -> list[answers.Refusal]:
+def refusals_as_answers(refusals: Iterable[Refusal]) -> list[answers.Refusal]:
     """Return refusals as the answers have them."""
     return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]

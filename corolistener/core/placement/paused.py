@@ -5,7 +5,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
 
-def obstacle(vm: Vm, latched: bool) -> str:
+def why_cannot_migrate(vm: Vm, latched: bool) -> str:
     """Return why a VM that its user has paused cannot migrate, or ''. `latched`: the hypervisor has the latch."""
     if not latched:
         return "this hypervisor migrates only running VMs"
@@ -14,7 +14,7 @@ def obstacle(vm: Vm, latched: bool) -> str:
     return ""
 
 
-def about_second_migration(name: str) -> str:
+def why_cannot_migrate_again(name: str) -> str:
     """Return why an instance that has arrived paused cannot migrate again. QEMU activates its disks only at a resume."""
     resume = commands.about_vm("start", name)
     return f"it has never run on its node, and QEMU could crash in another migration; `{resume}` resumes it"

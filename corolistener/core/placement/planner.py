@@ -6,8 +6,8 @@ size of these VMs. The unit is placed as a whole or not at all. If VMs of the gr
 their nodes. A VM that fits on no node is listed in `Plan.owed` with the reasons, and is planned again with all other lost VMs
 when capacity changes. Running VMs are never moved to make room for a lost VM.
 
-`plan` also answers "what if these nodes fail?": omit the nodes from `nodes`, and pass their VMs in `lost`. A drain is planned
-like the loss of one node. core/placement/losses makes a plan for every loss of N nodes."""
+`plan_placements` also answers "what if these nodes fail?": omit the nodes from `nodes`, and pass their VMs in `lost`. A drain
+is planned like the loss of one node. core/placement/losses makes a plan for every loss of N nodes."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement.account import Account, Unit
 from corolistener.core.placement.obstacles import Refusal
-from corolistener.core.placement.scoring import Choice, choice
+from corolistener.core.placement.scoring import Choice, reason_for_choice
 from corolistener.ids import NodeId, VmName
 
 
@@ -67,7 +67,7 @@ class Plan:
     owed: tuple[Unplaced, ...]
 
 
-def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable[Vm]) -> Plan:
+def plan_placements(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable[Vm]) -> Plan:
     """Choose nodes for the VMs in `lost`.
 
     - `nodes`: the members that may get VMs.
@@ -88,21 +88,23 @@ def plan(nodes: Iterable[Capacity], running: Iterable[Placement], lost: Iterable
         if vm.name in vms:
             raise ValueError(f"VM {vm.name} is listed as both lost and running")
     account = Account(nodes)
-    account.hold(there)
+    account.record_existing_vms(there)
     placements: list[Placement] = []
     owed: list[Unplaced] = []
-    for unit in sorted((account.unit(part) for part in parts(vms)), key=_urgency):
-        room, refusals = account.place(unit)
+    for unit in sorted((account.build_unit(part) for part in split_by_affinity(vms)), key=_urgency_key):
+        room, refusals = account.place_unit(unit)
         if room is None:
             owed += (Unplaced(vm, refusals, unit.names) for vm in unit.vms)
             continue
         joined = next((name for name, node, _ in unit.mates if node == room.node), "")
-        grounds = Grounds(choice(unit.ranks, unit.mates, room.node), unit.names, joined, room.memory_kib, refusals)
+        grounds = Grounds(reason_for_choice(unit.ranks, unit.mates, room.node), unit.names, joined, room.memory_kib, refusals)
         placements += (Placement(vm, room.node, grounds) for vm in unit.vms)
     return Plan(tuple(placements), tuple(owed))
 
 
-def due(placed: Iterable[Placement], starting: Iterable[Placement], parallel_starts: int) -> tuple[Placement, ...]:
+def placements_to_start_now(
+    placed: Iterable[Placement], starting: Iterable[Placement], parallel_starts: int
+) -> tuple[Placement, ...]:
     """Return the placements whose VMs may start now.
 
     A VM waits while a VM with a lower start order is waiting or starting on any node. At most `parallel_starts` (1 or more) VMs
@@ -113,7 +115,7 @@ def due(placed: Iterable[Placement], starting: Iterable[Placement], parallel_sta
     """
     starting = tuple(starting)
     begun = {each.vm.name for each in starting}
-    waiting = sorted((each for each in placed if each.vm.name not in begun), key=_turn)
+    waiting = sorted((each for each in placed if each.vm.name not in begun), key=_start_order_key)
     first = min((each.vm.start_order for each in (*waiting, *starting)), default=0)
     busy = Counter(each.node for each in starting)
     found = []
@@ -124,15 +126,15 @@ def due(placed: Iterable[Placement], starting: Iterable[Placement], parallel_sta
     return tuple(found)
 
 
-def _urgency(unit: Unit) -> tuple[int, int, VmName]:
+def _urgency_key(unit: Unit) -> tuple[int, int, VmName]:
     return -unit.priority, -unit.memory_kib, unit.names[0]
 
 
-def _turn(each: Placement) -> tuple[int, int, int, VmName]:
+def _start_order_key(each: Placement) -> tuple[int, int, int, VmName]:
     return each.vm.start_order, -each.vm.priority, -each.vm.memory_kib, each.vm.name
 
 
-def parts(vms: dict[VmName, Vm]) -> list[list[Vm]]:
+def split_by_affinity(vms: dict[VmName, Vm]) -> list[list[Vm]]:
     """Split the VMs into sets that must share a node. Affinity groups that have a VM in common form one set."""
     members = defaultdict(list)
     for vm in vms.values():

@@ -25,12 +25,12 @@ class Choice(Enum):
     PREFERRED = "preferred"
 
 
-def _most_of_group(vms: Sequence[Vm], mates: Mates) -> Mapping[NodeId, int]:
+def _together_scores(vms: Sequence[Vm], mates: Mates) -> Mapping[NodeId, int]:
     """If the `together` group is split, a node scores the number of its members. Otherwise there is nothing to choose."""
     return {node: count for _, node, count in mates} if len(mates) > 1 else {}
 
 
-def preferred(vms: Sequence[Vm], mates: Mates = ()) -> Mapping[NodeId, int]:
+def preference_scores(vms: Sequence[Vm], mates: Mates = ()) -> Mapping[NodeId, int]:
     """A node scores the sum of the VMs' preferences for it."""
     found = Counter[NodeId]()
     for vm in vms:
@@ -39,23 +39,23 @@ def preferred(vms: Sequence[Vm], mates: Mates = ()) -> Mapping[NodeId, int]:
 
 
 SCORES: tuple[tuple[Choice, Callable[[Sequence[Vm], Mates], Mapping[NodeId, int]]], ...] = (
-    (Choice.TOGETHER, _most_of_group),
-    (Choice.PREFERRED, preferred),
+    (Choice.TOGETHER, _together_scores),
+    (Choice.PREFERRED, preference_scores),
 )
 
 
-def ranks(vms: Sequence[Vm], mates: Mates) -> Ranks:
+def rank_nodes(vms: Sequence[Vm], mates: Mates) -> Ranks:
     """Rank the nodes for VMs that are placed together. The nodes without any score are left out, and come last."""
     found = [scores(vms, mates) for _, scores in SCORES]
     return {node: tuple(-each.get(node, 0) for each in found) for scored in found for node in scored}
 
 
-def freest(room: Room) -> tuple[int, NodeId]:
+def freest_first_key(room: Room) -> tuple[int, NodeId]:
     """The order of nodes with equal scores."""
     return -room.memory_kib, room.node
 
 
-def choice(ranked: Ranks, mates: Mates, node: NodeId) -> Choice:
+def reason_for_choice(ranked: Ranks, mates: Mates, node: NodeId) -> Choice:
     """Return the weightiest reason for choosing this node."""
     scored = (why for (why, _), points in zip(SCORES, ranked.get(node, ()), strict=False) if points)
     return Choice.TOGETHER if mates else next(scored, Choice.FREEST)

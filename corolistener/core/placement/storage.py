@@ -7,24 +7,24 @@ from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId
 
 
-def failures(s: LedgerScope, node: NodeId) -> tuple[StorageFailure, ...]:
+def failures_on_node(s: LedgerScope, node: NodeId) -> tuple[StorageFailure, ...]:
     """Return the storages that have failed on this member; () for any other node."""
     peer = s.group.peers.get(node)
     return peer.health.storages if peer is not None else ()
 
 
-def lost(s: LedgerScope, vm: Vm, node: NodeId) -> list[StorageFailure]:
+def failures_affecting_vm(s: LedgerScope, vm: Vm, node: NodeId) -> list[StorageFailure]:
     """Return the VM's storages that have failed on this member."""
-    return [each for each in failures(s, node) if each.strands_vm(vm)]
+    return [each for each in failures_on_node(s, node) if each.strands_vm(vm)]
 
 
-def stranded(s: LedgerScope, node: NodeId) -> list[Placed]:
+def stranded_vms(s: LedgerScope, node: NodeId) -> list[Placed]:
     """Return the VMs that should run on this member, although one of their storages has failed there."""
-    rows = s.replica.ledger.placements_on(node) if failures(s, node) else ()
-    return [row for row in rows if row.on and row.node == node and lost(s, row.vm, node)]
+    rows = s.replica.ledger.placements_on(node) if failures_on_node(s, node) else ()
+    return [row for row in rows if row.on and row.node == node and failures_affecting_vm(s, row.vm, node)]
 
 
-def reaching(s: LedgerScope, storage: str) -> list[NodeId]:
+def nodes_reaching(s: LedgerScope, storage: str) -> list[NodeId]:
     """Return the members that report that they reach a storage."""
     peers = ((node, s.group.peers[node]) for node in s.group.present)
     return [
@@ -36,11 +36,11 @@ def reaching(s: LedgerScope, storage: str) -> list[NodeId]:
     ]
 
 
-def refuges(s: LedgerScope, node: NodeId, failure: StorageFailure) -> list[NodeId]:
+def other_nodes_reaching(s: LedgerScope, node: NodeId, failure: StorageFailure) -> list[NodeId]:
     """Return the other members that reach the storage of a failure on `node`."""
-    return [other for other in reaching(s, failure.lies_on or failure.storage) if other != node]
+    return [other for other in nodes_reaching(s, failure.lies_on or failure.storage) if other != node]
 
 
-def hangs(s: LedgerScope, row: Placed) -> bool:
+def hangs_for_vm(s: LedgerScope, row: Placed) -> bool:
     """Return whether a storage of the VM hangs on its node. A live migration would hang too, because it flushes the disks."""
-    return any(each.hangs for each in lost(s, row.vm, row.node))
+    return any(each.hangs for each in failures_affecting_vm(s, row.vm, row.node))

@@ -432,7 +432,7 @@ def _may_boot(s: RecoveryScope, row: Placed, node: NodeId) -> bool:
     if needs.state_kinds_of(row.vm) and are_elsewhere(row.vm, node):
         return False  # the instance has blank or outdated state, which would replace the copy
     vm = needs.for_live_migration(row.vm)  # ignore local-data requirements, because the user chose this node
-    return row.on and not inputs.fits(s, vm, node, there=True)
+    return row.on and not inputs.why_vm_does_not_fit(s, vm, node, there=True)
 
 
 def _is_name_contested(row: Placed, reports: Iterable[Report]) -> bool:

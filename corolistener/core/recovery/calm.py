@@ -88,7 +88,7 @@ def why_not_calm(s: RecoveryScope) -> str:
     for node in group.present:
         if node in ledger.maintenance and ledger.maintenance[node].incarnation:
             return f"{presence.node_name(s, node)} is shutting down"
-        if storage.stranded(s, node):
+        if storage.stranded_vms(s, node):
             return f"a storage has failed on {presence.node_name(s, node)}"
     if ledger.moving:
         return f"{min(ledger.moving)} is moving"

@@ -39,14 +39,16 @@ def relocate_failing_vm(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 def _move_after_failed_resumes(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
     """Return a ledger row that relocates a VM after failed resumes. Return None if the VM fits on no untried node."""
     tried = (*row.tried, row.node)
-    planned = inputs.choose(s, [row], tried)
+    planned = inputs.choose_nodes(s, [row], tried)
     if planned.placements:
-        return replace(begin_move(s, row, choices.chosen(s.out, planned.placements[0], "given-up"), live=False), tried=tried)
+        return replace(
+            begin_move(s, row, choices.log_chosen_node(s.out, planned.placements[0], "given-up"), live=False), tried=tried
+        )
     s.log_if_changed(
         f"vm-{row.vm.name}",
         NoteCode.VM_NOT_MOVED,
         vm=row.vm.name,
-        why=f"{why}; elsewhere: {inputs.shown(planned.owed[0].refusals)}",
+        why=f"{why}; elsewhere: {inputs.format_refusals(planned.owed[0].refusals)}",
     )
     s.planning.retry_at.setdefault(row.vm.name, Instant(now + AGAIN_MS))
     return None
@@ -55,16 +57,16 @@ def _move_after_failed_resumes(s: RecoveryScope, row: Placed, why: str, now: Ins
 def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
     """Return the row that starts a given-up VM on another node, or again on its own after a back-off; None to wait."""
     tried, generation = (*row.tried, row.node), row.generation + 1
-    planned = inputs.choose(s, [row], tried)
+    planned = inputs.choose_nodes(s, [row], tried)
     if planned.placements:
-        to = choices.chosen(s.out, planned.placements[0], "given-up")
+        to = choices.log_chosen_node(s.out, planned.placements[0], "given-up")
         s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
         return replace(row, node=to, generation=generation, tried=tried)
     s.log_if_changed(
         f"vm-{row.vm.name}",
         NoteCode.VM_NO_ROOM,
         vm=row.vm.name,
-        why=f"{why}; elsewhere: {inputs.shown(planned.owed[0].refusals)}",
+        why=f"{why}; elsewhere: {inputs.format_refusals(planned.owed[0].refusals)}",
     )
     if row.vm.name not in s.planning.retry_at:
         s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
@@ -77,7 +79,7 @@ def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Inst
 
 def _check_fits_again(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the VM's node has got something that it lacked during this back-off, such as an active pool."""
-    if inputs.fits(s, row.vm, row.node):
+    if inputs.why_vm_does_not_fit(s, row.vm, row.node):
         s.planning.unfit[row.vm.name] = row.generation
         return False
     return s.planning.unfit.get(row.vm.name) == row.generation

@@ -233,14 +233,14 @@ def _was_shut_down_by_user(s: RecoveryScope, row: Placed) -> bool:
 
 
 def can_migrate(report: Report) -> bool:
-    """Return whether the instance runs, or its user has paused it. `inputs.immovable` knows further obstacles."""
+    """Return whether the instance runs, or its user has paused it. `inputs.why_immovable` knows further obstacles."""
     return report.state is VmState.RUNNING or (report.state is VmState.SUSPENDED and report.pause == Pause.USER.value)
 
 
 def begin_move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     """Return the row that moves a VM to node `to`. A VM that cannot migrate, or whose storage hangs, is started on `to`."""
     instance = member_reports.instance_report(s, row.vm.name, row.node)
-    live = live and instance is not None and can_migrate(instance) and not storage.hangs(s, row)
+    live = live and instance is not None and can_migrate(instance) and not storage.hangs_for_vm(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
     return replace(
         moves.without_move_marks(homes.with_home_if_drained(s, wishes.without_wish(row))),
@@ -330,7 +330,7 @@ def free_move_slots(s: RecoveryScope, leaving: list[Placed]) -> int:
 
 def _does_source_kill_instance(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the source of this move kills the instance. That needs no bandwidth, and may last until a fence."""
-    return (not row.live and bool(storage.lost(s, row.vm, row.node))) or storage.hangs(s, row)
+    return (not row.live and bool(storage.failures_affecting_vm(s, row.vm, row.node))) or storage.hangs_for_vm(s, row)
 
 
 def _check_ready_to_drain(s: RecoveryScope, row: Placed, now: Instant) -> bool:
@@ -338,7 +338,7 @@ def _check_ready_to_drain(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
     After an outage, the storage may work again before the node has noticed it. A move would then kill a healthy guest.
     """
-    returning = storage.hangs(s, row) and outages.reached_by_others_since(s, row.vm, row.node) is not None
+    returning = storage.hangs_for_vm(s, row) and outages.reached_by_others_since(s, row.vm, row.node) is not None
     waits = returning and not outages.has_outage_exceeded(s, row.vm, row.node, outages.NOTICE_MS, now)
     why = "its storage hangs, and may return soon" if waits else why_not_movable_yet(s, row)
     if why and not wishes.wants_instance_ended(s, row):
@@ -357,7 +357,7 @@ def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
     report = member_reports.instance_report(s, row.vm.name, row.node)
     if wishes.goal_of(s, row) is Goal.STOP:
         return "it is being stopped"
-    if storage.hangs(s, row):
+    if storage.hangs_for_vm(s, row):
         return ""  # it is restarted, whatever its state
     if not member_reports.is_inventory_complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `begin_move` would shut it down
@@ -378,7 +378,9 @@ def _is_about_to_resume(s: RecoveryScope, row: Placed, report: Report) -> bool:
     failing = any(
         each.name == row.vm.name and (each.given_up or each.elsewhere) for each in s.group.peers[row.node].inventory.troubles
     )
-    stumbled = report.pause == Pause.IO_ERROR.value and not report.immovable and not storage.lost(s, row.vm, row.node)
+    stumbled = (
+        report.pause == Pause.IO_ERROR.value and not report.immovable and not storage.failures_affecting_vm(s, row.vm, row.node)
+    )
     suspended = report.state is VmState.SUSPENDED and (stumbled or not report.pause)
     return suspended and report.generation == row.generation and not failing
 
@@ -386,18 +388,18 @@ def _is_about_to_resume(s: RecoveryScope, row: Placed, report: Report) -> bool:
 def choose_other_node(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Placed] = ()) -> Plan:
     """Choose another node for a VM and its companions. A node to which a recent move has failed is the last resort."""
     failed = s.planning.failed_to.get(row.vm.name, set())
-    planned = inputs.choose(s, [row, *companions], {row.node} | failed, live)
+    planned = inputs.choose_nodes(s, [row, *companions], {row.node} | failed, live)
     if planned.placements or not failed:
         return planned
     del s.planning.failed_to[row.vm.name]
-    return inputs.choose(s, [row, *companions], {row.node}, live)
+    return inputs.choose_nodes(s, [row, *companions], {row.node}, live)
 
 
 def _plan_drain_moves(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. VMs whose last move failed come last, one at a time."""
     rows, failed = {row.vm.name: row for row in waiting}, s.planning.failed_to
     if fresh := [row for row in waiting if row.vm.name not in failed]:
-        planned = inputs.choose(s, fresh, {row.node for row in fresh}, live=True)
+        planned = inputs.choose_nodes(s, fresh, {row.node for row in fresh}, live=True)
         if found := _begin_planned_moves(s, planned, rows, room, now):
             return found
     for row in [row for row in waiting if row.vm.name in failed]:
@@ -412,9 +414,9 @@ def _begin_planned_moves(
     """Return the rows of the first `room` planned moves. Log and delay the VMs that fit nowhere."""
     for each in planned.owed:
         row = rows[each.vm.name]
-        why = inputs.shown(each.refusals)
+        why = inputs.format_refusals(each.refusals)
         # A VM that cannot be migrated gets no back-off, so that it moves as soon as its node reports that it can.
-        if inputs.immovable(s, row):
+        if inputs.why_immovable(s, row):
             _log_drain_obstacle(s, row, why, now)
             continue
         s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
@@ -422,7 +424,7 @@ def _begin_planned_moves(
         if each.refusals and all(why.obstacle is not Obstacle.MIRROR for why in each.refusals):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
-        each.vm.name: begin_move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)
+        each.vm.name: begin_move(s, rows[each.vm.name], choices.log_chosen_node(s.out, each, "drain"), live=True)
         for each in first_placements_with_groups(planned, room)
     }
 

@@ -183,23 +183,23 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
         ledger_version=s.replica.version,
         epoch=s.group.epoch,
         lost=lost,
-        leaving={node for node in s.replica.ledger.nodes_with_vms() if inputs.leaves(s, node)},
-        takers=inputs.takers(s, quick=True),
+        leaving={node for node in s.replica.ledger.nodes_with_vms() if inputs.is_node_being_vacated(s, node)},
+        takers=inputs.nodes_taking_vms(s, quick=True),
     )
     if not s.planning.roomless.update_if_changed(key):
         return {}
-    planned = inputs.choose(s, owed_vms.values())
+    planned = inputs.choose_nodes(s, owed_vms.values())
     if planned.placements:
         s.planning.roomless.clear()
     for each in planned.owed:
-        s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.shown(each.refusals))
+        s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.format_refusals(each.refusals))
     found = {}
     for placement in planned.placements:
         row = owed_vms[placement.vm.name]
         anew = replace(homes.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
         s.out.told.pop(f"vm-{placement.vm.name}", None)
-        choices.chosen(s.out, placement, "node-lost")
+        choices.log_chosen_node(s.out, placement, "node-lost")
         s.out.note(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
     return found
 

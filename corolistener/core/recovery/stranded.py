@@ -21,9 +21,9 @@ def begin_next_moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
 
 
 def _begin_moves_off_node(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
-    rows = storage.stranded(s, node)
+    rows = storage.stranded_vms(s, node)
     due = [row for row in rows if _must_move_now(s, row, now)]
-    planned = inputs.choose(s, [row for row in due if _may_migrate_live(s, row)], {node}, live=True)
+    planned = inputs.choose_nodes(s, [row for row in due if _may_migrate_live(s, row)], {node}, live=True)
     names = {each.vm.name for each in planned.placements}
     live = [row for row in due if row.vm.name in names]
     room = migration.free_move_slots(s, [row for row in rows if row.to and row.live])
@@ -47,21 +47,21 @@ def _may_migrate_live(s: RecoveryScope, row: Placed) -> bool:
 
     A guest with a stale disk must boot again: it has lost writes, and the path may lead to other data by now.
     """
-    if any(each.vm for each in storage.lost(s, row.vm, row.node)):
+    if any(each.vm for each in storage.failures_affecting_vm(s, row.vm, row.node)):
         return False
     report = member_reports.instance_report(s, row.vm.name, row.node)
     runs = report is not None and report.state is VmState.RUNNING
-    return runs and not storage.hangs(s, row) and row.vm.name not in s.planning.failed_to
+    return runs and not storage.hangs_for_vm(s, row) and row.vm.name not in s.planning.failed_to
 
 
 def _plan_and_begin_moves(s: RecoveryScope, node: NodeId, rows: list[Placed], most: int, live: bool) -> dict[VmName, Placed]:
     if not rows or most <= 0:
         return {}
-    planned, named = inputs.choose(s, rows, {node}, live), {row.vm.name: row for row in rows}
+    planned, named = inputs.choose_nodes(s, rows, {node}, live), {row.vm.name: row for row in rows}
     for each in planned.owed:
-        why = f"its storage has failed; elsewhere: {inputs.shown(each.refusals)}"
+        why = f"its storage has failed; elsewhere: {inputs.format_refusals(each.refusals)}"
         s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
     return {
-        each.vm.name: migration.begin_move(s, named[each.vm.name], choices.chosen(s.out, each, "storage"), live)
+        each.vm.name: migration.begin_move(s, named[each.vm.name], choices.log_chosen_node(s.out, each, "storage"), live)
         for each in migration.first_placements_with_groups(planned, most)
     }

@@ -99,7 +99,9 @@ def _plan_or_begin_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Ins
         return _begin_first_move(s, agenda, keeps, now)
     how = s.config.vms.voluntary.balance
     residents = (_with_pacing_limits(s, row, each) for row, each in _resident_vms(s))
-    chain = next(balance.chains(inputs.takers(s), residents, _balance_goals(s, how != "off", how == "memory")), ())
+    chain = next(
+        balance.plan_move_chains(inputs.nodes_taking_vms(s), residents, _balance_goals(s, how != "off", how == "memory")), ()
+    )
     if chain and not keeps(rows_after_moves(s, chain)):
         for name, _ in chain[-1].vms:
             s.planning.pacing.back_off[name] = Instant(now + REST * s.config.vms.voluntary.hold_off_ms)
@@ -123,7 +125,9 @@ def _may_find_moves(s: RecoveryScope) -> bool:
 
 def plan_for_operator(s: RecoveryScope, most: int) -> Rebalancing:
     """Return the moves of `corolistener balance`. An operator's request overrides all waiting times, and earlier failures."""
-    return balance.plan(inputs.takers(s), (each for _, each in _resident_vms(s)), _balance_goals(s, True, True), most)
+    return balance.plan_moves(
+        inputs.nodes_taking_vms(s), (each for _, each in _resident_vms(s)), _balance_goals(s, True, True), most
+    )
 
 
 def _balance_goals(s: RecoveryScope, rules: bool, memory: bool) -> Goals:
@@ -138,7 +142,12 @@ def _resident_vms(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
         if row.on and (node := row.to or row.node) in present:
             home, held, _ = row.later.marks
             fixed = bool(why_not_migratable(s, row))
-            yield row, Resident(row.vm if fixed else inputs.leaving(s, row), node, fixed, False, row.tried, home, held)
+            yield (
+                row,
+                Resident(
+                    row.vm if fixed else inputs.vm_with_migration_needs(s, row), node, fixed, False, row.tried, home, held
+                ),
+            )
 
 
 def _with_pacing_limits(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
@@ -158,7 +167,11 @@ def why_not_migratable(s: RecoveryScope, row: Placed, ordered: bool = False) -> 
     report = member_reports.instance_report(s, row.vm.name, row.node)
     if report is None:
         return "it does not run"
-    why = "its storage hangs" if storage.hangs(s, row) else migration.why_not_movable_yet(s, row) or inputs.immovable(s, row)
+    why = (
+        "its storage hangs"
+        if storage.hangs_for_vm(s, row)
+        else migration.why_not_movable_yet(s, row) or inputs.why_immovable(s, row)
+    )
     able = migration.can_migrate(report) if ordered else report.state is VmState.RUNNING
     return why or ("" if able else "it is suspended")
 
@@ -184,7 +197,7 @@ def _begin_first_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Insta
     rows = [s.replica.ledger.placements[name] for name, _ in first.vms]
     moving = []
     for row in rows:
-        to = choices.chosen(s.out, Placement(row.vm, first.to), first.cause)
+        to = choices.log_chosen_node(s.out, Placement(row.vm, first.to), first.cause)
         moved = replace(migration.begin_move(s, row, to, live=True), tried=row.tried)
         moving.append(homes.with_marks(moved, row.later.marks))
     return Rows(placed=tuple(moving), extras=(agenda._replace(begun=True).to_row(),))
@@ -198,7 +211,7 @@ def _why_move_is_impossible(s: RecoveryScope, move: GroupMove) -> str:
             return f"{name} has been moved or stopped since the plan was made"
         if why := why_not_migratable(s, rows[name]):
             return f"{name} cannot be migrated: {why}"
-    return inputs.all_fit(s, [inputs.leaving(s, rows[name]) for name, _ in move.vms], move.to)
+    return inputs.why_vms_do_not_fit(s, [inputs.vm_with_migration_needs(s, rows[name]) for name, _ in move.vms], move.to)
 
 
 def _retire_first_move(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:

@@ -11,11 +11,11 @@ def candidates_of(s: StatusScope, name: VmName) -> list[Candidate]:
     """Evaluate each other node as a destination for this VM. Return the results sorted by node id."""
     row = s.replica.ledger.placements[name]
     leaving = {each.vm.name: each.vm for each in s.replica.ledger.placements_on(row.node) if each.on or each is row}
-    account = Account(inputs.takers(s, {row.node}))
-    account.hold([(each.vm, each.node) for each in inputs.occupied(s, leaving)])
-    unit = account.unit(next(part for part in planner.parts(leaving) if row.vm in part))
+    account = Account(inputs.nodes_taking_vms(s, {row.node}))
+    account.record_existing_vms([(each.vm, each.node) for each in inputs.existing_placements(s, leaving)])
+    unit = account.build_unit(next(part for part in planner.split_by_affinity(leaving) if row.vm in part))
     found: list[Candidate] = []
-    for room, why in account.obstacles(unit):
+    for room, why in account.obstacles_by_node(unit):
         obstacle, subject = (why[0].value, why[1]) if why is not None else ("", "")
         missing_mib = max(0, unit.memory_kib - room.memory_kib + 1023) // 1024
         found.append(

@@ -30,7 +30,7 @@ def carriers_of(s: StatusScope) -> list[Carrier]:
         for node in row.holders if row.on else ():
             used[node] += row.vm.memory_kib
             count[node] += 1
-    open_to = {each.node for each in inputs.takers(s)} if s.quorate else set[NodeId]()
+    open_to = {each.node for each in inputs.nodes_taking_vms(s)} if s.quorate else set[NodeId]()
     names = {entry.id: entry.name for entry in s.in_force.nodes}
     # `fence --confirm` must find a node that was removed
     awaited = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []

@@ -13,8 +13,8 @@ from corolistener.core.model import need_texts, needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import inputs, networks, planner
-from corolistener.core.placement.inputs import what_if
-from corolistener.core.placement.obstacles import Obstacle, Refusal, listed
+from corolistener.core.placement.inputs import plan_for_loss_or_drain
+from corolistener.core.placement.obstacles import Obstacle, Refusal, refusals_as_answers
 from corolistener.core.status import failover, outages
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
@@ -27,7 +27,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Fore
     if strange := sorted(nodes - known):
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     failover.refuse_without_ledger(s)
-    rows, plan = s.replica.ledger.placements, what_if(s, nodes, drained)
+    rows, plan = s.replica.ledger.placements, plan_for_loss_or_drain(s, nodes, drained)
     if drained and (why := _undrainable(s, min(nodes))):
         plan = _all_stay(plan, why)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))
@@ -37,13 +37,14 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Fore
     forecast: Forecast = {
         "placements": [_placement(each, rows[each.vm.name].node) for each in plan.placements],
         "owed": [
-            {"vm": each.vm.name, "from": rows[each.vm.name].node, "refusals": listed(each.refusals)} for each in plan.owed
+            {"vm": each.vm.name, "from": rows[each.vm.name].node, "refusals": refusals_as_answers(each.refusals)}
+            for each in plan.owed
         ],
         "frozen": [{"vm": row.vm.name, "from": row.node, "why": row.frozen} for row in frozen if row.node in nodes],
         "quorate": drained or failover.keeps_quorum(s, nodes),
         "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps(s, nodes) + starts,
         "endurance": None if drained else outages.after_loss(s, nodes),
-        "local_networks": networks.crossed(s, plan.placements),
+        "local_networks": networks.local_networks_crossed(s, plan.placements),
     }
     _add_mirrors(s, forecast, nodes, drained)
     return forecast
@@ -102,9 +103,9 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     if frozen := [row.vm.name for row in rows if row.frozen]:
         return f"{frozen[0]} is frozen"
     names = {row.vm.name for row in rows}
-    plan = inputs.choose(s, [*rows, *_rivals(s)], lost, sure=True)
+    plan = inputs.choose_nodes(s, [*rows, *_rivals(s)], lost, sure=True)
     if owed := [each for each in plan.owed if each.vm.name in names]:
-        return f"{owed[0].vm.name} could not start elsewhere: {inputs.shown(owed[0].refusals)}"
+        return f"{owed[0].vm.name} could not start elsewhere: {inputs.format_refusals(owed[0].refusals)}"
     if failover.mirror_gaps(s, lost):
         return "it may have the only current copy of a mirror"
     vms = [row.vm for row in rows]

@@ -33,8 +33,10 @@ def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
 
 def broken(s: StatusScope) -> dict[VmName, list[Breach]]:
     """Return the VMs that run against a rule. A moving VM counts as arrived, and the VMs of lost nodes do not count."""
-    rows = (row for row in s.replica.ledger.placements.values() if breaches.ruled(row.vm))
-    return breaches.breaches((row.vm, row.to or row.node) for row in rows if row.on and s.group.is_member_or_pending(row.node))
+    rows = (row for row in s.replica.ledger.placements.values() if breaches.has_placement_rule(row.vm))
+    return breaches.find_breaches(
+        (row.vm, row.to or row.node) for row in rows if row.on and s.group.is_member_or_pending(row.node)
+    )
 
 
 def _there(s: StatusScope, to: dict[VmName, NodeId]) -> list[tuple[Vm, NodeId]]:
@@ -63,7 +65,7 @@ def preview(s: StatusScope, most: int) -> Balance:
         "more": plan.more,
         "by": agenda.by,
         "waits": "" if agenda.begun else calm.why_not_calm(s),
-        "misplaced": sorted(breaches.breaches(after)),
+        "misplaced": sorted(breaches.find_breaches(after)),
         "loads": _loads(s, after),
         "overcommits": bool(plan.moves) and not agenda.by and not tolerance.kept(s, voluntary.rows_after_moves(s, plan.moves)),
     }
@@ -74,7 +76,7 @@ def _loads(s: StatusScope, after: list[tuple[Vm, NodeId]]) -> list[Load]:
     for counter, there in zip(used, (_there(s, {}), after), strict=True):
         for vm, node in there:
             counter[node] += vm.memory_kib
-    usable = {each.node: each.usable_kib for each in inputs.takers(s) if each.usable_kib > 0}
+    usable = {each.node: each.usable_kib for each in inputs.nodes_taking_vms(s) if each.usable_kib > 0}
     return [
         {"node": node, "before": 100 * used[0][node] // kib, "after": 100 * used[1][node] // kib}
         for node, kib in usable.items()

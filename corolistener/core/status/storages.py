@@ -22,7 +22,7 @@ def devices_of(s: StatusScope) -> list[FailedDevice]:
     return [
         {"node": node, "vm": each.vm, "device": each.storage, "why": each.why, "restarts": bool(each.lies_on)}
         for node in s.group.present
-        for each in storage.failures(s, node)
+        for each in storage.failures_on_node(s, node)
         if each.vm
     ]
 
@@ -31,8 +31,8 @@ def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
     """Return the failed storages of all members. Each names at most `most` VMs."""
     found: list[FailedStorage] = []
     for node in s.group.present:
-        rows = storage.stranded(s, node)
-        for each in (each for each in storage.failures(s, node) if not each.vm):
+        rows = storage.stranded_vms(s, node)
+        for each in (each for each in storage.failures_on_node(s, node) if not each.vm):
             vms: list[str] = [row.vm.name for row in rows if each.storage in row.vm.storages]
             found.append(
                 {
@@ -41,7 +41,7 @@ def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
                     "why": each.why,
                     "count": len(vms),
                     "vms": vms[:most],
-                    "reached_by": list(storage.reaching(s, each.storage)),
+                    "reached_by": list(storage.nodes_reaching(s, each.storage)),
                 }
             )
     return found
@@ -49,15 +49,15 @@ def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
 
 def problem_of(s: StatusScope, row: Placed) -> str:
     """Return which storages and devices of a VM have failed on its node, and what happens next; '' if they work."""
-    lost, where = storage.lost(s, row.vm, row.node), presence.node_name(s, row.node)
+    lost, where = storage.failures_affecting_vm(s, row.vm, row.node), presence.node_name(s, row.node)
     failed = [(f"storage {each.storage}", each.why) for each in lost if not each.vm]
-    failed += [(each.storage, each.why) for each in storage.failures(s, row.node) if each.vm == row.vm.name]
+    failed += [(each.storage, each.why) for each in storage.failures_on_node(s, row.node) if each.vm == row.vm.name]
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
     if not lost:
         return what
     if mirror := dependence.find_unserved_mirror(s, row.vm, {row.node}):
         return f"{what}; no other member has a current copy of the mirror {mirror.name}, so the VM stays"
-    if not all(storage.refuges(s, row.node, each) for each in lost):
+    if not all(storage.other_nodes_reaching(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"
     return "; ".join(filter(None, (what, _outlook(s, row, where) if row.on and not row.frozen else "")))
 
@@ -68,13 +68,13 @@ def _outlook(s: StatusScope, row: Placed, where: str) -> str:
     if row.to:
         why = "" if row.live else self_fencing.why_cannot_self_fence(s, row.node)
         return why and f"if its process does not end, switch {where} off and confirm that, because {why}"
-    if not any(row.vm.storages <= each.storages for each in inputs.takers(s, {row.node})):
+    if not any(row.vm.storages <= each.storages for each in inputs.nodes_taking_vms(s, {row.node})):
         return "no member that reaches it takes VMs now"
     limit_s, order = (
         s.config.vms.storage_ms // 1000,
         f"`{commands.about_vm('relocate', row.vm.name)}` restarts it elsewhere now",
     )
-    if not limit_s or inputs.immovable(s, row):
+    if not limit_s or inputs.why_immovable(s, row):
         return order
     return f"it moves after {limit_s} s of that failure if another node has room, and {order}"
 

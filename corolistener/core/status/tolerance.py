@@ -6,9 +6,9 @@ from corolistener.core.membership import presence
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators.pending import Objection
 from corolistener.core.placement import inputs, losses
-from corolistener.core.placement.current_layout import layout_of
+from corolistener.core.placement.current_layout import cluster_layout
 from corolistener.core.placement.layout import Layout
-from corolistener.core.placement.obstacles import loss_of
+from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands
 from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
@@ -22,7 +22,7 @@ The lease has two intervals to spare, so they cannot end it."""
 def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
-    layout, bearable = layout_of(s), failover.bearable(s, len(s.group.present), failover.gaps)
+    layout, bearable = cluster_layout(s), failover.bearable(s, len(s.group.present), failover.gaps)
     takers, silent = {each.node for each in layout.takers}, failover.unanswered(s)
     for node in s.group.present if bearable.losses else ():
         vms = [row.vm for row in s.replica.ledger.placements_on(node) if row.on]
@@ -36,16 +36,16 @@ def objection(s: StatusScope, change: Rows) -> Objection | None:
     wanted = s.config.vms.tolerate
     if not wanted:
         return None
-    promise, plan = f"{loss_of(wanted)} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`"
+    promise, plan = f"{format_loss_of(wanted)} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`"
     work = WORK_PER_MS * min(s.config.timing.heartbeat_ms, HEARTBEAT_MOST_MS)
     work -= losses.SETUP_PER_VM * len(s.replica.ledger.placements)
     if work <= 0:
         return Objection(f"the master has too many VMs to check that they survive {promise}; {plan}", binding=False)
     uncertain = Objection(f"it is already uncertain that all VMs survive {promise}; {plan}", binding=False)
     if failover.bearable(s, wanted, failover.basic_gaps).losses == wanted:
-        if _fits(layout_of(s, replace(change, placed=tuple(_settled(s, row) for row in change.placed))), wanted, work):
+        if _fits(cluster_layout(s, replace(change, placed=tuple(_settled(s, row) for row in change.placed))), wanted, work):
             return uncertain if _lacks_copy(s) else None
-        if _fits(layout_of(s, EMPTY), wanted, work):
+        if _fits(cluster_layout(s, EMPTY), wanted, work):
             why = f"it would no longer be certain that all VMs survive {promise}"
             return Objection(why, s.config.vms.refuses_overcommit, caused=True)
     return uncertain
@@ -73,10 +73,10 @@ def reason_not_to_start(s: StatusScope, name: VmName, uuid: str) -> str:
 
 
 def _fits(layout: Layout, wanted: int, work: int) -> bool:
-    return losses.survived(layout, layout.pinned(), wanted, work) == wanted
+    return losses.count_survivable_losses(layout, layout.pinned_vms(), wanted, work) == wanted
 
 
 def _settled(s: StatusScope, row: Placed) -> Placed:
     """Return the row of a VM that is switched on at a lost node, with the node that the master will choose for it."""
-    chosen = () if presence.is_present(s, row.node) else inputs.choose(s, [row]).placements
+    chosen = () if presence.is_present(s, row.node) else inputs.choose_nodes(s, [row]).placements
     return replace(row, node=chosen[0].node) if chosen else row

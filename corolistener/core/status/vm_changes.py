@@ -6,7 +6,7 @@ from typing import NamedTuple
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity
-from corolistener.core.placement.breaches import ruled
+from corolistener.core.placement.breaches import has_placement_rule
 from corolistener.core.status import mirrors
 from corolistener.core.status.mirrors import CopyCondition
 from corolistener.core.status.scope import StatusScope
@@ -67,7 +67,7 @@ def changed(old: Sources, new: Sources) -> set[VmName] | None:
     if old.members != new.members or old.mirrors != new.mirrors:
         return None
     rows = [*_only_in(old.rows, new.rows), *_only_in(new.rows, old.rows)]
-    if any(ruled(row.vm) for row in rows):
+    if any(has_placement_rule(row.vm) for row in rows):
         return None
     names = {row.vm.name for row in rows}
     for node, said in new.inventories.items():

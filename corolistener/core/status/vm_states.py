@@ -120,7 +120,7 @@ def _is_paused_on_purpose(s: StatusScope, row: Placed, members: MemberReports) -
     """Return whether the VM's user has paused it, or has begun a job that nothing hinders."""
     pauses = {each.pause for each in members.reports[row.vm.name].values()}
     if pauses == {Pause.BUSY.value}:
-        return s.quorate and not row.to and not storage.lost(s, row.vm, row.node)
+        return s.quorate and not row.to and not storage.failures_affecting_vm(s, row.vm, row.node)
     return Pause.USER.value in pauses
 
 
@@ -242,7 +242,7 @@ def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], 
 
 
 def _without_storage(s: StatusScope, row: Placed) -> bool:
-    return not row.to and bool(storage.lost(s, row.vm, row.node))
+    return not row.to and bool(storage.failures_affecting_vm(s, row.vm, row.node))
 
 
 def _given_up(row: Placed, members: MemberReports) -> bool:
@@ -298,11 +298,11 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
         node for node in ledger.nodes_with_vms() if not presence.is_present(s, node) and ledger.proof_about(node) is not None
     }
     rows = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and set(row.holders) <= lost]
-    return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
+    return {each.vm.name: each.refusals for each in inputs.choose_nodes(s, rows).owed}
 
 
 def unshared(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
     """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
-    alone = members.carriers > 1 and row.vm.storages and not storage.lost(s, row.vm, row.node)
+    alone = members.carriers > 1 and row.vm.storages and not storage.failures_affecting_vm(s, row.vm, row.node)
     storages = non_mirror_storages(row.vm)  # a mirror has two hosts, even while one is away
     return sorted(each for each in storages if members.storages[each] < 2) if alone else []

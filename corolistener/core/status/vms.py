@@ -20,7 +20,7 @@ from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
-from corolistener.core.placement.obstacles import listed
+from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
 from corolistener.core.status import mirrors, rules, storages
 from corolistener.core.status.candidates import candidates_of
@@ -72,7 +72,7 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
     page = chosen[: selection.most]
     members = reports_about(s, set(page)) if page else MemberReports()
     first, broken = selection.names is None and not selection.after, rules.broken(s)
-    known = networks.meanings(s)
+    known = networks.networks_by_need(s)
     answer: Vms = {
         "vms": [_described(s, rows[name], members, broken.get(name, ()), known) for name in page],
         "more": page[-1] if 0 < len(page) < len(chosen) else None,
@@ -150,7 +150,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "storage_problem": storages.problem_of(s, row),
         **mirrors.of_vm(s, row, has_instance=bool(held)),
         "lacks": lacks,
-        "networks": networks.of_vm(known, vm),
+        "networks": networks.networks_of_vm(known, vm),
         "others": [{"node": node, "uuid": uuid} for node, uuid in sorted(members.others[vm.name].items())],
         "uuid": vm.uuid,
         "troubles": troubles,
@@ -159,7 +159,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "owed": bool(why),
         "why": why,
         "kind": why or kind_of(s, row, state, members),
-        "refusals": listed(refusals),
+        "refusals": refusals_as_answers(refusals),
     }
 
 
@@ -185,7 +185,7 @@ def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -
 
 def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
     if state not in (VmState.RUNNING.value, VmState.SUSPENDED.value):
-        return holds.about_leaving(row.vm, mark if row.on else outside.Mark.LEFT)
+        return holds.advice_for_departed_vm(row.vm, mark if row.on else outside.Mark.LEFT)
     if mark is outside.Mark.LEFT:
         return "it is migrating back into the cluster"
     if state == VmState.RUNNING.value:
@@ -208,7 +208,7 @@ def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
 def _advice(s: StatusScope, row: Placed, why: str) -> str:
     """Return the advice for a VM that waits for its data, or that would wait at its next start."""
     waits = why == "given-up" or not presence.is_present(s, row.node) or ties_of(row.vm, LAST_DISKS) or ties_of(row.vm, SAVED)
-    return holds.advice(row.vm, presence.node_name(s, row.node)) if waits else ""
+    return holds.advice_for_tied_vm(row.vm, presence.node_name(s, row.node)) if waits else ""
 
 
 def _blocked(s: StatusScope, row: Placed, state: str) -> str:

@@ -154,7 +154,9 @@ def _why_cannot_migrate(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
     if user_moves.has_job_ended_here(instance, row) or user_moves.has_lost_target(s, row):
         return _why_migration_ended(instance, row) or "it was interrupted"
-    able = instance.paused_by_user and s.group.has_view and not paused.obstacle(row.vm, s.config.vms.migration.latched)
+    able = (
+        instance.paused_by_user and s.group.has_view and not paused.why_cannot_migrate(row.vm, s.config.vms.migration.latched)
+    )
     if instance.state is VmState.SUSPENDED and not able:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}
         why = reasons.get(instance.pause.cause, "")

@@ -328,7 +328,7 @@ def _why_immovable(instance: Instance) -> str:
     if instance.pause.cause is Pause.NO_SPACE:  # a move would restart it, and it would find the storage as full as here
         return "it is suspended until its storage has room"
     if instance.paused_by_user and instance.pause.from_birth:
-        return paused.about_second_migration(instance.vm.name)
+        return paused.why_cannot_migrate_again(instance.vm.name)
     return instance.immovable
 
 

@@ -73,11 +73,11 @@ def track_storage_failures(s: VmsScope, now: Instant) -> None:
     """
     if (mine := _all_local_failures(s, now)) != s.storages.failed:
         _apply_failure_changes(s, mine, now)
-    failed = {(node, each.storage): each for node in s.group.present for each in storage.failures(s, node)}
+    failed = {(node, each.storage): each for node in s.group.present for each in storage.failures_on_node(s, node)}
     old = s.storages.reached
     if failed or old:
         s.storages.reached = {
-            key: {other: old.get(key, {}).get(other, now) for other in storage.refuges(s, key[0], failed[key])}
+            key: {other: old.get(key, {}).get(other, now) for other in storage.other_nodes_reaching(s, key[0], failed[key])}
             for key in (failed if s.lease.is_valid(now) else ())
         }
     if s.lease.is_valid(now):
@@ -86,7 +86,7 @@ def track_storage_failures(s: VmsScope, now: Instant) -> None:
 
 def reached_by_others_since(s: VmsScope, vm: Vm, node: NodeId) -> Instant | None:
     """Return since when others have reached all storages of the VM that have failed on `node`; None if they do not."""
-    counted = [s.storages.reached.get((node, each.storage)) for each in storage.lost(s, vm, node)]
+    counted = [s.storages.reached.get((node, each.storage)) for each in storage.failures_affecting_vm(s, vm, node)]
     return max(min(each.values()) for each in counted if each) if counted and all(counted) else None
 
 

@@ -118,7 +118,7 @@ def _has_no_vm_left_to_move(s: VmsScope) -> bool:
         for row in s.replica.ledger.placements_on(s.me)
         if row.on and not row.frozen and not outages.has_failed_storage(s, row.vm)
     ]
-    return not any(row.to for row in rows) and not inputs.choose(s, rows, {s.me}, live=True).placements
+    return not any(row.to for row in rows) and not inputs.choose_nodes(s, rows, {s.me}, live=True).placements
 
 
 def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:

@@ -64,7 +64,7 @@ def _why_may_run_outside(s: VmsScope, row: Placed, followed: bool) -> str:
     mark = emigration.mark_for(s, row)
     if mark is None or (followed and outside.has_left(row)):
         return ""
-    return holds.about_leaving(row.vm, mark)
+    return holds.advice_for_departed_vm(row.vm, mark)
 
 
 def _why_shared_disk_forbids(s: VmsScope, row: Placed | None, sharing: Iterable[VmName]) -> str:
@@ -114,7 +114,7 @@ def _why_move_forbids_start(s: VmsScope, row: Placed, followed: bool) -> str:
 def _why_disks_are_taken(s: VmsScope, row: Placed) -> str:
     """Return the reason why other VMs must not write to this VM's disks, or '' if this VM is shut down everywhere."""
     if outside.has_left(row):
-        return f"a disk of it belongs to {row.vm.name}; {holds.about_leaving(row.vm, outside.Mark.LEFT)}"
+        return f"a disk of it belongs to {row.vm.name}; {holds.advice_for_departed_vm(row.vm, outside.Mark.LEFT)}"
     peers = [s.group.peers[node].inventory for node in s.group.present]
     there = any(said.instance_of(row.vm) is not None for said in peers)
     return f"a disk of it belongs to {row.vm.name}, which the cluster manages" if row.on or there else ""

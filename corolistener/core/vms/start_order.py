@@ -37,7 +37,7 @@ def _vms_whose_turn_has_come(s: VmsScope, now: Instant) -> set[VmName]:
     )
     for node in start_grace.expected_nodes(s, now):
         idle += [Placement(row.vm, node) for row in s.replica.ledger.placements_on(node) if _should_be_started(s, row)]
-    chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
+    chosen = planner.placements_to_start_now(idle, busy, s.config.vms.parallel_starts)
     return {each.vm.name for each in chosen if each.node == s.me}
 
 
@@ -51,7 +51,10 @@ def _may_start_out_of_turn(s: VmsScope, row: Placed) -> bool:
 
 def _without_stalled_vms(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
     """Omit the VMs that wait for their storage or their volumes, for an unknown time."""
-    rows, stranded = s.replica.ledger.placements, {row.vm.name for node in s.group.present for row in storage.stranded(s, node)}
+    rows, stranded = (
+        s.replica.ledger.placements,
+        {row.vm.name for node in s.group.present for row in storage.stranded_vms(s, node)},
+    )
     names = [name for name in names if name not in stranded] if stranded else names
     if s.mirrors.rows:
         names = [name for name in names if not mirrored.why_stalled(s, rows[name])]

@@ -13,7 +13,7 @@ from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import EMPTY, Known, Panic, Proven, Rows, Version
 from corolistener.core.model.vm import Capacity
 from corolistener.core.operators import vm_requests
-from corolistener.core.placement.inputs import what_if
+from corolistener.core.placement.inputs import plan_for_loss_or_drain
 from corolistener.core.protocol.actions import CancelFence, DropAddress, KillService, Multicast, ReleaseLock, SuspendVm
 from corolistener.core.protocol.events import Outcome, Result, SendingLost
 from corolistener.core.protocol.messages import Hello, Refused, RequestForwarded, Term
@@ -110,10 +110,10 @@ def test_what_if_a_node_were_lost() -> None:
     s = core.state
     free = Inventory(complete=True)
     s.group.peers[OTHER] = replace(s.group.peers[OTHER], capacity=Capacity(OTHER, 4096, 4), inventory=free)
-    planned = what_if(s, [ME])
+    planned = plan_for_loss_or_drain(s, [ME])
     assert [(each.vm.name, each.node) for each in planned.placements] == [(ROW.vm.name, OTHER)]
-    assert what_if(s, [GONE]).placements == ()
-    assert what_if(s, [ME, OTHER]).owed[0].vm == ROW.vm
+    assert plan_for_loss_or_drain(s, [GONE]).placements == ()
+    assert plan_for_loss_or_drain(s, [ME, OTHER]).owed[0].vm == ROW.vm
 
 
 def test_what_is_owed_is_shown_with_its_proof() -> None:

@@ -12,7 +12,7 @@ from corolistener.core.model.ties import Tie, TieCause
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING, Need
 from corolistener.core.placement import holds
-from corolistener.core.placement.planner import plan
+from corolistener.core.placement.planner import plan_placements
 from corolistener.core.recovery.adoption import _row_updated_from_report, _vm_as_edited
 from corolistener.core.vms import written
 from corolistener.core.vms.instances import Instances
@@ -84,9 +84,9 @@ def test_the_last_disks_are_settled_only_by_an_edit_of_the_disks() -> None:
 def test_an_operator_overrules_a_local_disk_however_long_its_path_is() -> None:
     vm = replace(row(N1, Tie(needs.LOCAL_DISK, TieCause.PLACE, "x" * 999), "bridge b").vm, nodes=frozenset({N1}))
     other = [Capacity(N2, 8, 1)]
-    assert plan(other, [], [vm]).owed[0].refusals[0].subject.startswith("its local disk")
-    assert plan(other, [], [holds.overruled(vm)]).placements
-    assert needs.needs_of(holds.overruled(vm)) == {"bridge b"}
+    assert plan_placements(other, [], [vm]).owed[0].refusals[0].subject.startswith("its local disk")
+    assert plan_placements(other, [], [holds.without_local_needs(vm)]).placements
+    assert needs.needs_of(holds.without_local_needs(vm)) == {"bridge b"}
 
 
 @pytest.mark.parametrize("text", ["", "{", "7", "[1]", '["1", "old", "a"]', "[" * 50_000])

@@ -13,7 +13,7 @@ from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement import balance
 from corolistener.core.placement.balance import Goals
 from corolistener.core.placement.board import Resident
-from corolistener.core.placement.breaches import Breach, breaches
+from corolistener.core.placement.breaches import Breach, find_breaches
 
 ALL, RULES = Goals(True, 10), Goals(True, None)
 
@@ -102,7 +102,7 @@ def test_brute_force_finds_no_shorter_way_to_mend_the_rules() -> None:
     causes = Counter()
     for seed in range(400):
         nodes, residents = cluster(seed, 4, 5, wishes=False)
-        moves = balance.plan(nodes, residents, RULES, 100).moves
+        moves = balance.plan_moves(nodes, residents, RULES, 100).moves
         found = broken(residents, played(nodes, residents, moves)), sum(len(each.vms) for each in moves)
         assert found == shortest(nodes, residents), seed
         causes.update(each.cause for each in moves)
@@ -114,7 +114,7 @@ def test_the_order_of_the_input_changes_nothing() -> None:
         (nodes, residents), dice = cluster(seed, 6, 14), Random(seed)
         shuffled = dice.sample(nodes, len(nodes)), dice.sample(residents, len(residents))
         goals = ALL._replace(work=2000)
-        assert balance.plan(*shuffled, goals, 100) == balance.plan(nodes, residents, goals, 100), seed
+        assert balance.plan_moves(*shuffled, goals, 100) == balance.plan_moves(nodes, residents, goals, 100), seed
 
 
 @pytest.mark.parametrize("goals", [ALL._replace(work=500), Goals(False, None)], ids=["everything", "only returns"])
@@ -128,7 +128,7 @@ def test_one_move_after_another_ends_and_never_swings(goals: Goals) -> None:
             state = tuple((each.node, each.home) for each in residents)
             assert state not in seen, seed
             seen.add(state)
-            if not (chain := next(balance.chains(nodes, residents, goals), ())):
+            if not (chain := next(balance.plan_move_chains(nodes, residents, goals), ())):
                 break
             where = played(nodes, residents, chain)
             assert broken(residents, where) <= broken(residents, before), seed
@@ -138,7 +138,7 @@ def test_one_move_after_another_ends_and_never_swings(goals: Goals) -> None:
 def test_a_limit_cuts_the_plan_after_a_move_that_achieves_something() -> None:
     for seed in range(60):
         nodes, residents = cluster(seed, 4, 8)
-        whole, cut = (balance.plan(nodes, residents, ALL._replace(work=2000), most) for most in (100, 2))
+        whole, cut = (balance.plan_moves(nodes, residents, ALL._replace(work=2000), most) for most in (100, 2))
         played(nodes, residents, whole.moves)
         assert cut.moves == whole.moves[: len(cut.moves)]
         assert sum(len(each.vms) for each in cut.moves) <= 2
@@ -149,20 +149,20 @@ def test_a_limit_cuts_the_plan_after_a_move_that_achieves_something() -> None:
 def test_memory_is_evened_out_by_shares_with_the_fewest_moves() -> None:
     nodes = [Capacity(1, 32, 8), Capacity(2, 64, 8)]
     residents = [Resident(Vm(name, size), 1) for name, size in zip("abcdef", (16, 2, 2, 2, 1, 1), strict=True)]
-    assert [each.vms for each in balance.plan(nodes, residents, ALL, 100).moves] == [(("a", 1),)]
+    assert [each.vms for each in balance.plan_moves(nodes, residents, ALL, 100).moves] == [(("a", 1),)]
 
 
 def test_evening_out_leaves_resting_vms_and_preferences_alone() -> None:
     likes = Vm("a", 4, later=preferences.with_preferences(NOTHING, [(1, 5)], False))
     residents = [Resident(likes, 1), Resident(Vm("b", 4), 1, rests=True), Resident(Vm("c", 4), 1, avoids=(2,))]
-    assert not balance.plan([Capacity(1, 16, 8), Capacity(2, 16, 8)], residents, ALL, 100).moves
+    assert not balance.plan_moves([Capacity(1, 16, 8), Capacity(2, 16, 8)], residents, ALL, 100).moves
 
 
 def test_a_large_cluster_makes_room_without_the_search() -> None:
     nodes = [Capacity(node, 40, 64) for node in range(1, 41)]
     residents = [Resident(Vm(f"v{node}-{each}", 4), node) for node in range(1, 41) for each in range(10 - (node == 40))]
     residents[0] = Resident(Vm("moves", 4, nodes=frozenset({2})), 1)
-    assert [(each.to, each.cause) for each in balance.plan(nodes, residents, RULES, 9).moves] == [
+    assert [(each.to, each.cause) for each in balance.plan_moves(nodes, residents, RULES, 9).moves] == [
         (40, "make-room"),
         (2, "rule"),
     ]
@@ -172,6 +172,6 @@ def test_breaches_are_reported_exactly_when_a_rule_is_broken() -> None:
     for seed in range(200):
         _, residents = cluster(seed, 4, 5)
         where = {each.vm.name: each.node for each in residents}
-        assert bool(breaches((each.vm, each.node) for each in residents)) == bool(broken(residents, where))
+        assert bool(find_breaches((each.vm, each.node) for each in residents)) == bool(broken(residents, where))
     a, b, c = (Vm(name, 1, together=frozenset("g")) for name in "abc")
-    assert breaches([(a, 1), (b, 2), (c, 2)]) == {"a": [Breach("together", "b")]}
+    assert find_breaches([(a, 1), (b, 2), (c, 2)]) == {"a": [Breach("together", "b")]}

@@ -17,7 +17,7 @@ def said(vms: Sequence[str], then: Sequence[str] = (), **wanted: object) -> str:
     teller.play([f"vm create {vm}" for vm in vms] + ["settle", *then])
     state = teller.w.daemons[NodeId(1)].pump.core.state
     assert len(state.replica.ledger.placements) == len(vms)
-    return contradictions.objection(state, PolicyRequest(VmName("a"), Policy(**wanted)))  # type: ignore[arg-type]
+    return contradictions.why_policy_is_impossible(state, PolicyRequest(VmName("a"), Policy(**wanted)))  # type: ignore[arg-type]
 
 
 def groups(*names: str) -> frozenset[str]:

@@ -56,9 +56,9 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
     assert migration.begin_next_drain_moves(s, NOW + REPORT_LAG_MS) == {}
     (note,) = [each for each in s.out.take() if isinstance(each, Note)]
     assert (note.code, dict(note.fields)["why"]) == (NoteCode.VM_NOT_MOVED, f"it cannot be migrated: {SNAPSHOTS}")
-    (planned,) = inputs.what_if(s, [SOURCE], drained=True).owed
+    (planned,) = inputs.plan_for_loss_or_drain(s, [SOURCE], drained=True).owed
     assert planned.refusals == (Refusal(Obstacle.IMMOVABLE, 0, SNAPSHOTS),)
-    assert inputs.what_if(s, [SOURCE]).owed == (), "if its node is lost, it starts elsewhere"
+    assert inputs.plan_for_loss_or_drain(s, [SOURCE]).owed == (), "if its node is lost, it starts elsewhere"
     rows, _ = asked(s, MoveRequest(A.name, TARGET, live=False))
     assert rows.placed[0].to == TARGET
 
@@ -129,7 +129,7 @@ def test_a_vm_that_must_stay_has_one_reason_everywhere(report: Report, told: str
     s = line(HOME, source=has(report))
     unlatched = replace(s.config.vms.migration, latched=False)  # with a latch, a paused VM migrates
     s.config = replace(s.config, vms=replace(s.config.vms, migration=unlatched))
-    found = [why.subject for each in inputs.what_if(s, [SOURCE], drained=True).owed for why in each.refusals]
+    found = [why.subject for each in inputs.plan_for_loss_or_drain(s, [SOURCE], drained=True).owed for why in each.refusals]
     assert [why.startswith(wanted) for why, wanted in zip(found, planned, strict=True)] == [True] * len(planned)
     _, answer = asked(s, MoveRequest(A.name, NodeId(0), live=True))
     assert (told in answer.why) if isinstance(answer, Refused) else not told

@@ -7,9 +7,9 @@ import pytest
 from corolistener.core.model import needs
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING
-from corolistener.core.placement.inputs import choose, what_if
+from corolistener.core.placement.inputs import choose_nodes, plan_for_loss_or_drain
 from corolistener.core.placement.obstacles import Obstacle, Refusal
-from corolistener.core.placement.planner import plan
+from corolistener.core.placement.planner import plan_placements
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.ids import NodeId, VmName
@@ -37,7 +37,7 @@ def status(teller: Teller):
 
 
 def refusals(s: State, node: NodeId, drained: bool = False) -> tuple[Refusal, ...]:
-    (owed,) = what_if(s, [node], drained).owed
+    (owed,) = plan_for_loss_or_drain(s, [node], drained).owed
     return owed.refusals
 
 
@@ -74,13 +74,13 @@ def test_a_node_that_lacks_very_much_reports_only_kinds() -> None:
 def test_the_planner_passes_over_a_node_that_lacks_something() -> None:
     small, big = Capacity(N1, 64, 4), Capacity(N2, 128, 4, lacks=frozenset({"bridge a"}))
     vm = Vm(WEB, 1, later=needs.build_vm_later(["bridge a", "machine pc"]))
-    (placed,) = plan([small, big], [], [vm]).placements
+    (placed,) = plan_placements([small, big], [], [vm]).placements
     assert placed.node == N1
     assert placed.reason is not None
     assert placed.reason.passed == (Refusal(Obstacle.NEED, 1, "bridge a"),)
-    (owed,) = plan([big], [], [vm]).owed
+    (owed,) = plan_placements([big], [], [vm]).owed
     assert owed.refusals == (Refusal(Obstacle.NEED, 1, "bridge a"),)
-    assert plan([big], [], [replace(vm, later=NOTHING)]).owed == (), "an older daemon reports no needs for its VMs"
+    assert plan_placements([big], [], [replace(vm, later=NOTHING)]).owed == (), "an older daemon reports no needs for its VMs"
 
 
 # -- the cluster
@@ -88,7 +88,7 @@ def test_the_planner_passes_over_a_node_that_lacks_something() -> None:
 
 def test_plan_placement_and_orders_say_the_same() -> None:
     teller = cluster("lacks n2 bridge:a", "vm create web needs=bridge:a on n3", "settle")
-    assert [each.node for each in what_if(state(teller), [N3]).placements] == [N1]
+    assert [each.node for each in plan_for_loss_or_drain(state(teller), [N3]).placements] == [N1]
     assert (status(teller)["lacks"], status(teller)["bound"]) == ([{"node": N2, "need": "bridge a"}], "")
     told = teller.play(["order n1 move web n2", "advance 2s"])
     assert "missing there: bridge a" in "\n".join(told)
@@ -111,7 +111,7 @@ def test_a_live_migration_takes_along_what_only_its_node_has() -> None:
     """A VM's firmware variables must never be reset silently. So no other node restarts the VM, but a drain can migrate it."""
     teller = cluster("vm create web needs=its:variables on n3", "settle")
     assert refusals(state(teller), N3) == (Refusal(Obstacle.NEED, 2, "its variables"),)
-    assert what_if(state(teller), [N3], drained=True).owed == ()
+    assert plan_for_loss_or_drain(state(teller), [N3], drained=True).owed == ()
     teller.play(["order n1 maintenance n3 drain", "advance 30s"])
     home = state(teller).replica.ledger.placements[WEB].node
     assert home in (N1, N2)
@@ -126,8 +126,8 @@ def test_the_cpu_of_the_instance_counts_only_for_a_migration(home_lacks: bool) -
     s = state(cluster(*lacks, "vm create web on n3", "settle"))
     row = s.replica.ledger.placements[WEB]
     row = replace(row, vm=replace(row.vm, later=needs.build_vm_later([], "Nehalem -hle +aes +avx2")))
-    assert choose(s, [row], [N3]).owed == ()
-    refused = [each.refusals for each in choose(s, [row], [N3], live=True).owed]
+    assert choose_nodes(s, [row], [N3]).owed == ()
+    refused = [each.refusals for each in choose_nodes(s, [row], [N3], live=True).owed]
     assert refused == ([] if home_lacks else [(Refusal(Obstacle.NEED, 2, "cpu-feature avx2"),)])
 
 

@@ -17,7 +17,7 @@ from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.placement.constraints import Limit
 from corolistener.core.placement.obstacles import Obstacle, Refusal
-from corolistener.core.placement.planner import Placement, Plan, due, plan
+from corolistener.core.placement.planner import Placement, Plan, placements_to_start_now, plan_placements
 from corolistener.core.placement.scoring import Choice
 from corolistener.ids import NodeId, VmName
 
@@ -113,7 +113,7 @@ def _shown(result: Plan) -> list[str]:
 def _rounds(placed: Sequence[Placement], parallel: int) -> list[str]:
     lines: list[str] = []
     while placed:
-        now = due(placed, (), parallel)
+        now = placements_to_start_now(placed, (), parallel)
         assert now
         lines.append(f"start {len(lines) + 1}: " + " ".join(f"{each.vm.name}@{each.node}" for each in now))
         placed = [each for each in placed if each not in now]
@@ -132,7 +132,7 @@ def _table() -> list[tuple[str, str, str]]:
 @pytest.mark.parametrize(("given", "wanted"), [pytest.param(given, wanted, id=title) for title, given, wanted in _table()])
 def test_table(given: str, wanted: str) -> None:
     case, parallel = _case(given)
-    result = plan(*case)
+    result = plan_placements(*case)
     assert "\n".join(_shown(result) + (_rounds(result.placements, parallel) if parallel else [])) == wanted
 
 
@@ -257,7 +257,7 @@ def _counts(refusals: Iterable[Refusal]) -> Counter[Obstacle]:
 def test_same_as_a_slow_planner(case: Case) -> None:
     """A planner that checks every rule on every node makes the same decisions, in the same order, for the same reasons."""
     nodes, running, lost = case
-    result = plan(*case)
+    result = plan_placements(*case)
     given, owed, held = list(result.placements), list(result.owed), list(running)
     urgent = sorted(_units(lost), key=lambda vs: (-max(v.priority for v in vs), -sum(v.memory_kib for v in vs), vs[0].name))
     for unit in urgent:
@@ -295,7 +295,7 @@ def test_same_as_a_slow_planner(case: Case) -> None:
 def test_what_must_never_be(case: Case) -> None:
     """No VM is lost or placed twice, no VM is on a node that is not a member, no capacity is exceeded, no group is broken."""
     nodes, running, lost = case
-    result = plan(*case)
+    result = plan_placements(*case)
     where = {each.vm.name: each.node for each in result.placements}
     assert sorted([*where, *(each.vm.name for each in result.owed)]) == sorted(vm.name for vm in lost)
     held = [*running, *result.placements]
@@ -322,15 +322,15 @@ def test_what_must_never_be(case: Case) -> None:
 @given(cases(), st.randoms(use_true_random=False))
 def test_order_of_input_means_nothing(case: Case, dice) -> None:
     shuffled = tuple(dice.sample(part, len(part)) for part in case)
-    assert plan(*shuffled) == plan(*case)
+    assert plan_placements(*shuffled) == plan_placements(*case)
 
 
 @FEW
 @given(cases())
 def test_again_without_more_capacity_places_nothing(case: Case) -> None:
     nodes, running, _ = case
-    first = plan(*case)
-    again = plan(nodes, [*running, *first.placements], [each.vm for each in first.owed])
+    first = plan_placements(*case)
+    again = plan_placements(nodes, [*running, *first.placements], [each.vm for each in first.owed])
     assert again.placements == ()
     assert [each.vm for each in again.owed] == [each.vm for each in first.owed]
 
@@ -341,9 +341,9 @@ def test_again_with_enough_capacity_places_all(case: Case) -> None:
     """A VM that lacks only capacity or storage is placed as soon as a node with both joins."""
     nodes, running, lost = case
     running = [replace(each, vm=replace(each.vm, together=frozenset())) for each in running]
-    first = plan(nodes, running, [replace(vm, apart=frozenset(), nodes=None) for vm in lost])
+    first = plan_placements(nodes, running, [replace(vm, apart=frozenset(), nodes=None) for vm in lost])
     more = Capacity(NodeId(99), memory_kib=10_000, cpus=10_000, storages=frozenset("st"))
-    again = plan([*nodes, more], [*running, *first.placements], [each.vm for each in first.owed])
+    again = plan_placements([*nodes, more], [*running, *first.placements], [each.vm for each in first.owed])
     assert again.owed == ()
     assert {each.node for each in again.placements} <= {more.node}
 
@@ -355,15 +355,17 @@ def test_one_refusal_does_not_colour_the_next(case: Case) -> None:
     nodes, running, lost = case
     lost = [replace(vm, memory_kib=vm.memory_kib + 100) for vm in lost]
     by_name = {vm.name: vm for vm in lost}
-    for each in plan(nodes, running, lost).owed:
-        assert each in plan(nodes, running, [by_name[name] for name in each.unit]).owed
+    for each in plan_placements(nodes, running, lost).owed:
+        assert each in plan_placements(nodes, running, [by_name[name] for name in each.unit]).owed
 
 
 def test_nodes_at_their_limit_are_checked_once_for_many_vms(monkeypatch: pytest.MonkeyPatch) -> None:
-    checked, excludes = Counter[NodeId](), Limit.excludes
-    monkeypatch.setattr(Limit, "excludes", lambda self, wants, room: checked.update([room.node]) or excludes(self, wants, room))
+    checked, excludes = Counter[NodeId](), Limit.why_excluded
+    monkeypatch.setattr(
+        Limit, "why_excluded", lambda self, wants, room: checked.update([room.node]) or excludes(self, wants, room)
+    )
     nodes = [Capacity(NodeId(1), 1000, 64, vm_limit=0), Capacity(NodeId(2), 100, 64)]
-    planned = plan(nodes, (), [Vm(VmName(f"v{number}"), 1, 1) for number in range(20)])
+    planned = plan_placements(nodes, (), [Vm(VmName(f"v{number}"), 1, 1) for number in range(20)])
     assert {(each.node, each.reason.passed) for each in planned.placements} == {(2, (Refusal(Obstacle.LIMIT, 1),))}
     assert checked == {1: 1, 2: 20}
 
@@ -373,7 +375,7 @@ def test_the_same_obstacles_are_told_for_every_vm_of_a_size() -> None:
     nodes = [Capacity(NodeId(1), 10, 1, vm_limit=1), Capacity(NodeId(2), 4, 1)]
     large = [Vm(VmName(f"a{size}"), size, priority=9) for size in (11, 12)]
     small = [Vm(VmName(f"c{size}"), size, priority=1) for size in (11, 12)]
-    result = plan(nodes, [], [*large, Vm(VmName("b"), 5, priority=5), *small])
+    result = plan_placements(nodes, [], [*large, Vm(VmName("b"), 5, priority=5), *small])
     told = {each.vm.name: _counts(each.refusals) for each in result.owed}
     assert told["a11"] == told["a12"] == {Obstacle.MEMORY: 2}
     assert told["c11"] == told["c12"] == {Obstacle.MEMORY: 1, Obstacle.LIMIT: 1}
@@ -390,7 +392,7 @@ def test_the_same_obstacles_are_told_for_every_vm_of_a_size() -> None:
 )
 def test_what_could_start_a_vm_twice_is_refused(nodes: list[int], running: list[str], lost: list[str]) -> None:
     with pytest.raises(ValueError, match=r"twice|running"):
-        plan(
+        plan_placements(
             [Capacity(NodeId(node), 1, 1) for node in nodes],
             [Placement(Vm(VmName(name), 1), NodeId(1)) for name in running],
             [Vm(VmName(name), 2) for name in lost],
@@ -408,8 +410,8 @@ PLACED = st.builds(lambda some, where: [Placement(vm, node) for vm, node in zip(
 def test_due(placed: list[Placement], begun: int, parallel: int, dice) -> None:
     """Only VMs with the lowest `start_order` start, most urgent first, up to a limit per node. Input order does not matter."""
     starting = placed[:begun]
-    found = due(placed, starting, parallel)
-    assert found == due(dice.sample(placed, len(placed)), dice.sample(starting, len(starting)), parallel)
+    found = placements_to_start_now(placed, starting, parallel)
+    assert found == placements_to_start_now(dice.sample(placed, len(placed)), dice.sample(starting, len(starting)), parallel)
     assert not {each.vm.name for each in found} & {each.vm.name for each in starting}
     lowest = min((each.vm.start_order for each in placed), default=0)
     assert all(each.vm.start_order == lowest for each in found)
@@ -427,7 +429,7 @@ def test_due(placed: list[Placement], begun: int, parallel: int, dice) -> None:
 def test_everything_starts_once_and_in_order(placed: list[Placement], parallel: int) -> None:
     left, started = list(placed), list[Placement]()
     while left:
-        now = due(left, (), parallel)
+        now = placements_to_start_now(left, (), parallel)
         assert now, "deadlock: no VM may start"
         started += now
         left = [each for each in left if each not in now]

@@ -25,7 +25,7 @@ def build_migrate_action(s: VmsScope, ticket: Ticket, instance: Instance, row: P
         bandwidth_mib=config.bandwidth_mib,
         via=migration_address(s, row) or "",
         copy=standing.migration_copy_checksum(row),
-        keeps_pause=not paused.obstacle(row.vm, config.latched),
+        keeps_pause=not paused.why_cannot_migrate(row.vm, config.latched),
         pressed=instance.pressed,
         may_omit_latch=arrivals.can_target_await_source(s, row),
     )

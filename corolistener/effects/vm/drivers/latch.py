@@ -156,7 +156,7 @@ def _refuse_inactive_disks(domain: Domain) -> None:
         return
     graph = _result(domain, "x-debug-query-block-graph")
     if graph is None or any(each["name"] == "root" and not each["perm"] for each in graph["edges"]):
-        raise EffectError("latch", paused.about_second_migration(domain.name()))
+        raise EffectError("latch", paused.why_cannot_migrate_again(domain.name()))
 
 
 def _status(domain: Domain) -> str:

@@ -88,8 +88,11 @@ def _promised(core: Core, lost: frozenset[NodeId]) -> Promised | None:
     """Return what the three answers promise together; None if none of them says that the loss is tolerated."""
     rows, promised = core.version_and_placements()[1], None
     layout, bearable, _ = core.layout_snapshot()
-    pinned, count = layout.pinned(), len(lost)
-    fits = losses.survived(layout, pinned, count, WORK) == count or losses.search(layout, pinned, count, WORK).fits
+    pinned, count = layout.pinned_vms(), len(lost)
+    fits = (
+        losses.count_survivable_losses(layout, pinned, count, WORK) == count
+        or losses.search_worst_case(layout, pinned, count, WORK).fits
+    )
     if fits and count <= bearable.losses:  # the verdicts of `status` and of `plan --any` (text/tolerance)
         covered = (name for name, row in rows.items() if row.on and row.node in lost and name not in pinned)
         promised = Promised.fromkeys(image_of(rows[name].vm) for name in covered)
