@@ -157,7 +157,10 @@ def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
 
 
 def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
-    mend = f"`{commands.push(str(store.path))}` on that node applies the edit, `config pull --from ADDRESS --force` discards it"
+    mend = (
+        f"`{commands.config_push_command(str(store.path))}` on that node applies the edit, "
+        "`config pull --from ADDRESS --force` discards it"
+    )
     return f"{store.path} of {node_display_name(found.nodes, me)} is {found.id}, not {wanted}: somebody changed it; {mend}"
 
 

@@ -145,7 +145,7 @@ class Broken:
             case AddressAppeared():
                 self._queue_address_removal(now)
             case ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked() | XapiAsked():
-                self.out.do(Answer(event.request, True, "refused", (("why", f"{EXPLANATION}; ask on another node"),)))
+                self.out.emit(Answer(event.request, True, "refused", (("why", f"{EXPLANATION}; ask on another node"),)))
             case _:
                 pass
         return self.next_actions(now)
@@ -159,14 +159,14 @@ class Broken:
             if each.ticket is not None or now < each.retry_at:
                 continue
             if not each.sure:
-                each.ticket, each.seen_running = self.out.ticket(), False
-                self.out.do(SuspendVm(each.ticket, name, Reason.BROKEN, each.uuid))
+                each.ticket, each.seen_running = self.out.new_ticket(), False
+                self.out.emit(SuspendVm(each.ticket, name, Reason.BROKEN, each.uuid))
             elif worthless and name in self.placed and name not in self.unlocked:
-                each.ticket, each.stopping = self.out.ticket(), True
-                self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
+                each.ticket, each.stopping = self.out.new_ticket(), True
+                self.out.emit(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
         self._feed_watchdog_if_due(now)
         self.deadline = self._next_deadline(now)
-        return self.out.take()
+        return self.out.take_actions()
 
     def _feed_watchdog_if_due(self, now: Instant) -> None:
         need = self._watchdog_need(now)
@@ -175,9 +175,9 @@ class Broken:
         elif self.starving is None:
             self.starving = now
         if self.feeding is None and now >= self.feed_at and isinstance(need, Feed):
-            self.feeding = self.out.ticket()
+            self.feeding = self.out.new_ticket()
             self.feed_at = Instant(now + self.heartbeat_ms)
-            self.out.do(FeedWatchdog(self.feeding, None))
+            self.out.emit(FeedWatchdog(self.feeding, None))
 
     def correct_watchdog_status(self, status: Status, grace_ms: int, now: Instant) -> None:
         """Correct what `status` says about a running watchdog, because the state of the rooms stands still."""
@@ -211,9 +211,9 @@ class Broken:
         """Repeat the failed releases. A kill waits while the keeper stops the service, because it would end the stop's hook."""
         later = [each for each in self.again if isinstance(each, KillService) and now < self.stopping_until]
         for action in (each for each in self.again if each not in later):
-            anew = replace(action, ticket=self.out.ticket())
+            anew = replace(action, ticket=self.out.new_ticket())
             self.releasing[anew.ticket] = anew
-            self.out.do(anew)
+            self.out.emit(anew)
         self.again, self.again_at = [*later], Instant(now + RELEASE_AGAIN_MS)
 
     @property

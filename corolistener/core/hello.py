@@ -20,7 +20,7 @@ def send_hello(s: State, fact: HelloDue, now: Instant) -> None:
     s.instances.record_sent_inventory(told)
     s.local_file.mark_reported()
     s.fencing.on_hello_sent()
-    s.out.do(Multicast(_build_hello(s, told)))
+    s.out.emit(Multicast(_build_hello(s, told)))
 
 
 def _is_lease_about_to_expire(s: State) -> bool:

@@ -140,7 +140,7 @@ class Core(Questions):
             if pass_gate.may_affect_election(event):
                 reactions.dispatch_facts(s, mastership.run_election(s), now)
             steps.run_pass(s, now)
-        actions = s.out.take()
+        actions = s.out.take_actions()
         s.pace.deadline = steps.next_deadline(s)
         return actions
 
@@ -376,18 +376,18 @@ class Core(Questions):
         s.mode = Mode.BROKEN
         s.role.stop_acting()
         s.lease.give_up()
-        s.out.take()
+        s.out.take_actions()
         permit.revoke_permit(s)
-        drop = DropAddress(s.out.ticket(), s.config.cloud, Reason.BROKEN) if s.config.cloud is not None else None
+        drop = DropAddress(s.out.new_ticket(), s.config.cloud, Reason.BROKEN) if s.config.cloud is not None else None
         releases: list[Release] = [drop] if drop is not None else []
-        releases += [ReleaseLock(s.out.ticket(), lock, Reason.BROKEN) for lock in Lock]
+        releases += [ReleaseLock(s.out.new_ticket(), lock, Reason.BROKEN) for lock in Lock]
         # Kill the service instead of stopping it gracefully: a broken node enforces no stop timeout, and the other nodes rely
         # on the service stopping in time.
-        releases.append(KillService(s.out.ticket(), Reason.BROKEN))
+        releases.append(KillService(s.out.new_ticket(), Reason.BROKEN))
         for action in releases:
-            s.out.do(action)
+            s.out.emit(action)
         for requests in (s.requests.asked, s.changes.requests, s.shared.requests):
-            requests.abandon("broken", EXPLANATION, s.out)
+            requests.abandon_all("broken", EXPLANATION, s.out)
         results.answer_all_as_pending(s)
         timing = s.config.timing
         self.broken = Broken(

@@ -70,4 +70,4 @@ def dispatch_outcome(s: State, event: Finished, now: Instant) -> None:
     if owner is not None and OWNERS[owner](s, event.ticket, outcome, now):
         return
     if outcome.result in (Result.FAILED, Result.TIMED_OUT):
-        s.out.note(NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)
+        s.out.log(NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)

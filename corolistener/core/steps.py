@@ -165,7 +165,7 @@ def _advance_config_changes(s: State, now: Instant) -> Deadlines:
 def _answer_requests(s: State, now: Instant) -> Deadlines:
     """Answer operator requests that have ended or have timed out. No other step depends on this step."""
     grants.answer_settled_grants(s, now)
-    unanswered = *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
+    unanswered = *s.changes.requests.expire_overdue(now, s.out), *s.requests.asked.expire_overdue(now, s.out)
     return *unanswered, *ledger_requests.answer_finished_requests(s, now), *results.answer_finished_requests(s, now)
 
 

@@ -49,7 +49,7 @@ def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["devices"]:
         if each["device"].startswith(f"{mirrors.DIRECTORY}/") and answers.get("mirrors"):
             continue  # a stale copy, which the rules about mirrors report once for all VMs
-        remedy = f"`{commands.about_vm('show', each['vm'])}` says what the cluster does"
+        remedy = f"`{commands.vm_command('show', each['vm'])}` says what the cluster does"
         yield Fault(health_text.device(each, names.by_id), remedy, each["node"], each["vm"])
 
 

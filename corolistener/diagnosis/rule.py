@@ -26,7 +26,7 @@ class Names:
 
     def word(self, node: int) -> str:
         """Return the node as an argument of a command."""
-        return commands.node_word(node, self.by_id)
+        return commands.node_argument(node, self.by_id)
 
 
 class Fault(NamedTuple):

@@ -82,7 +82,7 @@ def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fau
         why = next(iter(reasons.values()), render.OWED.get(group["kind"], ""))
     if vms and count == 1:
         subject = vms[0]["name"]
-        text, remedy = f"{subject} on {names(vms[0]['node'])} is {state}", f"see `{commands.about_vm('show', subject)}`"
+        text, remedy = f"{subject} on {names(vms[0]['node'])} is {state}", f"see `{commands.vm_command('show', subject)}`"
     else:
         subject, some = vm_text.count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
         text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST

@@ -59,7 +59,7 @@ def carries(node: NodeFacts) -> str:
 
 
 def confirm(node: int, names: dict[int, str]) -> str:
-    name, word = vm_text.called(names, node), commands.node_word(node, names)
+    name, word = vm_text.called(names, node), commands.node_argument(node, names)
     return f"if you are certain that {name} is off, `corolistener fence --confirm {word}` confirms that"
 
 
@@ -71,7 +71,7 @@ def proof(node: NodeFacts, names: dict[int, str]) -> Iterator[str]:
         yield f"it has {vm_text.count(owed['vms'])}, and there is no proof yet that it is down{agent}"
         if owed["witness"]:
             yield f"its fence agent waits: {owed['witness']}"
-            yield f"`corolistener fence {commands.node_word(node['id'], names)}` fences it at once"
+            yield f"`corolistener fence {commands.node_argument(node['id'], names)}` fences it at once"
 
 
 def rule(code: str, joined: str) -> str:

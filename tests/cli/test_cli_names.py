@@ -10,7 +10,7 @@ import pytest
 from daemon.simulated import Scene, simulated
 
 from corolistener.cli.common import session
-from corolistener.core.protocol.commands import node_word
+from corolistener.core.protocol.commands import node_argument
 from corolistener.sim.runs import cluster
 
 from .conftest import Type
@@ -31,7 +31,7 @@ BY_ID = re.compile(r"\bnodes? \d|`corolistener [^`]* \d[ ,`]")
     ],
 )
 def test_the_word_for_a_node_selects_that_node(names: dict[int, str], words: list[str]) -> None:
-    assert [node_word(node, names) for node in names] == words
+    assert [node_argument(node, names) for node in names] == words
     assert [session.meant(*shlex.split(word), list(names.items())) for word in words] == list(names)
 
 

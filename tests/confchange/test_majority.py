@@ -79,4 +79,4 @@ def test_only_a_manual_reload_delays_fencing_and_compares_files(manual: bool) ->
     s.transaction.stage = Stage.IDLE if manual else Stage.RELOADING
     reloads.on_corosync_reloaded(s, Instant(7))
     assert s.fencing.spared_until == ({2: 7 + reloads.SPARED_MS} if manual else {})
-    assert [type(each) for each in s.out.take()] == [MendConfig] * manual
+    assert [type(each) for each in s.out.take_actions()] == [MendConfig] * manual

@@ -30,12 +30,12 @@ CLOUD = CloudAddress("192.0.2.9", 24, "eth0")
 
 def does(s: State, kind: type) -> bool:
     """Take the pending actions, and return whether one is of this kind."""
-    return any(isinstance(action, kind) for action in s.out.take())
+    return any(isinstance(action, kind) for action in s.out.take_actions())
 
 
 def logged(s: State) -> list[NoteCode]:
     """Take the pending actions, and return the codes of the log entries."""
-    return [action.code for action in s.out.take() if isinstance(action, Note)]
+    return [action.code for action in s.out.take_actions() if isinstance(action, Note)]
 
 
 def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:

@@ -125,12 +125,12 @@ def test_indirect_fields_match_their_origin(place: str) -> None:
 @pytest.mark.parametrize(
     "body",
     [
-        "out.note(NoteCode.LEFT, new=1)",
+        "out.log(NoteCode.LEFT, new=1)",
         "s.log_if_changed('master', NoteCode.LEFT, new_=1)",
         "any_name('left', {'new': 1})",
         "more = {'new': 1}; log.say('left', **more)",
         "Note(NoteCode.LEFT, (('new', '1'),))",
-        "out.note(TABLE[1], new=1)",
+        "out.log(TABLE[1], new=1)",
     ],
 )
 def test_a_new_field_is_found_in_each_form_of_call(body: str) -> None:

@@ -100,4 +100,4 @@ def edited(found: Found) -> Iterator[Finding]:
         return  # other checks report that
     if not _is_in_force(found):
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
-        yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.push(path)}` applies it to all nodes", path)
+        yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.config_push_command(path)}` applies it to all nodes", path)

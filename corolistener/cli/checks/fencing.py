@@ -97,7 +97,7 @@ def _covered(rows: Sequence[Node], node: int, names: dict[int, str], here: bool,
         level = WARNING if (watched and not own) or len(unable) < len(rows) - 1 else ERROR
         yield Finding(level, TOPIC, f"no other member can fence {name}: {mend}")
     elif here and not able:
-        test = f"corolistener fence --test {commands.node_word(node, names)}"
+        test = f"corolistener fence --test {commands.node_argument(node, names)}"
         yield Finding(WARNING, TOPIC, f"it is unknown whether another node can fence {name}: run `{test}` on the others")
 
 

@@ -81,7 +81,7 @@ def versions(found: Found) -> Iterator[Finding]:
     version, path = next(iter(running.values()), None), found.settings.cluster.corosync_conf
     if found.facts is not None and version not in (None, found.facts.config_version):
         text = f"corosync runs with version {version}, the file is version {found.facts.config_version}"
-        yield Finding(WARNING, "versions", f"{text}: `{commands.push(path)}` applies it", path)
+        yield Finding(WARNING, "versions", f"{text}: `{commands.config_push_command(path)}` applies it", path)
         return
     if found.document is not None and (waiting := restart.outdated(found.document, found.ring.values)):
         yield Finding(WARNING, "versions", restart.advice(waiting), path)

@@ -284,7 +284,7 @@ def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
     if len(found) == 1:
         return found.pop()
     if found:
-        which = " or ".join(commands.node_word(each, dict(listed)) for each in sorted(found))
+        which = " or ".join(commands.node_argument(each, dict(listed)) for each in sorted(found))
         raise RequestRefused("no-such-node", f"{len(found)} nodes have the id or name {node!r}: specify {which}")
     near = nearest(node, [name for _, name in listed])
     there = vm_text.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"
@@ -350,7 +350,7 @@ def vm(config: str | None, name: str) -> Vm:
     if one is not None:
         node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
         runs = f"; runs on {node}" if node else ""
-        change = f"`{commands.about_vm('set --manage yes', name)}` changes that" + (f" on {node}" if node else "")
+        change = f"`{commands.vm_command('set --manage yes', name)}` changes that" + (f" on {node}" if node else "")
         raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {change}")
     near = nearest(name, [each["name"] for each in known["vms"]])
     raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{near or '; see `corolistener vm list`'}")

@@ -126,7 +126,7 @@ def _refusal(link: Link, status: Status, prospect: Prospect, levels: list[Level]
     else:
         planned = session.plan(link.daemon, drain=link.node)
     if left := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
-        more = f"`corolistener drain {commands.node_word(link.node, vm_text.names_of(status['nodes']))} --dry-run` says why"
+        more = f"`corolistener drain {commands.node_argument(link.node, vm_text.names_of(status['nodes']))} --dry-run` says why"
         return f"{vm_text.enumerated(left, vm_text.NAMED_MOST)} would be left on it; {more}"
     return ""
 

@@ -123,7 +123,7 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         return
     yield vm_text.standing(found, names)
     if found["state"] == "held":
-        yield hold_text.remedy(commands.node_word(found["node"], names))
+        yield hold_text.remedy(commands.node_argument(found["node"], names))
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
     elif args.at is None:
@@ -131,7 +131,7 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if found["why"] == "no-proof" and not facts.alone:
         yield why_text.confirm(found["node"], names)
     yield from why_past.last_placement(args.config, args.at, found)
-    needs, history = commands.about_vm("show", found["name"]), commands.history_of_vm(found["name"])
+    needs, history = commands.vm_command("show", found["name"]), commands.vm_events_command(found["name"])
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
 
 
@@ -153,7 +153,7 @@ def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[s
             said = why_text.takes(candidates[node["id"]]) if node["id"] in candidates else why_text.carries(node)
             yield f"  {names[node['id']]} {said}"
     if vm["state"] == "running" and not vm["storage_problem"] and any(not each["obstacle"] for each in candidates.values()):
-        yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
+        yield f"a running VM is not moved automatically; `{commands.vm_command('migrate', vm['name'])}` moves it"
 
 
 def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
@@ -174,7 +174,7 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
-        yield f"{by}`corolistener maintenance {commands.node_word(asked, vm_text.names_of(facts.nodes))} off` ends it"
+        yield f"{by}`corolistener maintenance {commands.node_argument(asked, vm_text.names_of(facts.nodes))} off` ends it"
     for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.last_reset(args.config, args.at, asked)
@@ -189,7 +189,7 @@ def _failures(facts: Facts, node: int) -> Iterator[str]:
 def _absence(facts: Facts, node: NodeFacts) -> Iterator[str]:
     names = vm_text.names_of(facts.nodes)
     if node.get("held"):
-        yield hold_text.remedy(commands.node_word(node["id"], names))
+        yield hold_text.remedy(commands.node_argument(node["id"], names))
         return
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM

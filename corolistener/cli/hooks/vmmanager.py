@@ -106,7 +106,7 @@ def _node_changed(args: argparse.Namespace) -> int:
         return _request(args, "node-add", {"address": address, **wanted})
     if address not in (None, entry.address):
         why = f"{node_display_name(cluster.nodes, args.id)} has the id {args.id} and the address {entry.address}, not {address}"
-        word = commands.node_word(args.id, {each.id: each.name for each in cluster.nodes})
+        word = commands.node_argument(args.id, {each.id: each.name for each in cluster.nodes})
         raise RequestRefused("bad-request", f"{why}: `corolistener node edit {word} --address {address}` changes it")
     replication = {True: "on", False: "off", None: ""}[entry.replication]
     present = {"name": entry.name, "priority": entry.priority, "replication": replication}

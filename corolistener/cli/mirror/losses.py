@@ -34,7 +34,7 @@ def of_recovery(status: Status, without: Collection[int]) -> Iterator[str]:
         name = mirror["name"]
         lost = vm_text.called(names, going["node"])
         survivor = vm_text.called(names, staying["node"])
-        discard = f"`corolistener mirror discard {name} --on {commands.node_word(going['node'], names)}`"
+        discard = f"`corolistener mirror discard {name} --on {commands.node_argument(going['node'], names)}`"
         if mirror["sole"] == staying["node"] and staying["primary"] and staying["disk"] == "up-to-date":
             continue
         if staying["node"] in without:

@@ -68,7 +68,7 @@ def _add(args: argparse.Namespace) -> int:
     changing.change(args.config, edited, [showing.AGENTS])
     for remark in (*remarks, *agent_vetting.unused(made, session.load(args.config), names)):
         complain(remark)
-    print(f"`corolistener fence --test {commands.node_word(nodes[0], names)}` tests the agent")
+    print(f"`corolistener fence --test {commands.node_argument(nodes[0], names)}` tests the agent")
     return 0
 
 

@@ -134,7 +134,7 @@ def _undo(wanted: Pull, place: NodeId, text: bytes) -> None:
         ask_removal(wanted, place)
         print("this machine is removed from the nodelist again")
     except CorolistenerError as error:
-        word = commands.node_word(place, {node.nodeid: node.name for node in read_facts(parse(text)).nodes})
+        word = commands.node_argument(place, {node.nodeid: node.name for node in read_facts(parse(text)).nodes})
         mend = f"run `join` again, or `corolistener node remove {word}` on a member"
         complain(f"this machine is still in the nodelist ({error}): {mend}")
 

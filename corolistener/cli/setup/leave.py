@@ -180,7 +180,7 @@ def objection(daemon: Client, status: Status) -> str:
     Raises ClientError, RequestRefused.
     """
     me, names = status["node"]["id"], vm_text.names_of(status["nodes"])
-    word = commands.node_word(me, names)
+    word = commands.node_argument(me, names)
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
     if len(status["nodes"]) == 1:
@@ -191,7 +191,7 @@ def objection(daemon: Client, status: Status) -> str:
         return why
     planned = session.plan(daemon, lose=[me])
     if not planned["quorate"]:
-        others = [commands.node_word(node, names) for node in names if node != me]
+        others = [commands.node_argument(node, names) for node in names if node != me]
         mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
         return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
@@ -270,7 +270,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[in
     If that removal fails on a machine with systemd, corosync and corolistener are started again.
     """
     before = systemd.observe() if systemd.systemd() else None
-    name, word = vm_text.called(names, me), commands.node_word(me, names)
+    name, word = vm_text.called(names, me), commands.node_argument(me, names)
     later = f"afterwards, type `corolistener node remove {word}` on a member" if args.remove else "see `corolistener status`"
     if not _shut_down(args, names):
         complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")

@@ -78,7 +78,7 @@ def _require_all(args: argparse.Namespace) -> None:
     nodes = status["nodes"]
     if absent := [node["id"] for node in nodes if not node["member"]]:
         names = vm_text.names_of(nodes)
-        mend = f"`systemctl restart corosync` there, or `corolistener node remove {commands.node_word(absent[0], names)}`"
+        mend = f"`systemctl restart corosync` there, or `corolistener node remove {commands.node_argument(absent[0], names)}`"
         if absent[0] in hold_text.held(status):
             mend = hold_text.REPAIR
         raise RequestRefused("absent", f"{names[absent[0]]} is not a member, and a new key would lock it out: {mend}")

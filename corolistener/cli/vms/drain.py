@@ -38,5 +38,5 @@ def run(args: argparse.Namespace) -> int:
             return 1 if planned["owed"] or planned["frozen"] or "danger" in planned else 0
         total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
     wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit, "stay": args.stay}
-    hint = f"`corolistener vm list --node {commands.node_word(node, names)}` shows details"
+    hint = f"`corolistener vm list --node {commands.node_argument(node, names)}` shows details"
     return waiting.request(args, "maintenance", wanted, progress.Draining(node, names, total), hint)

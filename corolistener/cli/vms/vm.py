@@ -169,7 +169,7 @@ def _found(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
 
 def _order(args: argparse.Namespace, verb: str, operation: waiting.Operation, **wanted: Any) -> int:
     """Send a request about the VM, and wait for its result. Return the exit status. Raises RequestRefused."""
-    hint = f"`{commands.about_vm('show', args.name)}` shows details"
+    hint = f"`{commands.vm_command('show', args.name)}` shows details"
     return waiting.request(args, verb, {"vm": args.name, **wanted}, operation, hint)
 
 

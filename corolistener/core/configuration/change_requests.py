@@ -25,7 +25,7 @@ from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import ChangeAsked, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import TEXT_MOST, Offer, Proposed, Refused, Stored, Unstored
-from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
+from corolistener.core.protocol.open_requests import refusal_for_older_member, refusal_without_master
 from corolistener.ids import Instant, NodeId, Ticket
 
 QUEUE_MOST = 16
@@ -51,28 +51,28 @@ def cause_of(change: Change) -> Cause:
 
 def on_change_requested(s: ConfigurationScope, event: ChangeAsked, now: Instant) -> None:
     """Send an operator request to the master. Refuse the request if there is no quorum or master, or its text is too long."""
-    if refusal := unreachable(event.request, s.quorate, s.elected.master):
-        s.out.do(refusal)
+    if refusal := refusal_without_master(event.request, s.quorate, s.elected.master):
+        s.out.emit(refusal)
         return
     if s.group.has_member_below_level(event.change.level):
-        s.out.do(unknown_to_some(event.request))
+        s.out.emit(refusal_for_older_member(event.request))
         return
     if isinstance(event.change, PushText) and len(event.change.text) > TEXT_MOST:
         why = f"{len(event.change.text)} bytes are too many for a corosync.conf: {TEXT_MOST} at most"
-        s.out.do(Answer(event.request, True, "refused", (("why", why),)))
+        s.out.emit(Answer(event.request, True, "refused", (("why", why),)))
         return
-    s.changes.requests.send(Proposed(event.request, event.change), Instant(now + s.config.timing.request_ms), s.out)
+    s.changes.requests.send_and_track(Proposed(event.request, event.change), Instant(now + s.config.timing.request_ms), s.out)
 
 
 def on_quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     """Fail all pending change requests, because quorum was lost."""
-    s.changes.requests.abandon("quorum-lost", "quorum was lost", s.out)
+    s.changes.requests.abandon_all("quorum-lost", "quorum was lost", s.out)
 
 
 def on_master_changed(s: ConfigurationScope, fact: MasterChanged, now: Instant) -> None:
     """Discard the former master's configuration offer, and fail all pending change requests."""
     s.changes.offer = None
-    s.changes.requests.abandon("master-changed", "the master has changed", s.out)
+    s.changes.requests.abandon_all("master-changed", "the master has changed", s.out)
 
 
 def on_change_proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
@@ -81,7 +81,7 @@ def on_change_proposed(s: ConfigurationScope, sender: NodeId, message: Proposed)
         return
     if not s.role.acting or len(s.transaction.queue) >= QUEUE_MOST:
         why = "the master is not allowed to act at the moment" if not s.role.acting else "too many changes are waiting"
-        s.out.do(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
+        s.out.emit(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
         return
     s.transaction.queue.append(Request(cause_of(message.change), message.change, sender, message.request))
 
@@ -231,14 +231,14 @@ def _narrowest_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[No
 
 def on_request_refused(s: ConfigurationScope, message: Refused) -> None:
     if message.node == s.me:
-        s.changes.requests.answer(message.request, message.code, (("why", message.why),), s.out)
+        s.changes.requests.send_final_answer(message.request, message.code, (("why", message.why),), s.out)
 
 
 def on_file_offered(s: ConfigurationScope, message: Offer) -> None:
     s.changes.offer = message
     if message.asked_by == s.me and message.request in s.changes.requests:
         fields = (("stage", "offered"), ("version", str(message.config.version)))
-        s.out.do(Answer(message.request, False, "ok", fields))
+        s.out.emit(Answer(message.request, False, "ok", fields))
         for node in s.group.present:
             if s.group.peers[node].file == message.config:
                 _report_progress(s, node, message.config, "stored", "")
@@ -255,11 +255,11 @@ def on_file_not_stored(s: ConfigurationScope, sender: NodeId, message: Unstored)
     s.transaction.on_file_not_stored(sender, message)
     _report_progress(s, sender, message.config, "not-stored", message.why)
     if sender != s.me:
-        s.out.note(NoteCode.UNSTORED, node=sender, version=message.config.version, why=message.why)
+        s.out.log(NoteCode.UNSTORED, node=sender, version=message.config.version, why=message.why)
 
 
 def _report_progress(s: ConfigurationScope, node: NodeId, config: ConfigId, stage: str, why: str) -> None:
     offer = s.changes.offer
     if offer is not None and offer.config == config and offer.asked_by == s.me and offer.request in s.changes.requests:
         fields = (("stage", stage), ("node", str(node)), ("members", str(len(s.group.present))), ("why", why))
-        s.out.do(Answer(offer.request, False, "ok", fields))
+        s.out.emit(Answer(offer.request, False, "ok", fields))

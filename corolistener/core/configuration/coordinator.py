@@ -46,7 +46,7 @@ def on_nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
     recent = s.changes.probation
     if recent is not None and now < recent.until and (nodes := tuple(n for n in fact.nodes if n not in recent.added)):
         lost = ",".join(map(str, nodes))
-        s.out.note(NoteCode.ROLLBACK, version=recent.config.version, to=recent.base.version, lost=lost)
+        s.out.log(NoteCode.ROLLBACK, version=recent.config.version, to=recent.base.version, lost=lost)
         s.changes.rollback = replace(recent, until=Instant(now + s.config.timing.rollback_ms))
         s.changes.last_rollback = Rollback(recent.config, recent.base, nodes, now)
         s.changes.probation = None
@@ -93,7 +93,7 @@ def on_file_changed_externally(s: ConfigurationScope, cluster: Cluster) -> None:
     """
     if not s.local_file.accept_external_change(cluster):
         return
-    s.out.note(NoteCode.FOREIGN_VERSION, version=cluster.id.version, agreed=s.in_force.file.version)
+    s.out.log(NoteCode.FOREIGN_VERSION, version=cluster.id.version, agreed=s.in_force.file.version)
     if not s.group.formed_once:
         s.in_force = InForce(cluster.id, cluster.nodes)
 
@@ -117,7 +117,7 @@ def on_file_committed(s: ConfigurationScope, sender: NodeId, message: Committed,
     only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
     _record_retired_nodes(s, message)
     s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
-    s.out.note(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
+    s.out.log(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
     s.changes.probation = Probation(message.config, message.base, until, added, only_adds) if message.watched else None
     s.changes.rollback = None
@@ -126,7 +126,7 @@ def on_file_committed(s: ConfigurationScope, sender: NodeId, message: Committed,
     if message.asked_by == s.me:
         cluster = replace(s.local_file.cluster, nodes=message.nodes)
         fields = (("version", str(message.config.version)), *change_requests.quorum_margin_fields(s, cluster))
-        s.changes.requests.answer(message.request, "ok", fields, s.out)
+        s.changes.requests.send_final_answer(message.request, "ok", fields, s.out)
 
 
 def _forget_failed_rollback(s: ConfigurationScope) -> None:
@@ -149,10 +149,10 @@ def on_offer_withdrawn(s: ConfigurationScope, message: Withdrawn, now: Instant) 
     s.transaction.on_result_delivered(message.config)
     s.changes.offer = None
     s.changes.withdrawn = WithdrawnFile(message.config, message.base, Instant(now + s.config.timing.transaction_ms))
-    s.out.note(NoteCode.WITHDRAWN, version=message.config.version, why=message.why)
+    s.out.log(NoteCode.WITHDRAWN, version=message.config.version, why=message.why)
     s.local_file.on_offer_withdrawn(message.config, message.base, s.out)
     if message.asked_by == s.me:
-        s.changes.requests.answer(message.request, "withdrawn", (("why", message.why),), s.out)
+        s.changes.requests.send_final_answer(message.request, "withdrawn", (("why", message.why),), s.out)
 
 
 def advance_transaction(s: ConfigurationScope, now: Instant) -> None:
@@ -197,7 +197,7 @@ def _start_next_change(s: ConfigurationScope, files: dict[NodeId, ConfigId], now
         and _has_member_missed_reload(s)
     ):
         s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)
-        s.out.do(ReloadConfig(s.out.ticket(), s.in_force.file))
+        s.out.emit(ReloadConfig(s.out.new_ticket(), s.in_force.file))
 
 
 def _retry_withdrawal(s: ConfigurationScope, now: Instant) -> None:
@@ -293,7 +293,7 @@ def _swap_priorities(s: ConfigurationScope) -> None:
 def report_local_file(s: ConfigurationScope) -> None:
     """If this node's corosync.conf has changed, report the change to the other members."""
     if s.me in s.group.peers and (stored := s.local_file.take_unsent_report()) is not None:
-        s.out.do(Multicast(stored))
+        s.out.emit(Multicast(stored))
 
 
 def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

@@ -147,7 +147,7 @@ class LocalFile:
         source = min(holders, default=None)
         if self.target is not None and source is not None and not self.busy and now >= self.ask_at:
             self.ask_at = Instant(now + ASK_AGAIN_MS)
-            out.do(Multicast(ConfigRequest(self.target, source)))
+            out.emit(Multicast(ConfigRequest(self.target, source)))
 
     def retry_deadlines(self) -> list[Instant]:
         """Return the times of the next retries: requesting the target file, and raising the local file's version."""
@@ -157,8 +157,8 @@ class LocalFile:
     def on_file_requested(self, message: ConfigRequest, out: Out) -> None:
         """Send corosync.conf in reply to a member's request. Further requests are ignored while that multicast is in flight."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
-            self.serving, self.serve = self.file, out.ticket(Owner.LOCAL_FILE)
-            out.do(ReadConfig(self.serve, self.file))
+            self.serving, self.serve = self.file, out.new_ticket(Owner.LOCAL_FILE)
+            out.emit(ReadConfig(self.serve, self.file))
 
     def on_content_delivered(self, message: ConfigContent, sender: NodeId, out: Out) -> None:
         if sender == self.me:
@@ -168,8 +168,8 @@ class LocalFile:
 
     def start_install(self, config: ConfigId, text: bytes, out: Out) -> None:
         """Write `text` to the local corosync.conf. No other write may be in flight."""
-        self.writing, self.install = config, out.ticket(Owner.LOCAL_FILE)
-        out.do(InstallConfig(self.install, config, text))
+        self.writing, self.install = config, out.new_ticket(Owner.LOCAL_FILE)
+        out.emit(InstallConfig(self.install, config, text))
 
     def on_offer_withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
         """Restore the file that this node had before the withdrawn offer.
@@ -180,21 +180,21 @@ class LocalFile:
             self._start_restore(config, base, out)
 
     def _start_restore(self, config: ConfigId, base: ConfigId, out: Out) -> None:
-        self.withdraw, self.back = out.ticket(Owner.LOCAL_FILE), (config, base)
-        out.do(WithdrawConfig(self.withdraw, config, base))
+        self.withdraw, self.back = out.new_ticket(Owner.LOCAL_FILE), (config, base)
+        out.emit(WithdrawConfig(self.withdraw, config, base))
 
     def roll_back_alone(self, base: ConfigId, members: tuple[NodeId, ...], out: Out) -> None:
         """Undo an administrator's change after a loss of quorum. There is no master, so each node restores its own file."""
-        out.note(NoteCode.ROLLBACK, version=self.file.version, to=base.version, reason="quorum-lost")
-        self.reload_alone, self.alone = True, out.ticket(Owner.LOCAL_FILE)
-        out.do(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
+        out.log(NoteCode.ROLLBACK, version=self.file.version, to=base.version, reason="quorum-lost")
+        self.reload_alone, self.alone = True, out.new_ticket(Owner.LOCAL_FILE)
+        out.emit(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
 
     def bump_version_if_behind(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
         """Raise the file's version if corosync has loaded a higher version. `version` must be a new, unused number."""
         if self.running > self.file.version and not self.busy and self.alone is None and now >= self.bump_at:
             self.bump_at = Instant(now + BUMP_AGAIN_MS)
-            self.reload_alone, self.alone = False, out.ticket(Owner.LOCAL_FILE)
-            out.do(PrepareConfig(self.alone, self.file, version, BumpVersion(), members))
+            self.reload_alone, self.alone = False, out.new_ticket(Owner.LOCAL_FILE)
+            out.emit(PrepareConfig(self.alone, self.file, version, BumpVersion(), members))
 
     def on_action_finished(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> bool:
         """Process the outcome of an action. Return False if this object did not start the action."""
@@ -202,7 +202,7 @@ class LocalFile:
         if ticket == self.serve:
             self.serve = None
             if done and self.serving is not None:
-                out.do(Multicast(ConfigContent(self.serving, outcome.text)))
+                out.emit(Multicast(ConfigContent(self.serving, outcome.text)))
             else:
                 self.serving = None
         elif ticket == self.install:
@@ -233,21 +233,21 @@ class LocalFile:
         self._record_file_after_write(outcome)
         reload, self.reload_alone, self.why = self.reload_alone, False, outcome.why or outcome.result.value
         if done:
-            out.note(NoteCode.STORED, version=self.file.version, sha=self.file.sha256[:8])
+            out.log(NoteCode.STORED, version=self.file.version, sha=self.file.sha256[:8])
             if reload:
-                out.do(ReloadConfig(out.ticket(), self.file))
+                out.emit(ReloadConfig(out.new_ticket(), self.file))
         elif self.target is not None:
             self.failures += 1
             self.ask_at = Instant(now + timing.retry_delay_ms(self.failures, ASK_AGAIN_MS))
-            out.note(NoteCode.UNSTORED, version=self.target.version, why=outcome.why)
-            out.do(Multicast(Unstored(self.target, outcome.why, outcome.result is Result.REFUSED)))
+            out.log(NoteCode.UNSTORED, version=self.target.version, why=outcome.why)
+            out.emit(Multicast(Unstored(self.target, outcome.why, outcome.result is Result.REFUSED)))
 
     def _on_local_change_prepared(self, outcome: Outcome, done: bool, out: Out) -> None:
         if done and outcome.cluster is not None and not self.busy:
             self.start_install(outcome.cluster.id, outcome.text, out)
         else:
             self.reload_alone = False
-            out.note(NoteCode.EFFECT_FAILED, action="change-alone", why=outcome.why)
+            out.log(NoteCode.EFFECT_FAILED, action="change-alone", why=outcome.why)
 
     def on_corosync_lost(self) -> None:
         """Stop tracking the file that is being sent: the connection to corosync is lost, so the file will not be delivered."""

@@ -22,12 +22,12 @@ def on_corosync_reloaded(s: ConfigurationScope, now: Instant) -> None:
         return
     s.fencing.delay_fencing({*s.group.present, *s.group.pending}, Instant(now + SPARED_MS))
     if not s.local_file.busy:
-        s.out.do(MendConfig(s.out.ticket(Owner.RELOADS), s.local_file.file, s.in_force.file))
+        s.out.emit(MendConfig(s.out.new_ticket(Owner.RELOADS), s.local_file.file, s.in_force.file))
 
 
 def on_mend_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record that this node's file was replaced. Return False if the action failed, so that the caller logs the failure."""
     if outcome.cluster is not None:
-        s.out.note(NoteCode.OUTVOTED, **dict(outcome.facts))
+        s.out.log(NoteCode.OUTVOTED, **dict(outcome.facts))
         coordinator.on_file_changed_externally(s, outcome.cluster)
     return outcome.result is Result.DONE

@@ -22,7 +22,7 @@ from corolistener.core.protocol.actions import InstallSettings, Multicast, Stage
 from corolistener.core.protocol.events import Outcome, Result, SettingsAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import SettingsOffer, SettingsReport, SettingsVote
-from corolistener.core.protocol.open_requests import unreachable
+from corolistener.core.protocol.open_requests import refusal_without_master
 from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -56,10 +56,10 @@ def _open_ledger_term(s: ConfigurationScope) -> Version | None:
 
 def on_change_requested(s: ConfigurationScope, event: SettingsAsked, now: Instant) -> None:
     """Take an operator's request. The next pass offers it."""
-    if refusal := unreachable(event.request, s.quorate, s.elected.master):
-        s.out.do(refusal)
+    if refusal := refusal_without_master(event.request, s.quorate, s.elected.master):
+        s.out.emit(refusal)
         return
-    s.shared.requests.expect(event.request, Instant(now + s.config.timing.request_ms))
+    s.shared.requests.track_request(event.request, Instant(now + s.config.timing.request_ms))
     if event.base != current_version(s):
         _answer_conflict(s, event.request)
     else:
@@ -85,11 +85,11 @@ def _on_offer(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: 
         return
     shared.polls[offer.config] = Poll(offer.base, offer.term, Instant(now + POLL_MS))
     if offer.base == NO_SETTINGS and own.version > offer.config.version:
-        s.out.do(Multicast(SettingsVote(offer.config, f"it has the newer version {own.version}")))
+        s.out.emit(Multicast(SettingsVote(offer.config, f"it has the newer version {own.version}")))
         return
-    ticket = s.out.ticket(Owner.SETTINGS)
+    ticket = s.out.new_ticket(Owner.SETTINGS)
     shared.staging[ticket] = offer.config
-    s.out.do(StageSettings(ticket, offer.config, (sender,)))
+    s.out.emit(StageSettings(ticket, offer.config, (sender,)))
 
 
 def _on_vote(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
@@ -101,10 +101,10 @@ def _on_vote(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
         poll.accepted.add(sender)
         return
     del shared.polls[vote.config]
-    s.out.note(NoteCode.SHARED_REFUSED, version=vote.config.version, node=sender, why=vote.why)
+    s.out.log(NoteCode.SHARED_REFUSED, version=vote.config.version, node=sender, why=vote.why)
     for number in [number for number, each in shared.proposals.items() if each.config == vote.config]:
         why = f"{presence.node_name(s, sender)}: {vote.why}; nothing was changed"
-        shared.requests.answer(number, "refused", (("why", why),), s.out)
+        shared.requests.send_final_answer(number, "refused", (("why", why),), s.out)
 
 
 def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -113,7 +113,7 @@ def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, 
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
     if (config := shared.staging.pop(ticket, None)) is not None:
         if config in shared.polls and s.group.has_view:
-            s.out.do(Multicast(SettingsVote(config, why)))
+            s.out.emit(Multicast(SettingsVote(config, why)))
         return True
     shared.installing, shared.why = None, why
     shared.failures += bool(why)
@@ -121,7 +121,7 @@ def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, 
     if why:
         s.log_if_changed("shared", NoteCode.SHARED_BEHIND, version=shared.agreed.version, why=why)
     else:
-        s.out.note(NoteCode.SHARED_APPLIED, version=s.config.shared.id.version, **dict(outcome.facts))
+        s.out.log(NoteCode.SHARED_APPLIED, version=s.config.shared.id.version, **dict(outcome.facts))
     return True
 
 
@@ -129,7 +129,7 @@ def on_quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> Non
     """End the open requests, because only a quorum can tell their outcome."""
     for number in [number for number, each in s.shared.proposals.items() if each.won]:
         _answer_success(s, number)
-    s.shared.requests.abandon("quorum-lost", "quorum was lost", s.out)
+    s.shared.requests.abandon_all("quorum-lost", "quorum was lost", s.out)
 
 
 def on_messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> None:
@@ -169,7 +169,7 @@ def advance_changes(s: ConfigurationScope, now: Instant) -> list[Instant]:
         _advance_proposal(s, number, proposal, term, now)
     _offer_initial_settings(s, term)
     _report_version_in_use(s)
-    timeouts = list(shared.requests.expire(now, s.out))
+    timeouts = list(shared.requests.expire_overdue(now, s.out))
     shared.proposals = {number: each for number, each in shared.proposals.items() if number in shared.requests}
     shared.unsure = term is None and (recorded != shared.agreed or recorded == NO_SETTINGS or bool(shared.proposals))
     return [shared.retry_at, *timeouts, *(poll.until for poll in shared.polls.values())]
@@ -190,9 +190,9 @@ def _install_agreed_version(s: ConfigurationScope, now: Instant) -> None:
     elif shared.installing is None and now >= shared.retry_at and shared.agreed == settings_row.recorded_version(s):
         others = [node for node in s.group.present if node != s.me]
         users = [node for node in others if node in shared.reports and shared.reports[node].uses.id == shared.agreed]
-        shared.installing = s.out.ticket(Owner.SETTINGS)
+        shared.installing = s.out.new_ticket(Owner.SETTINGS)
         sources = others if shared.failures or not users else users[:SOURCES_MOST]
-        s.out.do(InstallSettings(shared.installing, shared.agreed, tuple(sources)))
+        s.out.emit(InstallSettings(shared.installing, shared.agreed, tuple(sources)))
 
 
 def _advance_proposal(s: ConfigurationScope, number: int, proposal: Proposal, term: Version | None, now: Instant) -> None:
@@ -210,7 +210,7 @@ def _advance_proposal(s: ConfigurationScope, number: int, proposal: Proposal, te
         _answer_conflict(s, number)
     elif s.group.has_view:
         proposal.term = term
-        s.out.do(Multicast(SettingsOffer(proposal.config, proposal.base, term)))
+        s.out.emit(Multicast(SettingsOffer(proposal.config, proposal.base, term)))
 
 
 def _is_installed_everywhere(s: ConfigurationScope) -> bool:
@@ -220,12 +220,12 @@ def _is_installed_everywhere(s: ConfigurationScope) -> bool:
 
 
 def _answer_success(s: ConfigurationScope, number: int) -> None:
-    s.shared.requests.answer(number, "ok", (("version", str(s.shared.proposals[number].config.version)),), s.out)
+    s.shared.requests.send_final_answer(number, "ok", (("version", str(s.shared.proposals[number].config.version)),), s.out)
 
 
 def _answer_conflict(s: ConfigurationScope, number: int) -> None:
     why = f"version {current_version(s).version} of the shared settings is in force, but this change starts from another"
-    s.shared.requests.answer(number, "conflict", (("why", why),), s.out)
+    s.shared.requests.send_final_answer(number, "conflict", (("why", why),), s.out)
 
 
 def _offer_initial_settings(s: ConfigurationScope, term: Version | None) -> None:
@@ -233,7 +233,7 @@ def _offer_initial_settings(s: ConfigurationScope, term: Version | None) -> None
     own, due = s.config.shared.id, term != s.shared.seeded and s.group.has_view
     if term is not None and due and s.shared.agreed == NO_SETTINGS != own:
         s.shared.seeded = term
-        s.out.do(Multicast(SettingsOffer(own, NO_SETTINGS, term)))
+        s.out.emit(Multicast(SettingsOffer(own, NO_SETTINGS, term)))
 
 
 def _report_version_in_use(s: ConfigurationScope) -> None:
@@ -242,4 +242,4 @@ def _report_version_in_use(s: ConfigurationScope) -> None:
     used = s.shared.agreed != NO_SETTINGS
     if used and term is not None and s.group.has_view and s.shared.told != (term, report):
         s.shared.told = term, report
-        s.out.do(Multicast(report))
+        s.out.emit(Multicast(report))

@@ -107,9 +107,9 @@ class Transaction:
     def begin(self, request: Request, agreed: ConfigId, version: int, members: tuple[NodeId, ...], here: str, out: Out) -> None:
         """Start a transaction: compute the text of `request.change` from the agreed file. `here`: the name of this node."""
         self.request, self.base, self.here = request, agreed, here
-        self.stage, self.ticket = Stage.PREPARING, out.ticket(Owner.TRANSACTION)
+        self.stage, self.ticket = Stage.PREPARING, out.new_ticket(Owner.TRANSACTION)
         assert request.change is not None
-        out.do(PrepareConfig(self.ticket, agreed, version, request.change, members, request.named))
+        out.emit(PrepareConfig(self.ticket, agreed, version, request.change, members, request.named))
 
     def roll_forward(
         self, cluster: Cluster, agreed: ConfigId, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out
@@ -130,9 +130,9 @@ class Transaction:
         self.refused = False
         self.asked = frozenset(members)
         request, cluster = self.request, self.cluster
-        out.note(NoteCode.OFFERED, version=cluster.id.version, sha=cluster.id.sha256[:8], cause=request.cause.value)
+        out.log(NoteCode.OFFERED, version=cluster.id.version, sha=cluster.id.sha256[:8], cause=request.cause.value)
         offer = Offer(cluster.id, self.base, request.cause.value, cluster.nodes, request.asked_by, request.number)
-        out.do(Multicast(replace(offer, harmless=request.harmless)))
+        out.emit(Multicast(replace(offer, harmless=request.harmless)))
 
     def on_file_not_stored(self, node: NodeId, message: Unstored) -> None:
         """Record that a member cannot store the offered file."""
@@ -154,8 +154,8 @@ class Transaction:
         if (self.asked & set(files)) - stored - set(self.refusals) and now < self.deadline:
             return
         if quorum.is_reached_by(stored) and not (self.refused and self.request is not None and self.request.is_by_operator):
-            self.stage, self.ticket = Stage.RELOADING, out.ticket(Owner.TRANSACTION)
-            out.do(ReloadConfig(self.ticket, self.cluster.id))
+            self.stage, self.ticket = Stage.RELOADING, out.new_ticket(Owner.TRANSACTION)
+            out.emit(ReloadConfig(self.ticket, self.cluster.id))
             return
         self._withdraw_offer(self._describe_shortfall(stored, len(files), self.cluster.nodes), now, timing, out)
 
@@ -177,7 +177,7 @@ class Transaction:
         assert self.cluster is not None
         assert self.request is not None
         request = self.request
-        out.do(Multicast(Withdrawn(self.cluster.id, self.base, why, request.asked_by, request.number)))
+        out.emit(Multicast(Withdrawn(self.cluster.id, self.base, why, request.asked_by, request.number)))
         self.stage, self.deadline = Stage.ENDING, Instant(now + timing.transaction_ms)
         if not request.is_by_operator:
             self._schedule_retry(now, timing)
@@ -212,10 +212,10 @@ class Transaction:
         request, self.request, self.cluster, self.stage = self.request, None, None, Stage.IDLE
         assert request is not None
         if request.is_by_operator:
-            out.do(Multicast(Refused(request.asked_by, request.number, "refused", why)))
+            out.emit(Multicast(Refused(request.asked_by, request.number, "refused", why)))
             return
         self._schedule_retry(now, timing)
-        out.note(NoteCode.EFFECT_FAILED, action=request.cause.value, why=why, again_ms=self.retry_at - now)
+        out.log(NoteCode.EFFECT_FAILED, action=request.cause.value, why=why, again_ms=self.retry_at - now)
 
     def _on_reload_finished(self, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> None:
         assert self.cluster is not None
@@ -223,8 +223,8 @@ class Transaction:
         self.reloads += 1
         done = outcome.result is Result.DONE
         if not done and self.reloads < RELOAD_TRIES and outcome.result is not Result.FAILED:
-            self.ticket = out.ticket(Owner.TRANSACTION)
-            out.do(ReloadConfig(self.ticket, self.cluster.id))
+            self.ticket = out.new_ticket(Owner.TRANSACTION)
+            out.emit(ReloadConfig(self.ticket, self.cluster.id))
             return
         if not done:
             self._withdraw_offer(f"corosync did not reload: {outcome.why or outcome.result.value}", now, timing, out)
@@ -232,4 +232,4 @@ class Transaction:
         request, cluster = self.request, self.cluster
         self.stage, self.deadline, self.failures = Stage.ENDING, Instant(now + timing.transaction_ms), 0
         watched = request.may_cost_nodes
-        out.do(Multicast(Committed(cluster.id, self.base, cluster.nodes, watched, request.asked_by, request.number)))
+        out.emit(Multicast(Committed(cluster.id, self.base, cluster.nodes, watched, request.asked_by, request.number)))

@@ -215,7 +215,7 @@ def _advance_ballot(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> 
         _set_claim(s, Claim(mine.ballot, tuple(sorted(arbiter.bid)), mine.ballot), now)
     else:
         arbiter.won = arbiter.bid
-        s.out.note(NoteCode.ARBITER_WON, without=",".join(map(str, mine.mark)))
+        s.out.log(NoteCode.ARBITER_WON, without=",".join(map(str, mine.mark)))
 
 
 def should_delay_bid(s: DiskScope, now: Instant) -> bool:
@@ -253,7 +253,7 @@ def _erase_synced_from_mark(s: DiskScope, in_sync: frozenset[NodeId], now: Insta
     mark = tuple(node for node in claim.mark if node not in in_sync and node in all_voters(s))
     if arbiter.claim is None or mark != claim.mark:
         if arbiter.won:
-            s.out.note(NoteCode.ARBITER_FREE)
+            s.out.log(NoteCode.ARBITER_FREE)
         _set_claim(s, replace(claim, mark=mark), now)
 
 
@@ -271,7 +271,7 @@ def _set_claim(s: DiskScope, claim: Claim, now: Instant) -> None:
 
 def _set_refusal(s: DiskScope, why: str) -> None:
     if why and why != s.arbiter.refusal:
-        s.out.note(NoteCode.ARBITER_REFUSED, why=why)
+        s.out.log(NoteCode.ARBITER_REFUSED, why=why)
     s.arbiter.refusal = why
 
 
@@ -283,7 +283,7 @@ def _update_device_vote(s: DiskScope) -> None:
         nodes = Whole.from_votes({each.id: each.votes for each in cluster.nodes}, 0)
         if arbiter.told != (nodes, arbiter.won):
             arbiter.told = nodes, arbiter.won
-            s.out.do(CastVote(s.out.ticket(), nodes, arbiter.won))
+            s.out.emit(CastVote(s.out.new_ticket(), nodes, arbiter.won))
     elif arbiter.registered and s.local_file.running >= cluster.id.version:  # until its reload, corosync needs the vote
         arbiter.told = None
-        s.out.do(CastVote(s.out.ticket(), None))
+        s.out.emit(CastVote(s.out.new_ticket(), None))

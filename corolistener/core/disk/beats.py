@@ -24,11 +24,11 @@ def start_beat_if_due(s: DiskScope, now: Instant) -> None:
     if config is None or s.mode is Mode.LEFT or s.guard.detached or s.guard.diskless:
         return
     if disk.ticket is None and now >= disk.beat_at:
-        disk.ticket, disk.began = s.out.ticket(Owner.DISK), now
+        disk.ticket, disk.began = s.out.new_ticket(Owner.DISK), now
         disk.beat_at = Instant(now + (min(HURRY_MS, config.beat_ms) if now < disk.hurry_until else config.beat_ms))
         disk.sequence = disk.sequence + 1 if is_own_life_on_disk(s) else 1
         disk.writing = _build_own_cell(s, now) if disk.life else None
-        s.out.do(BeatDisk(disk.ticket, disk.writing, config.stale_ms, _request_cells_to_write(s) if disk.life else ()))
+        s.out.emit(BeatDisk(disk.ticket, disk.writing, config.stale_ms, _request_cells_to_write(s) if disk.life else ()))
 
 
 def is_own_life_on_disk(s: DiskScope) -> bool:
@@ -45,7 +45,7 @@ def mark_slow_if_overdue(s: DiskScope, now: Instant) -> None:
     disk = s.disk
     if disk.ticket is not None and now >= disk.began + overdue_after_ms(s) and not (disk.slow or disk.why):
         disk.slow, disk.turn = True, disk.turn + 1
-        s.out.note(NoteCode.DISK_SLOW, limit_ms=overdue_after_ms(s))
+        s.out.log(NoteCode.DISK_SLOW, limit_ms=overdue_after_ms(s))
 
 
 def next_deadline(s: DiskScope) -> Instant | None:
@@ -191,7 +191,7 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
         # half, so that a beat near the limit does not flap
         if disk.why or (disk.slow and disk.took_ms < overdue_after_ms(s) // 2):
             disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
-            s.out.note(NoteCode.DISK_BACK)
+            s.out.log(NoteCode.DISK_BACK)
         return
     if disk.writing is not None:
         _record_failure(s, "this node's cell is not as it was written")
@@ -207,7 +207,7 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
 
 def _record_failure(s: DiskScope, why: str) -> None:
     if not s.disk.why:
-        s.out.note(NoteCode.DISK_LOST, why=why)
+        s.out.log(NoteCode.DISK_LOST, why=why)
         s.disk.turn += 1
     s.disk.why, s.disk.slow = why, False
 

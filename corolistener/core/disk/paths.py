@@ -60,7 +60,7 @@ def _report_own_path(s: DiskScope) -> None:
     report = DiskReport() if disk.why else DiskReport(not (disk.slow or disk.file), disk.slow, disk.file)
     key = DiskReportKey(report=report, epoch=s.group.epoch)
     if known and heard and len(s.group.peers) > 1 and disk.reported.update_if_changed(key):
-        s.out.do(Multicast(report))
+        s.out.emit(Multicast(report))
 
 
 def _log_lost_paths(s: DiskScope, alone: list[NodeId], gone: bool) -> None:

@@ -29,7 +29,7 @@ def on_drill_prepared(s: StatusScope, event: DrillPrepared) -> None:
 
 def on_drill_asked(s: StatusScope, event: DrillAsked) -> None:
     if _can_multicast(s):
-        s.out.do(Multicast(event.order))
+        s.out.emit(Multicast(event.order))
 
 
 def _can_multicast(s: StatusScope) -> bool:
@@ -47,7 +47,7 @@ def on_message_delivered(s: StatusScope, sender: NodeId, message: DrillOrder | D
     if drill.order is not None and drill.live and drill.order.token != message.token:
         return
     if message != drill.order:
-        s.out.note(NoteCode.DRILL_STEP, node=message.node, step=message.step.value)
+        s.out.log(NoteCode.DRILL_STEP, node=message.node, step=message.step.value)
         drill.said_at = Instant(0)
     drill.order = message
     drill.sender = sender
@@ -99,7 +99,7 @@ def _obey_and_echo(s: StatusScope, order: DrillOrder, now: Instant) -> Instant:
         drill.said_at = now
         starved_ms = now - s.watchdog.fed_at if drill.starves else 0
         if _can_multicast(s):
-            s.out.do(Multicast(DrillEcho(order, why, s.watchdog.timeout_ms, starved_ms, drill.locked or ())))
+            s.out.emit(Multicast(DrillEcho(order, why, s.watchdog.timeout_ms, starved_ms, drill.locked or ())))
     return Instant(drill.said_at + every_ms)
 
 
@@ -152,7 +152,7 @@ def clean_up_after_drill(s: StatusScope, now: Instant) -> Rows:
     if not nodes or (drill.order is None and now < _order_expires_at(s)):
         return EMPTY
     for node in nodes:
-        s.out.note(NoteCode.READMITTED, node=node, by="the end of its drill")
+        s.out.log(NoteCode.READMITTED, node=node, by="the end of its drill")
     return Rows(recalled=nodes)
 
 

@@ -110,10 +110,10 @@ def _advance_attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None:
         if not schedule.is_agent_useful(s, node) or vm_witness.check_agents_must_wait(s, node, now):
             return
-        attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
+        attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.new_ticket(Owner.AGENTS), False
         attempt.ordered = node in fencing.requested or node in s.drill.struck
-        s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
-        s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
+        s.out.log(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
+        s.out.emit(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
 
 
 def cancel_needless_agents(s: FencingScope, now: Instant) -> None:
@@ -121,8 +121,8 @@ def cancel_needless_agents(s: FencingScope, now: Instant) -> None:
     for node, attempt in sorted(s.fencing.attempts.items()):
         if attempt.ticket is not None and not attempt.cancelled and (why := _why_needless(s, node, attempt, now)):
             attempt.cancelled = True
-            s.out.note(NoteCode.FENCE_REFUSED, node=node, why=why)
-            s.out.do(CancelFence(s.out.ticket(), node))
+            s.out.log(NoteCode.FENCE_REFUSED, node=node, why=why)
+            s.out.emit(CancelFence(s.out.new_ticket(), node))
 
 
 def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> str:
@@ -155,7 +155,7 @@ def _accept_success_or_retry(s: FencingScope, node: NodeId, attempt: Attempt, no
         del s.fencing.attempts[node]
     elif now >= attempt.done_at + s.config.timing.agent_ms:
         attempt.why = "corosync still sees it"
-        s.out.note(NoteCode.FENCE_REFUSED, node=node, why=attempt.why)
+        s.out.log(NoteCode.FENCE_REFUSED, node=node, why=attempt.why)
         _schedule_retry(s, attempt, now)
 
 
@@ -176,12 +176,12 @@ def on_fence_finished(s: FencingScope, ticket: Ticket, outcome: Outcome, now: In
     attempt.ticket = None
     if outcome.result is Result.DONE and not presence.is_present(s, node):
         attempt.done_at = now
-        s.out.note(NoteCode.FENCED, node=node)
+        s.out.log(NoteCode.FENCED, node=node)
     elif outcome.result is Result.SUPERSEDED:
         attempt.retry_at = now
     else:
         attempt.why = "returned" if outcome.result is Result.DONE else outcome.why or outcome.result.value
-        s.out.note(NoteCode.FENCE_REFUSED, node=node, why=attempt.why)
+        s.out.log(NoteCode.FENCE_REFUSED, node=node, why=attempt.why)
         _schedule_retry(s, attempt, now)
     return True
 

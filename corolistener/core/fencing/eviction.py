@@ -46,7 +46,7 @@ def on_view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     """Log the quarantined members. A member is quarantined if its state no longer agrees with the cluster's state."""
     for node, peer in fact.formed.peers.items():
         if peer.disallowed:
-            s.out.note(NoteCode.DISALLOWED, node=node, epoch=fact.formed.epoch)
+            s.out.log(NoteCode.DISALLOWED, node=node, epoch=fact.formed.epoch)
 
 
 def evict_overdue_member(s: FencingScope, now: Instant) -> None:
@@ -61,8 +61,8 @@ def evict_overdue_member(s: FencingScope, now: Instant) -> None:
         if now >= since + s.config.timing.reconcile_ms and may_be_evicted(s, node) and s.lease.ends is not None:
             s.fencing.cleanup_awaited_since[node] = now
             names = ",".join(each.vm.name for each in outdated_instances(s, node))
-            s.out.note(NoteCode.KILLED, node=node, vms=names, why="its copies are outdated, and it cannot destroy them")
-            s.out.do(KillNode(s.out.ticket(), node, Until(s.group.ring, s.lease.ends)))
+            s.out.log(NoteCode.KILLED, node=node, vms=names, why="its copies are outdated, and it cannot destroy them")
+            s.out.emit(KillNode(s.out.new_ticket(), node, Until(s.group.ring, s.lease.ends)))
             return
 
 

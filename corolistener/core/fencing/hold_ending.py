@@ -42,8 +42,8 @@ def end_due_holds(s: FencingScope, objection: Objection, now: Instant) -> None:
             _give_up_hold_if_useful(s, node, hold, objection, now)
         if may_evict(s, node) and now >= hold.evict_at:
             hold.evict_at = Instant(now + EVICT_AGAIN_MS)
-            s.out.note(NoteCode.HOLD_EVICTED, node=node)
-            s.out.do(KillNode(s.out.ticket(), node, Until(s.group.ring, s.lease.ends)))
+            s.out.log(NoteCode.HOLD_EVICTED, node=node)
+            s.out.emit(KillNode(s.out.new_ticket(), node, Until(s.group.ring, s.lease.ends)))
 
 
 def _track_unmanaged_vms(s: FencingScope) -> None:
@@ -78,7 +78,7 @@ def _request_fence_or_object(s: FencingScope, node: NodeId, stalled: list[VmName
         for name in stalled:
             s.log_if_changed(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, why=why)
     elif node not in s.fencing.requested and would_yield_proof(s, node):
-        s.out.note(NoteCode.HOLD_GIVEN_UP, node=node, vms=",".join(stalled))
+        s.out.log(NoteCode.HOLD_GIVEN_UP, node=node, vms=",".join(stalled))
         s.fencing.request_fence(node)
         s.fencing.given_up.add(node)
 

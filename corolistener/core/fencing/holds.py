@@ -140,5 +140,5 @@ def _log_newly_held_nodes(s: FencingScope, now: Instant) -> None:
     for node in held_nodes(s, now):
         if node not in s.fencing.logged_held:
             s.fencing.logged_held.add(node)
-            s.out.note(NoteCode.NODE_HELD, node=node)
+            s.out.log(NoteCode.NODE_HELD, node=node)
     s.fencing.logged_held.difference_update(s.group.peers)

@@ -27,7 +27,7 @@ def send_and_check_requests(s: FencingScope, now: Instant) -> None:
     fencing, at = s.fencing, s.replica.version
     for node in _nodes_to_ask(s, now):
         fencing.tokens[node] = new_token(s)
-        s.out.note(NoteCode.POISON_SENT, node=node)
+        s.out.log(NoteCode.POISON_SENT, node=node)
         beats.speed_up_beats(s, now)
     sender = s.me, s.config.incarnation, beats.cluster_id(s), Version(at.seq, at.term)
     requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.is_present(s, node)}

@@ -74,7 +74,7 @@ def has_evidence(s: FencingScope, node: NodeId) -> bool:
 
 def log_proof(s: FencingScope, proof: Proven) -> None:
     """Log a proof that this node is about to record."""
-    s.out.note(NoteCode.PROVEN, node=proof.node, proof=proof.kind.value, by=proof.by or s.me)
+    s.out.log(NoteCode.PROVEN, node=proof.node, proof=proof.kind.value, by=proof.by or s.me)
     s.out.told.pop(f"owed-{proof.node}", None)
 
 

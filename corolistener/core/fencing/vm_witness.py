@@ -34,7 +34,7 @@ def check_agents_must_wait(s: FencingScope, node: NodeId, now: Instant) -> bool:
         return False
     if now >= hearing.until:
         hearing.over = True
-        s.out.note(NoteCode.WITNESS_OVERRULED, node=node, alive=len(_answering_vms(s, hearing)), hold_ms=hold_ms)
+        s.out.log(NoteCode.WITNESS_OVERRULED, node=node, alive=len(_answering_vms(s, hearing)), hold_ms=hold_ms)
     elif hearing.asked_at is None:
         _start_round(s, node, hearing, now)
     elif hearing.awaited.isdisjoint(s.group.present) or now >= hearing.asked_at + ROUND_MS:
@@ -54,13 +54,13 @@ def _end_round(s: FencingScope, node: NodeId, hearing: Hearing, now: Instant) ->
     hearing.over, results = True, [each for _, each in sorted(hearing.results.items())]
     unknown = [vm for vm in _vms_to_ping(s, node) if all(vm.name in each.unknown for each in results)]
     why = next((each.why for each in results if each.why), "")
-    s.out.note(NoteCode.WITNESS_SILENT, node=node, vms=len(_vms_to_ping(s, node)), unknown=len(unknown), why=why)
+    s.out.log(NoteCode.WITNESS_SILENT, node=node, vms=len(_vms_to_ping(s, node)), unknown=len(unknown), why=why)
 
 
 def _start_round(s: FencingScope, node: NodeId, hearing: Hearing, now: Instant) -> None:
     hearing.asked_at = now
     hearing.awaited = set(s.group.present)
-    s.out.do(Multicast(PingRequest(node, hearing.until - now)))
+    s.out.emit(Multicast(PingRequest(node, hearing.until - now)))
 
 
 def on_ping_message(s: FencingScope, sender: NodeId, message: PingRequest | PingResult, now: Instant) -> None:
@@ -68,8 +68,8 @@ def on_ping_message(s: FencingScope, sender: NodeId, message: PingRequest | Ping
     if isinstance(message, PingRequest):
         asked = s.hearings.setdefault(message.node, Hearing(Instant(now + message.left_ms)))
         if asked.ticket is None:
-            asked.ticket = s.out.ticket(Owner.VM_WITNESS)
-            s.out.do(PingVms(asked.ticket, message.node, _vms_to_ping(s, message.node)))
+            asked.ticket = s.out.new_ticket(Owner.VM_WITNESS)
+            s.out.emit(PingVms(asked.ticket, message.node, _vms_to_ping(s, message.node)))
     elif (hearing := s.hearings.get(message.node)) is not None:
         hearing.results[sender] = message
         hearing.awaited.discard(sender)
@@ -85,7 +85,7 @@ def on_ping_finished(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Ins
     names = [vm.name for vm in _vms_to_ping(s, node)]
     alive, unknown = (tuple(name for name in names if found.get(name, UNKNOWN) == sign) for sign in (ALIVE, UNKNOWN))
     if s.group.has_view:
-        s.out.do(Multicast(PingResult(node, alive, unknown, outcome.why[:WHY_MOST])))
+        s.out.emit(Multicast(PingResult(node, alive, unknown, outcome.why[:WHY_MOST])))
     return True
 
 

@@ -63,14 +63,14 @@ def update_permit(s: MastershipScope, now: Instant) -> None:
         hold.granted_at = now
     if permit != hold.permit:
         hold.permit = permit
-        s.out.do_first(SetPermit(permit))
+        s.out.emit_first(SetPermit(permit))
 
 
 def revoke_permit(s: MastershipScope) -> None:
     """Let no hold begin, because the core is broken and suspends the VMs."""
     s.hold.until = NEVER
     if s.hold.permit is not None and s.hold.permit.granted:
-        s.out.do(SetPermit(replace(s.hold.permit, granted=False)))
+        s.out.emit(SetPermit(replace(s.hold.permit, granted=False)))
 
 
 def _confirming_voters(s: MastershipScope) -> Voters:

@@ -40,9 +40,9 @@ def update_abstention(s: LedgerScope, enough: Enough, told: Enough, now: Instant
     elif mine.binds and _has_stored_withdrawal(s):
         mine.binds = False
     if mine.noted != mine.binds and mine.ticket is None and now >= mine.retry_at:
-        mine.ticket, mine.noted = s.out.ticket(Owner.ABSTENTION), None
+        mine.ticket, mine.noted = s.out.new_ticket(Owner.ABSTENTION), None
         mine.noting = mine.binds
-        s.out.do(NoteAbstention(mine.ticket, mine.binds))
+        s.out.emit(NoteAbstention(mine.ticket, mine.binds))
     if peer.abstains != may_announce(s) and s.group.sent is None:
         s.out.hello = True
 
@@ -104,7 +104,7 @@ def take_out_of_sync(s: LedgerScope, nodes: Collection[NodeId]) -> Rows:
     """Return and log the change with which a term takes these members, or held nodes, out of sync."""
     for node in nodes:
         if s.group.is_member_or_pending(node):
-            s.out.note(NoteCode.ABSTAINS, node=node)
+            s.out.log(NoteCode.ABSTAINS, node=node)
         else:
-            s.out.note(NoteCode.ALONE, without=node)
+            s.out.log(NoteCode.ALONE, without=node)
     return Rows(extras=tuple(sync.state_row(node, sync.OUT) for node in nodes))

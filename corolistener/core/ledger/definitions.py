@@ -99,7 +99,7 @@ class DefinitionStore:
             why = f"{len(event.text)} bytes are too many, {TEXT_MOST} at most"
             if self.refused.get(event.name) != why:
                 self.refused[event.name] = why
-                out.note(NoteCode.DEFINITION, vm=event.name, why=why)
+                out.log(NoteCode.DEFINITION, vm=event.name, why=why)
             return
         self.refused.pop(event.name, None)
         text = Definition(event.name, event.definition, event.text)
@@ -151,9 +151,9 @@ class DefinitionStore:
         keys, most = (together, WRITE_MOST) if together else (list(self.unwritten), 1)
         own = [] if self.to_multicast.isdisjoint(self.unwritten) else [key for key in keys if key in self.to_multicast]
         many = (own + [key for key in keys[:most] if key not in self.to_multicast])[:most]
-        ticket, texts = out.ticket(Owner.DEFINITIONS), {key: self.unwritten.pop(key) for key in many}
+        ticket, texts = out.new_ticket(Owner.DEFINITIONS), {key: self.unwritten.pop(key) for key in many}
         self.writing[ticket] = texts
-        out.do(KeepDefinitions(ticket, tuple(texts.values())))
+        out.emit(KeepDefinitions(ticket, tuple(texts.values())))
 
     def on_definition_request(self, message: DefinitionRequest, me: NodeId) -> None:
         """Handle a request for definitions. If this node is the addressee, queue the stored definitions for multicast."""
@@ -175,7 +175,7 @@ class DefinitionStore:
         if (found := self.reading.pop(ticket, None)) is not None:
             if outcome.result is Result.DONE:
                 self.on_its_way.add(found)
-                out.do(Multicast(Definition(*found, outcome.text)))
+                out.emit(Multicast(Definition(*found, outcome.text)))
             else:
                 self._recover_lost_file(found, outcome.why or outcome.result.value, Instant(now + ASK_AGAIN_MS), out)
             return True
@@ -196,7 +196,7 @@ class DefinitionStore:
     def _recover_lost_file(self, key: Key, why: str, again: Instant, out: Out) -> None:
         """Get a definition again whose file is lost: from the local hypervisor's text, or else from a member."""
         name, definition = key
-        out.note(NoteCode.DEFINITION, vm=name, why=why)
+        out.log(NoteCode.DEFINITION, vm=name, why=why)
         self.on_disk.discard(key)
         text = self.local.get(name)
         if text is not None and text.definition == definition:
@@ -214,7 +214,7 @@ class DefinitionStore:
             return
         self.failed[definition_key(texts[0])] = texts[0], again
         self.refused[texts[0].name] = outcome.why or outcome.result.value
-        out.note(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
+        out.log(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
 
     def send_and_retry_writes(self, now: Instant, out: Out, burst: bool = False) -> None:
         """Send definitions, or read them for that, and retry failed writes when they are due.
@@ -229,8 +229,8 @@ class DefinitionStore:
             self._send_batch(own, out)
             ready = [key for key in ready if key not in self.own]
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:
-            self.reading[ticket := out.ticket(Owner.DEFINITIONS)] = key
-            out.do(ReadDefinition(ticket, *key))
+            self.reading[ticket := out.new_ticket(Owner.DEFINITIONS)] = key
+            out.emit(ReadDefinition(ticket, *key))
         for message, at in list(self.failed.values()):
             if now >= at:
                 self._queue_for_writing(message)
@@ -243,7 +243,7 @@ class DefinitionStore:
         sizes = accumulate(len(self.own[key].text) for key in keys)
         fitting = [key for key, size in zip(keys, sizes, strict=True) if size <= TEXT_MOST]
         self.on_its_way.update(fitting)
-        out.do(Multicast(Definitions(tuple(self.own[key] for key in fitting))))
+        out.emit(Multicast(Definitions(tuple(self.own[key] for key in fitting))))
 
     def request_missing(
         self, wanted: dict[Key, NodeId], present: tuple[NodeId, ...], me: NodeId, now: Instant, out: Out
@@ -261,7 +261,7 @@ class DefinitionStore:
         turn, self.asked = self.asked, self.asked + 1
         whom = wanted[missing[0]] if turn % 2 == 0 and wanted[missing[0]] in others else others[turn // 2 % len(others)]
         self.awaited = tuple(missing[:ASK_MOST]) if len(missing) > ASK_MOST else ()
-        out.do(Multicast(DefinitionRequest(whom, tuple(missing[:ASK_MOST]))))
+        out.emit(Multicast(DefinitionRequest(whom, tuple(missing[:ASK_MOST]))))
 
     def set_reported_missing(self, names: set[VmName]) -> None:
         """Set the VMs whose definitions are reported as missing. A long list is not sent again after each batch of answers."""

@@ -59,10 +59,10 @@ def log_and_build_sync_rows(s: LedgerScope, message: Term, order: Recover | None
     """Return and log what the term changes about the nodes that are in sync."""
     without = [each.node for each in message.proven]
     if order is not None:
-        s.out.note(NoteCode.WITHOUT, nodes=",".join(map(str, order.nodes)), by=order.by)
+        s.out.log(NoteCode.WITHOUT, nodes=",".join(map(str, order.nodes)), by=order.by)
         return _recovery_sync_rows(s, order)
     if without:
-        s.out.note(NoteCode.ALONE, without=",".join(map(str, without)))
+        s.out.log(NoteCode.ALONE, without=",".join(map(str, without)))
     return sync.rows_for_new_term(s, without)
 
 

@@ -36,7 +36,7 @@ def on_ledger_recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.abstention.binds = s.replica.abstention.noted = event.abstains
     sync.refresh_out_of_sync_nodes(s)
     if event.doubt:
-        s.out.note(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
+        s.out.log(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
 
 
 def votes_for_majority(s: LedgerScope) -> int:
@@ -196,7 +196,7 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     advance_committed_index(s)
     owner, owned = replica.ledger.cluster, replica.ledger.owned
     s.group.on_ledger_opened(replica.version, owner, owned)
-    s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
+    s.out.log(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
 
 
 def _check_proofs_about_members(s: LedgerScope) -> tuple[NodeId, ...]:
@@ -206,7 +206,7 @@ def _check_proofs_about_members(s: LedgerScope) -> tuple[NodeId, ...]:
         proof = s.replica.ledger.proofs[node]
         if proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR) and proof.boot == s.group.peers[proof.node].boot:
             # The member was reported as switched off, but has not rebooted. Its VMs may have run on two nodes at once.
-            s.out.note(NoteCode.PROOF_REFUTED, node=proof.node, proof=proof.kind.value, by=proof.by)
+            s.out.log(NoteCode.PROOF_REFUTED, node=proof.node, proof=proof.kind.value, by=proof.by)
     return present
 
 
@@ -279,7 +279,7 @@ def propose_change(s: LedgerScope, rows: Rows) -> None:
     s.replica.proposing = True
     if not s.replica.ledger.owned:
         rows = replace(rows, cluster=s.replica.ledger.cluster, owned=True)
-    s.out.do(Multicast(Append(s.replica.version, rows)))
+    s.out.emit(Multicast(Append(s.replica.version, rows)))
 
 
 def may_propose(s: LedgerScope) -> bool:
@@ -357,7 +357,7 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeI
     replica.opening = s.group.epoch
     rows = _with_cluster_owner(s, replica.ledger.all_rows(), s.config.incarnation) if whole else EMPTY
     abstaining = held or abstention.members_to_take_out(s, can_commit, intersects_every_quorum)
-    s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven, abstaining)))
+    s.out.emit(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven, abstaining)))
 
 
 def _member_ledgers_differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:

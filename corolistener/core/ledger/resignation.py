@@ -115,4 +115,4 @@ def propose_as_leaving_master(s: LedgerScope) -> None:
 def log_nodes_taken_out(s: LedgerScope, rows: Rows) -> None:
     """Log the nodes that a change takes out of sync."""
     if without := [each.key for each in rows.extras if (each.kind, each.text) == (sync.KIND, sync.OUT)]:
-        s.out.note(NoteCode.ALONE, without=",".join(without))
+        s.out.log(NoteCode.ALONE, without=",".join(without))

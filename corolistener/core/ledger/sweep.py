@@ -45,8 +45,8 @@ def _start_sweep(s: LedgerScope) -> None:
     store.on_disk &= needed
     store.replicated &= needed
     store.recent.clear()
-    store.sweeping = SweepDefinitions(s.out.ticket(Owner.DEFINITIONS), tuple(sorted(needed)))
-    s.out.do(store.sweeping)
+    store.sweeping = SweepDefinitions(s.out.new_ticket(Owner.DEFINITIONS), tuple(sorted(needed)))
+    s.out.emit(store.sweeping)
 
 
 def _needed_definitions(s: LedgerScope) -> set[Key]:

@@ -193,7 +193,7 @@ def bring_into_sync(s: LedgerScope, returning: frozenset[NodeId]) -> Rows:
     """Return the change that records these returning nodes as in sync, and brings the rows of the members up to date."""
     ledger, wanted = s.replica.ledger, dict.fromkeys(returning, "")
     for node in sorted(wanted):
-        s.out.note(NoteCode.IN_SYNC, node=node)
+        s.out.log(NoteCode.IN_SYNC, node=node)
     behind = nodes_in_state(ledger, OUT, RETURNING) - returning
     for node in set(s.group.present) - behind if can_half_be_quorate(s) or ledger.extras else ():
         peer = s.group.peers[node]

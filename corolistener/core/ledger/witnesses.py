@@ -142,4 +142,4 @@ def on_open_ledger_order(s: LedgerScope, message: OpenLedger) -> None:
     """Apply an operator's request to open the ledger. The request is valid only in its own ring, until the view changes."""
     if message.ring == s.group.ring and s.group.settled and not s.replica.open:
         s.replica.trusted = True
-        s.out.note(NoteCode.LEDGER_FORCED, by=message.by)
+        s.out.log(NoteCode.LEDGER_FORCED, by=message.by)

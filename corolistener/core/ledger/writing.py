@@ -21,10 +21,10 @@ def start_write_if_due(s: LedgerScope, now: Instant) -> None:
     replica.texts_first = not replica.naming.isdisjoint(s.definitions.unwritten) or _wait_for_new_definitions(s, now)
     if replica.texts_first:
         return
-    ticket = s.out.ticket(Owner.REPLICA)
+    ticket = s.out.new_ticket(Owner.REPLICA)
     replica.writing = ticket, replica.version
     rows, heard = Rows.merge(replica.unwritten), tuple(replica.heard.items())
-    s.out.do(Record(ticket, replica.version, rows, replica.whole, heard))
+    s.out.emit(Record(ticket, replica.version, rows, replica.whole, heard))
     replica.clear_write_queue()
     replica.whole = False
 
@@ -64,5 +64,5 @@ def on_write_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Ins
     replica.queue_for_writing(replica.ledger.all_rows())
     replica.whole = True
     replica.retry_at = Instant(now + s.config.timing.retry_delay_ms(replica.failures))
-    s.out.note(NoteCode.NOT_RECORDED, why=replica.error, tries=replica.failures)
+    s.out.log(NoteCode.NOT_RECORDED, why=replica.error, tries=replica.failures)
     return True

@@ -46,9 +46,9 @@ def on_uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) 
     """Record and log which network devices do not reach the network."""
     old, new = dict(s.ability.uplinks), dict(event.lost)
     for device in sorted(new.keys() - old.keys()):
-        s.out.note(NoteCode.UPLINK_LOST, device=device, why=new[device])
+        s.out.log(NoteCode.UPLINK_LOST, device=device, why=new[device])
     for device in sorted(old.keys() - new.keys()):
-        s.out.note(NoteCode.UPLINK_BACK, device=device)
+        s.out.log(NoteCode.UPLINK_BACK, device=device)
     s.ability.uplinks = event.lost
     device = s.config.cloud.device if s.config.cloud is not None else ""
     s.ability.uplink.record_observation(f"device {device}: {new[device]}"[:WHY_MOST] if device in new else "", now)
@@ -90,7 +90,7 @@ def update_ability(s: MastershipScope, now: Instant) -> None:
         lift_duty_bar(s)
     if s.role.acting and ability.unable and s.elected.master not in (None, s.me):
         duty = "address" if ability.uplink.why else ability.duty if ability.gave_up else ""
-        s.out.note(NoteCode.HANDED_OVER, duty=duty, to=s.elected.master, why=ability.unable)
+        s.out.log(NoteCode.HANDED_OVER, duty=duty, to=s.elected.master, why=ability.unable)
         ability.handovers += bool(ability.gave_up)
 
 
@@ -161,16 +161,16 @@ def send_able_if_changed(s: MastershipScope) -> None:
     able = Able(ability.unable, agents.fence_failures(s), report)
     if Able(peer.unable, peer.unfenced, peer.health) != able and ability.told != (s.group.epoch, able):
         ability.told = s.group.epoch, able
-        s.out.do(Multicast(able))
+        s.out.emit(Multicast(able))
 
 
 def on_able_message(s: MastershipScope, sender: NodeId, message: Able) -> None:
     """Record whether a member can take the duties of a master, its health, and the errors of its fence agents."""
     peer, why = s.group.peers.get(sender), message.health.state_disk
     if peer is not None and why and not peer.health.state_disk:
-        s.out.note(NoteCode.STATE_DISK_FAILED, node=sender, why=why)
+        s.out.log(NoteCode.STATE_DISK_FAILED, node=sender, why=why)
     if s.group.record_ability(sender, message) and message.why:
-        s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
+        s.out.log(NoteCode.UNABLE, node=sender, why=message.why)
 
 
 def next_deadlines(s: MastershipScope, now: Instant) -> list[Instant | None]:

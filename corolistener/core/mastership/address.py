@@ -21,17 +21,17 @@ def on_address_event(
     match event:
         case AddressGone():
             if duty.had is not False:
-                s.out.note(NoteCode.ADDRESS_LOST)
+                s.out.log(NoteCode.ADDRESS_LOST)
                 duty.on_external_change(False, now, s.config.timing)
         case AddressAppeared(device, prefix):
-            s.out.note(NoteCode.ADDRESS_APPEARED, device=device, prefix=prefix)
+            s.out.log(NoteCode.ADDRESS_APPEARED, device=device, prefix=prefix)
             recent = {name: (times, Instant(now - ago)) for name, times, ago in recent_appearances(s, now)}
             s.duties.appeared = {**recent, device: (recent.get(device, (0, now))[0] + 1, now)}
             duty.on_external_change(True, now, s.config.timing)
         case DeviceCame():
             duty.retry_at = now
         case AddressConflict(mac):
-            s.out.note(NoteCode.ADDRESS_CONFLICT, mac=mac)
+            s.out.log(NoteCode.ADDRESS_CONFLICT, mac=mac)
             if s.role.acting:
                 announce_cloud_ip(s)
 
@@ -52,7 +52,7 @@ def is_cloud_ip_cut_off(s: MastershipScope, node: NodeId) -> bool:
 def on_config_changed(s: MastershipScope, old: CloudAddress | None) -> None:
     """Drop the old cloud IP if the configured cloud IP has changed."""
     if old is not None and old != s.config.cloud and s.duties.address.had is not False:
-        s.out.do(DropAddress(s.out.ticket(), old, Reason.CONFIGURED))
+        s.out.emit(DropAddress(s.out.new_ticket(), old, Reason.CONFIGURED))
         s.duties.address.ticket, s.duties.address.had = None, False
 
 
@@ -60,4 +60,4 @@ def announce_cloud_ip(s: MastershipScope) -> None:
     """Announce the cloud IP to the neighbours in the network. The action may start only before the lease ends."""
     if s.config.cloud is not None and s.lease.ends is not None:
         until = Until(s.group.ring, s.lease.ends)
-        s.out.do(AnnounceAddress(s.out.ticket(), s.config.cloud, until))
+        s.out.emit(AnnounceAddress(s.out.new_ticket(), s.config.cloud, until))

@@ -94,9 +94,9 @@ def _log_replaced_data(s: MastershipScope, event: DataReplaced) -> None:
     """Log that the hook has replaced this node's data, and how many commits only that data had."""
     count, lost = ("unknown" if each is None else each for each in (event.transactions, event.bytes))
     if event.transactions != 0:
-        s.out.note(NoteCode.DATABASE_DISCARDED, transactions=count, bytes=lost)
+        s.out.log(NoteCode.DATABASE_DISCARDED, transactions=count, bytes=lost)
     if event.kept:
-        s.out.note(NoteCode.DATABASE_KEPT, path=event.kept, transactions=count)
+        s.out.log(NoteCode.DATABASE_KEPT, path=event.kept, transactions=count)
 
 
 def _log_standby_health(s: MastershipScope, now: Instant) -> None:
@@ -108,7 +108,7 @@ def _log_standby_health(s: MastershipScope, now: Instant) -> None:
         if each.state in (databases.PRIMARY, databases.STREAMING, databases.ABSENT):
             troubled.pop(node, None)
             if s.out.told.pop(key, None) and each.state == databases.STREAMING:
-                s.out.note(NoteCode.REPLICATION_WORKS, node=node)
+                s.out.log(NoteCode.REPLICATION_WORKS, node=node)
         elif now >= troubled.setdefault(node, now) + replicas.LATE_MS or each.state == replicas.LAGGING:
             s.log_if_changed(key, NoteCode.REPLICATION_BROKEN, node=node, state=each.state, why=each.server.why)
 
@@ -242,7 +242,7 @@ def accept_data_loss(s: MastershipScope, by: str, now: Instant) -> None:
     if is_promotion_awaiting_operator(s):
         s.databases.overruled_until, s.databases.known = Instant(now + OVERRULED_MS), None
         if s.elected.master == s.me:
-            s.out.note(NoteCode.DATABASE_OVERRULED, by=by, why=s.databases.reports[s.me].why)
+            s.out.log(NoteCode.DATABASE_OVERRULED, by=by, why=s.databases.reports[s.me].why)
 
 
 def report_and_retry_promotion(s: MastershipScope, now: Instant) -> None:
@@ -275,4 +275,4 @@ def _send_report_if_changed(s: MastershipScope) -> None:
         text = databases.dumps(me._replace(position=0, replayed=0) if me.state == databases.STREAMING else me)
         if state.told != (s.group.epoch, text):
             state.told = s.group.epoch, text
-            s.out.do(Multicast(DatabaseReport(text)))
+            s.out.emit(Multicast(DatabaseReport(text)))

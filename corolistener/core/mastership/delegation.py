@@ -53,7 +53,7 @@ def _check_wait_for_proofs(s: MastershipScope, now: Instant) -> bool:
     nodes = [node for node in proofs.nodes_awaiting_recovery(s) if not committed or s.replica.ledger.proof_about(node) is None]
     if nodes and s.delegation.held_until is None:
         s.delegation.held_until = Instant(now + s.config.serving.stop_ms)
-        s.out.note(NoteCode.MANAGER_WAITS, nodes=",".join(map(str, nodes)), ms=s.config.serving.stop_ms)
+        s.out.log(NoteCode.MANAGER_WAITS, nodes=",".join(map(str, nodes)), ms=s.config.serving.stop_ms)
     return bool(nodes) and s.delegation.held_until is not None and now < s.delegation.held_until
 
 
@@ -100,10 +100,10 @@ def _call_relocate_hook_if_due(s: MastershipScope, now: Instant) -> None:
 def _call_relocate_hook(s: MastershipScope, owed: list[Placed]) -> None:
     """Call the hook with the VMs, sorted by priority, and with the nodes that can take them."""
     delegation = s.delegation
-    delegation.ticket = s.out.ticket(Owner.DELEGATION)
+    delegation.ticket = s.out.new_ticket(Owner.DELEGATION)
     owed.sort(key=lambda row: (-row.vm.priority, row.vm.start_order, row.vm.name))
     entries = (s.nodelist_entry(each.node) for each in inputs.nodes_taking_vms(s))
-    s.out.do(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
+    s.out.emit(RelocateVms(delegation.ticket, tuple(owed), tuple(entry for entry in entries if entry is not None)))
 
 
 def _vms_to_relocate(s: MastershipScope) -> list[Placed]:
@@ -123,5 +123,5 @@ def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: 
     pause_ms = s.config.timing.retry_delay_ms(s.delegation.calls)
     s.delegation.again_at = Instant(now + pause_ms)
     if outcome.result not in (Result.DONE, Result.SUPERSEDED):
-        s.out.note(NoteCode.EFFECT_FAILED, action="relocate", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)
+        s.out.log(NoteCode.EFFECT_FAILED, action="relocate", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)
     return True

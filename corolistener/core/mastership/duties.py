@@ -193,7 +193,7 @@ class Duties:
         self.database.established = self.service.established = self.service_lock.had and self.relocated_lock.had
         if not self.nothing_held:
             locks = ",".join(lock.value for lock in found.locks)
-            out.note(NoteCode.ADOPTED, address=found.address, locks=locks, service=self.service.found)
+            out.log(NoteCode.ADOPTED, address=found.address, locks=locks, service=self.service.found)
 
     def all_duties(self) -> tuple[Duty, ...]:
         return (self.address, self.database, self.service_lock, self.service, self.relocated_lock)

@@ -86,9 +86,9 @@ def log_outcome(duty: Duty, outcome: Outcome, now: Instant, out: Out) -> None:
         code = (_HAD if duty.had else _LET_GO).get(duty.name)
         if code is not None:
             lock = {"lock": _LOCKS[duty.name].value} if duty.name in _LOCKS else {}
-            out.note(code, **lock, **dict(outcome.facts))
+            out.log(code, **lock, **dict(outcome.facts))
         return
-    out.note(
+    out.log(
         NoteCode.EFFECT_FAILED,
         action=("take-" if duty.toward else "release-") + duty.name.value,
         result=outcome.result.value,

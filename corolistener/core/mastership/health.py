@@ -133,7 +133,7 @@ def _apply_pause_row(s: MastershipScope) -> None:
     if bool(by) == s.duties.paused:
         return
     s.duties.paused = bool(by)
-    s.out.note(NoteCode.WATCHING_PAUSED, by=by) if by else s.out.note(NoteCode.WATCHING_RESUMED)
+    s.out.log(NoteCode.WATCHING_PAUSED, by=by) if by else s.out.log(NoteCode.WATCHING_RESUMED)
     for duty, _ in _duties_with_hooks(s):
         duty.watch.discard_checks()  # the last check may be older than the operator's last step
 
@@ -187,17 +187,17 @@ def _record_failure(s: MastershipScope, duty: Duty, why: str, counts: bool, now:
     if counts:
         watch.failures, watch.counted_at = watch.failures + 1, now
     if first or counts:
-        s.out.note(NoteCode.DUTY_FAILED, duty=name, why=watch.failure, failures=watch.failures)
+        s.out.log(NoteCode.DUTY_FAILED, duty=name, why=watch.failure, failures=watch.failures)
     if counts and watch.failures > s.config.serving.max_restarts and not s.duties.paused:
         if not s.ability.gave_up:
-            s.out.note(NoteCode.DUTY_GIVEN_UP, duty=name, why=watch.failure, failures=watch.failures)
+            s.out.log(NoteCode.DUTY_GIVEN_UP, duty=name, why=watch.failure, failures=watch.failures)
         ability.give_up_duty(s, name, f"its {name} keeps failing: {watch.failure}", now)
 
 
 def _clear_failure_if_repaired(s: MastershipScope, duty: Duty, now: Instant) -> None:
     watch = duty.watch
     if watch.failure and duty.had is True and _duty_condition(s, duty, now) in (Condition.OK, Condition.UNWATCHED):
-        s.out.note(NoteCode.DUTY_REPAIRED, duty=duty.name.value, ms=now - watch.failed_at)
+        s.out.log(NoteCode.DUTY_REPAIRED, duty=duty.name.value, ms=now - watch.failed_at)
         watch.failure = ""
     if _has_worked_for(duty, FORGIVEN_MS, now):
         watch.failures = 0

@@ -24,9 +24,9 @@ def on_keeper_event(s: MastershipScope, event: KeeperSeen | KeeperActed, now: In
     if isinstance(event, KeeperSeen):
         s.keeper.problem = event.problem
         if event.problem:
-            s.out.note(NoteCode.KEEPER_MISSING, why=event.problem)
+            s.out.log(NoteCode.KEEPER_MISSING, why=event.problem)
         return
-    s.out.note(NoteCode.KEEPER_ACTED)
+    s.out.log(NoteCode.KEEPER_ACTED)
     for duty in s.duties.all_duties():
         if duty.had is not False:
             duty.on_external_change(False, now, s.config.timing)
@@ -46,7 +46,7 @@ def renew_deadline(s: MastershipScope, now: Instant) -> None:
     needed = s.role.acting or not s.duties.service_stopped or (bool(old) and not s.duties.nothing_serves)
     s.keeper.deadline = _compute_deadline(s, now) if needed else Instant(0)
     if s.keeper.deadline != old:
-        s.out.do(SetDeadline(s.keeper.deadline))
+        s.out.emit(SetDeadline(s.keeper.deadline))
 
 
 def _compute_deadline(s: MastershipScope, now: Instant) -> Instant:

@@ -40,8 +40,8 @@ def _pass_changed_placements(s: MastershipScope) -> None:
     locations.compared, rows = s.replica.version, s.replica.ledger.placements
     before, locations.known = locations.known, {name: (row.vm.uuid, row.node) for name, row in rows.items()}
     if changed := tuple(rows[name] for name in sorted(rows) if before.get(name) != locations.known[name]):
-        locations.ticket = s.out.ticket(Owner.LOCATIONS)
-        s.out.do(TellPlacements(locations.ticket, changed, s.in_force.nodes))
+        locations.ticket = s.out.new_ticket(Owner.LOCATIONS)
+        s.out.emit(TellPlacements(locations.ticket, changed, s.in_force.nodes))
 
 
 def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -56,7 +56,7 @@ def on_hook_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: 
     pause_ms = s.config.timing.retry_delay_ms(locations.failures)
     locations.again_at = Instant(now + pause_ms)
     if outcome.result is not Result.SUPERSEDED:
-        s.out.note(NoteCode.EFFECT_FAILED, action="placed", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)
+        s.out.log(NoteCode.EFFECT_FAILED, action="placed", result=outcome.result.value, why=outcome.why, again_ms=pause_ms)
     return True
 
 

@@ -185,7 +185,7 @@ def update_acting(s: MastershipScope, now: Instant) -> None:
     s.role.acting = acting
     if acting:
         s.why_not = Reason.NOT_MASTER
-        s.out.note(NoteCode.ROLE, role="master", ring=s.group.ring)
+        s.out.log(NoteCode.ROLE, role="master", ring=s.group.ring)
         return
     if s.mode is Mode.LEAVING:
         s.why_not = Reason.LEAVING
@@ -195,7 +195,7 @@ def update_acting(s: MastershipScope, now: Instant) -> None:
         s.why_not = Reason.DISALLOWED if peer is not None and peer.disallowed else Reason.SUPERSEDED_MASTER
     s.holders.former = s.me
     s.transaction.abandon()
-    s.out.note(NoteCode.ROLE, role="slave" if s.quorate else "none", reason=s.why_not.value)
+    s.out.log(NoteCode.ROLE, role="slave" if s.quorate else "none", reason=s.why_not.value)
 
 
 def _may_end_adopting(s: MastershipScope, now: Instant) -> bool:
@@ -239,7 +239,7 @@ def reconcile_duties(s: MastershipScope, now: Instant) -> None:
     phase = duty_actions.phase_of(s.duties, s.role.acting, clear, addressed, not s.transaction.idle, served)
     if phase is not s.role.phase:
         s.role.phase = phase
-        s.out.note(NoteCode.PHASE, phase=phase.value)
+        s.out.log(NoteCode.PHASE, phase=phase.value)
 
 
 def _start_due_duty_actions(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
@@ -275,7 +275,7 @@ def _log_service_wait(s: MastershipScope, waits: bool, now: Instant) -> None:
 
 def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instant) -> None:
     reason = Reason.RETRIED if duty.failures and duty.toward == wanted else s.why_not
-    ticket = s.out.ticket(Owner.DUTIES)
+    ticket = s.out.new_ticket(Owner.DUTIES)
     cloud = s.config.cloud or NO_ADDRESS
     if wanted:
         assert s.lease.ends is not None
@@ -291,11 +291,11 @@ def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instan
         )
     elif duty is s.duties.service and service_limits.is_stop_overdue(s, now):
         action = KillService(ticket, reason)
-        s.out.note(NoteCode.SERVICE_KILLED, reason=reason.value)
+        s.out.log(NoteCode.SERVICE_KILLED, reason=reason.value)
     else:
         action = duty_actions.release_action(duty.name, ticket, reason, cloud)
     duty.begin_action(ticket, wanted, isinstance(action, KillService))
-    s.out.do(action)
+    s.out.emit(action)
 
 
 def send_announcements(s: MastershipScope, now: Instant) -> None:
@@ -308,7 +308,7 @@ def send_announcements(s: MastershipScope, now: Instant) -> None:
         return
     if s.mode is Mode.RUNNING and not s.role.acting and not held and s.elected.master != s.me and _must_send_released(s):
         s.role.released = s.group.epoch
-        s.out.do(Multicast(Released(s.group.epoch)))
+        s.out.emit(Multicast(Released(s.group.epoch)))
     # Readmit returned nodes even while the service start waits for a proof. Otherwise their VMs would stay suspended.
     ready = s.duties.is_first_attempt_over(s.config.cloud is not None) or not is_service_stopped_elsewhere(s, now)
     if s.role.acting and ready and s.transaction.idle:
@@ -323,7 +323,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     still = not held and _vms_may_stay(s, now)
     if _must_leave_without_farewell(s) and not s.guard.storing:
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
-        s.out.do(Leave())
+        s.out.emit(Leave())
     elif s.guard.engaged or s.guard.storing:
         return
     elif s.role.farewell_at is not None or (
@@ -377,7 +377,7 @@ def _readmit_clean_nodes(s: MastershipScope) -> None:
         clean = not peer.holding and peer.file == s.in_force.file
         if peer.disallowed and clean and node not in s.role.verdicts and _may_be_readmitted(s, node):
             s.role.verdicts.add(node)
-            s.out.do(Multicast(Verdict(node, peer.incarnation)))
+            s.out.emit(Multicast(Verdict(node, peer.incarnation)))
 
 
 def _may_be_readmitted(s: MastershipScope, node: NodeId) -> bool:
@@ -397,10 +397,10 @@ def _may_be_readmitted(s: MastershipScope, node: NodeId) -> bool:
 def _send_farewell_or_leave(s: MastershipScope, now: Instant) -> None:
     if not s.group.joined or (s.role.farewell_at is not None and now >= s.role.farewell_at):
         s.mode = Mode.LEFT
-        s.out.do(Leave())
+        s.out.emit(Leave())
     elif s.role.farewell_at is None:
         s.role.farewell_at = Instant(now + FAREWELL_MS)
-        s.out.do(Multicast(Farewell(s.departure.reboots)))
+        s.out.emit(Multicast(Farewell(s.departure.reboots)))
 
 
 def on_duty_action_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

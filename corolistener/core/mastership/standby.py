@@ -45,8 +45,8 @@ def follow_primary_if_due(s: MastershipScope, now: Instant) -> None:
         return
     if s.standby.is_check_due(primary.id, now):
         address = s.config.cloud.ip if s.config.cloud is not None else s.address_of(primary.id)
-        ticket = s.standby.begin_check(primary.id, s.out.ticket(Owner.STANDBY))
-        s.out.do(FollowDatabase(ticket, address, me.name or str(s.me)))
+        ticket = s.standby.begin_check(primary.id, s.out.new_ticket(Owner.STANDBY))
+        s.out.emit(FollowDatabase(ticket, address, me.name or str(s.me)))
 
 
 def on_follow_finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

@@ -68,15 +68,15 @@ def stop_or_restart_corosync(s: MembershipScope, now: Instant) -> None:
         if not obstructs and (
             now >= _earliest_restart_at(mine) or not _is_majority(s, _stable_ring(s, _links_without(s.me, mine.links)))
         ):
-            s.out.note(NoteCode.COROSYNC_STARTED)
-            mine.starting = s.out.ticket(Owner.CONNECTIVITY)
-            s.out.do(StartCorosync(mine.starting))
+            s.out.log(NoteCode.COROSYNC_STARTED)
+            mine.starting = s.out.new_ticket(Owner.CONNECTIVITY)
+            s.out.emit(StartCorosync(mine.starting))
         return
     mine.since = (mine.since or now) if obstructs else None
     if mine.since is not None and now >= mine.since + PATIENCE_MS:
-        s.out.note(NoteCode.COROSYNC_STOPPED, members=",".join(map(str, _stable_ring(s, mine.links))))
-        mine.stopping = s.out.ticket(Owner.CONNECTIVITY)
-        s.out.do(StopCorosync(mine.stopping))
+        s.out.log(NoteCode.COROSYNC_STOPPED, members=",".join(map(str, _stable_ring(s, mine.links))))
+        mine.stopping = s.out.new_ticket(Owner.CONNECTIVITY)
+        s.out.emit(StopCorosync(mine.stopping))
 
 
 def _forget_survey_if_harmless(s: MembershipScope) -> None:
@@ -114,7 +114,7 @@ def on_action_finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now
     if ticket not in (mine.stopping, mine.starting):
         return False
     if outcome.result is not Result.DONE:
-        s.out.note(NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)
+        s.out.log(NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)
         mine.retry_at = Instant(now + RETURN_MS)
     elif ticket == mine.stopping:
         recent = mine.stopped_at is not None and now < mine.stopped_at + 2 * RETURN_MOST_MS
@@ -144,8 +144,8 @@ def on_ring_links_changed(s: MembershipScope, event: RingLinksChanged) -> None:
     """Record and log which redundant ring links are down."""
     old, new = set(s.connectivity.ring_links.down), set(event.down)
     for node, link in sorted(new - old):
-        s.out.note(NoteCode.RING_LINK_DOWN, node=node, link=link)
+        s.out.log(NoteCode.RING_LINK_DOWN, node=node, link=link)
     for node, link in sorted(old - new):
         if node in s.group.ring_nodes:  # otherwise the node has lost its other links too
-            s.out.note(NoteCode.RING_LINK_UP, node=node, link=link)
+            s.out.log(NoteCode.RING_LINK_UP, node=node, link=link)
     s.connectivity.ring_links = event

@@ -41,4 +41,4 @@ def format_node_names(s: MembershipScope, nodes: Iterable[NodeId]) -> str:
 def command_argument(s: MembershipScope, *nodes: NodeId) -> str:
     """Return the argument that selects these nodes in a suggested command."""
     names: dict[int, str] = {entry.id: entry.name for entry in s.in_force.nodes}
-    return ",".join(commands.node_word(node, names) for node in nodes)
+    return ",".join(commands.node_argument(node, names) for node in nodes)

@@ -160,7 +160,7 @@ class Processes:
         """Record the process as its node's daemon. If the node had left the group, return an event for its return."""
         others = self.here.get(node, NO_PIDS) - {pid}
         for other in sorted(others - self.beside.get(node, NO_PIDS)):
-            out.note(NoteCode.SECOND_PROCESS, node=node, pid=other, daemon=pid)
+            out.log(NoteCode.SECOND_PROCESS, node=node, pid=other, daemon=pid)
         self.said[node], self.beside[node] = pid, others
         self.known.add(node)
         if node not in self.gone:

@@ -57,9 +57,9 @@ def _pass_ledger_quorum_to_corosync(s: MembershipScope, now: Instant) -> None:
     if not s.quorate or quorum.said or s.me != min(s.group.present, default=0) or now < s.recount.lower_at:
         return
     if s.replica.overruled and there > quorum.offered:
-        s.out.do(TellExpected(s.out.ticket(), there, lowers=True))
+        s.out.emit(TellExpected(s.out.new_ticket(), there, lowers=True))
     elif quorum.without and not quorum.exclusive:
-        s.out.do(CancelWaitForAll(s.out.ticket()))
+        s.out.emit(CancelWaitForAll(s.out.new_ticket()))
     else:
         return
     s.recount.lower_at = Instant(now + ARRIVES_MS)
@@ -77,8 +77,8 @@ def correct_expected_votes(s: MembershipScope, now: Instant) -> None:
         recount.since = now
     if now >= recount.since + ARRIVES_MS:
         recount.since = now
-        s.out.note(NoteCode.RECOUNTED, expected=quorum.own, needed=quorum.needed)
-        s.out.do(TellExpected(s.out.ticket(), quorum.own))
+        s.out.log(NoteCode.RECOUNTED, expected=quorum.own, needed=quorum.needed)
+        s.out.emit(TellExpected(s.out.new_ticket(), quorum.own))
 
 
 def next_deadlines(s: MembershipScope) -> list[Instant]:

@@ -142,4 +142,4 @@ class MembershipScope:
         text = ",".join([code.value, *(f"{name}={value}" for name, value in fields.items())])
         if self.out.told.get(key) != text:
             self.out.told[key] = text
-            self.out.note(code, **fields)
+            self.out.log(code, **fields)

@@ -30,14 +30,14 @@ def track_ring_stall(s: MembershipScope, now: Instant) -> None:
         if lease.in_flight is None and lease.returned:
             lease.stalled = False
             s.group.restart_member_timeouts(now)  # the heartbeats of the other members may be queued behind this node's
-            s.out.note(NoteCode.RING_MOVES, ring=s.group.ring)
+            s.out.log(NoteCode.RING_MOVES, ring=s.group.ring)
     elif lease.in_flight is not None and (at := lease.stalls_at(s.config.timing.stalled_ms)) is not None and now >= at:
         lease.stalled = True
-        s.out.note(NoteCode.RING_STALLED, ring=s.group.ring, since_ms=now - lease.in_flight)
+        s.out.log(NoteCode.RING_STALLED, ring=s.group.ring, since_ms=now - lease.in_flight)
 
 
 def on_bad_message(s: MembershipScope, sender: NodeId, why: str) -> None:
     """Count an invalid message. Only counts 1, 2, 4, 8 … are logged, so that a flood does not fill the log."""
     count = s.bad[sender] = s.bad.get(sender, 0) + 1
     if count & (count - 1) == 0:
-        s.out.note(NoteCode.PEER_MESSAGE, node=sender, count=count, why=why)
+        s.out.log(NoteCode.PEER_MESSAGE, node=sender, count=count, why=why)

@@ -36,7 +36,7 @@ from corolistener.ids import Instant, NodeId
 
 
 def on_ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Facts:
-    s.out.note(NoteCode.RING, ring=event.ring, nodes=",".join(map(str, event.nodes)))
+    s.out.log(NoteCode.RING, ring=event.ring, nodes=",".join(map(str, event.nodes)))
     if s.group.ring == NO_RING:
         s.connectivity.out = False  # corosync runs again, even if this daemon did not start it
     alive, pending = set(s.group.peers), dict(s.group.pending)
@@ -48,7 +48,7 @@ def on_ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Fac
 def on_group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> Facts:
     for node, why in event.left:
         if (node in s.group.peers or node in s.group.refused) and node != s.me and why is not Departure.NODEDOWN:
-            s.out.note(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
+            s.out.log(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
             if why is Departure.LEAVE:
                 yield RestartAnnounced(node)
     alive, pending = set(s.group.peers), dict(s.group.pending)
@@ -69,7 +69,7 @@ def report_lost_nodes(
     for node in nodes:
         if node != s.me:
             master = node == s.elected.master
-            s.out.note(NoteCode.LEFT, NodeLost(node, master), node=node, master=master)
+            s.out.log(NoteCode.LEFT, NodeLost(node, master), node=node, master=master)
     if not nodes:
         return
     yield NodesLost(nodes, frozenset(alive), pending or {})
@@ -109,7 +109,7 @@ def update_quorum(s: MembershipScope) -> Facts:
     else:
         s.out.told.pop("claim", None)
     if quorum.quorate != was:
-        s.out.note(NoteCode.QUORUM_GAINED if quorum.quorate else NoteCode.QUORUM_LOST, ring=quorum.ring)
+        s.out.log(NoteCode.QUORUM_GAINED if quorum.quorate else NoteCode.QUORUM_LOST, ring=quorum.ring)
         if was:
             yield from end_lease(s, Reason.QUORUM_LOST)
             yield QuorumLost(had=True)
@@ -189,7 +189,7 @@ def on_votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
 
 def on_corosync_lost(s: MembershipScope, now: Instant) -> Facts:
     """End the lease at once, because quorum is unknown without corosync."""
-    s.out.note(NoteCode.COROSYNC_LOST)
+    s.out.log(NoteCode.COROSYNC_LOST)
     yield from end_lease(s, Reason.COROSYNC_LOST)
     yield CorosyncGone()
     s.group.on_corosync_lost()
@@ -206,7 +206,7 @@ def end_lease(s: MembershipScope, reason: Reason) -> Facts:
     if s.lease.ends is None and s.standing.epoch == Epoch():
         return
     if s.lease.ends is not None:
-        s.out.note(NoteCode.LEASE_ENDED, None if reason is Reason.LEAVING else LeaseLost(), reason=reason.value)
+        s.out.log(NoteCode.LEASE_ENDED, None if reason is Reason.LEAVING else LeaseLost(), reason=reason.value)
         s.lease.ended_at = s.lease.ends
     s.lease.ends = None
     s.standing.lease_expired = s.out.hello = True
@@ -239,7 +239,7 @@ def on_declared_absent(s: MembershipScope, message: Absent) -> Facts:
     """Remove a node that a member declared absent. If this node was declared absent, end its lease and send a new Hello."""
     if message.ring != s.group.ring:
         return
-    s.out.note(NoteCode.ABSENT, node=message.node)
+    s.out.log(NoteCode.ABSENT, node=message.node)
     if s.group.remove_absent_node(message.node):
         yield from report_lost_nodes(s, (message.node,))
     if message.node == s.me:
@@ -248,7 +248,7 @@ def on_declared_absent(s: MembershipScope, message: Absent) -> Facts:
 
 def on_farewell(s: MembershipScope, sender: NodeId) -> Facts:
     """Remove a node that left gracefully. The node has released everything, so the other nodes need no timeout."""
-    s.out.note(NoteCode.FAREWELL, node=sender)
+    s.out.log(NoteCode.FAREWELL, node=sender)
     yield NodeLeft(sender)
     s.group.remove_node(sender)
     s.group.gone[sender] = "farewell"
@@ -258,7 +258,7 @@ def on_daemon_stopped_for_good(s: MembershipScope, sender: NodeId) -> Facts:
     """Record that a node's daemon has stopped permanently and holds no duties. Do nothing if the node is in the view."""
     if sender in s.group.peers:
         return
-    s.out.note(NoteCode.VACATED, node=sender)
+    s.out.log(NoteCode.VACATED, node=sender)
     yield ServiceReleased(sender)
     pending = dict(s.group.pending)
     if s.group.remove_node(sender):
@@ -283,7 +283,7 @@ def on_readmission(s: MembershipScope, message: Verdict) -> Facts:
         s.group.peers[message.node] = replace(peer, disallowed=False)
         s.group.news += 1
         yield Readmitted(message.node)
-        s.out.note(NoteCode.ADMITTED, node=message.node)
+        s.out.log(NoteCode.ADMITTED, node=message.node)
 
 
 def form_view_if_complete(s: MembershipScope, now: Instant) -> Facts:
@@ -372,13 +372,13 @@ def heartbeat_and_renew_lease(s: MembershipScope, now: Instant) -> None:
     timing = s.config.timing
     count = s.lease.take_due_heartbeat(now, timing.send_ms) if may_send_heartbeats(s) else None
     if count is not None:
-        s.out.do(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol, s.duties.report)))
+        s.out.emit(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol, s.duties.report)))
     if s.lease.stirred and s.quorate and s.me in s.group.peers and not s.standing.lease_expired:
         had = s.lease.ends
         s.lease.renew_if_confirmed(now, s.me, s.quorum, s.lease.duration_ms)
         if had is None and s.lease.ends is not None:
             s.lease.ever_held = True
-            s.out.note(NoteCode.LEASE_GAINED, lease_ms=s.lease.duration_ms)
+            s.out.log(NoteCode.LEASE_GAINED, lease_ms=s.lease.duration_ms)
 
 
 def may_send_heartbeats(s: MembershipScope) -> bool:
@@ -409,7 +409,7 @@ def declare_silent_nodes_absent(s: MembershipScope, now: Instant) -> None:
     for node in silent:
         if now >= group.declared.get(node, now):
             group.declared[node] = Instant(now + timing.hello_ms)
-            s.out.do(Multicast(Absent(group.ring, node)))
+            s.out.emit(Multicast(Absent(group.ring, node)))
 
 
 def next_deadlines(s: MembershipScope, now: Instant) -> list[Instant]:

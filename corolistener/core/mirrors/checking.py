@@ -76,7 +76,7 @@ def on_read_succeeded(s: MirrorsScope, row: Mirror, copy: CopyState, tending: Te
     assert tending.source is not None
     tending.source = replace(tending.source, done=True, unreadable=copy.unreadable)
     if copy.unreadable:
-        s.out.note(NoteCode.MIRROR_UNREADABLE, mirror=row.name, sectors=sum(count for _, count in copy.unreadable))
+        s.out.log(NoteCode.MIRROR_UNREADABLE, mirror=row.name, sectors=sum(count for _, count in copy.unreadable))
 
 
 def on_verify_finished(copy: CopyState, tending: Tending, why: str, now: Instant) -> None:

@@ -36,11 +36,11 @@ def _next_row(s: MirrorsScope, row: Mirror) -> Mirror | None:
 def name_sole_copy(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -> Mirror:
     """Return and log the row in which only this host's copy counts. With NO_NODE, both copies count."""
     if accepted:
-        s.out.note(NoteCode.MIRROR_OVERRULED, mirror=row.name, node=sole)
+        s.out.log(NoteCode.MIRROR_OVERRULED, mirror=row.name, node=sole)
     elif sole:
-        s.out.note(NoteCode.MIRROR_ALONE, mirror=row.name, node=sole)
+        s.out.log(NoteCode.MIRROR_ALONE, mirror=row.name, node=sole)
     else:
-        s.out.note(NoteCode.MIRROR_WHOLE, mirror=row.name)
+        s.out.log(NoteCode.MIRROR_WHOLE, mirror=row.name)
     return replace(row, sole=sole, number=f"{s.replica.version} {s.replica.version.opener}", accepted=accepted)
 
 

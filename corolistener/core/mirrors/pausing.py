@@ -35,7 +35,7 @@ def track_breaks_and_pause(s: MirrorsScope, f: Facts, tending: Tending, now: Ins
         and (pause := pause_after_breaks_ms(breaks.count))
     ):
         breaks.until = Instant(now + pause)
-        s.out.note(NoteCode.MIRROR_PAUSED, mirror=f.row.name, pause_s=pause // 1000)
+        s.out.log(NoteCode.MIRROR_PAUSED, mirror=f.row.name, pause_s=pause // 1000)
     breaks.fed_since = None
     breaks.was_whole = False
 

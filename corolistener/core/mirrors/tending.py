@@ -41,9 +41,9 @@ def on_mirrors_seen(s: MirrorsScope, event: MirrorsSeen) -> None:
     s.mirrors.turn += 1
     after = _frozen_mirror_names(s)
     for name in sorted(after - before):
-        s.out.note(NoteCode.MIRROR_FROZEN, mirror=name)
+        s.out.log(NoteCode.MIRROR_FROZEN, mirror=name)
     for name in sorted(before - after):
-        s.out.note(NoteCode.MIRROR_THAWED, mirror=name)
+        s.out.log(NoteCode.MIRROR_THAWED, mirror=name)
 
 
 def _frozen_mirror_names(s: MirrorsScope) -> set[str]:
@@ -93,7 +93,7 @@ def start_due_steps(s: MirrorsScope, uses: Uses, now: Instant) -> None:
         copies.append(_build_copy_report(s, f, tending, uses))
     _send_report_if_changed(s, MirrorReport(known.host, tuple(copies)))
     for action in actions:
-        s.out.do(action)
+        s.out.emit(action)
 
 
 def _claim_to_be_primary(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClaim:
@@ -277,7 +277,7 @@ def _begin_steps_in_idle_lanes(
 
 
 def _build_step_action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) -> ChangeMirror:
-    ticket = s.out.ticket(Owner.MIRRORS)
+    ticket = s.out.new_ticket(Owner.MIRRORS)
     if step in checking.STEPS:
         return checking.begin_check_action(s, ChangeMirror(ticket, step, row), tending)
     if step is MirrorStep.PROMOTE:
@@ -354,4 +354,4 @@ def _send_report_if_changed(s: MirrorsScope, report: MirrorReport) -> None:
     awaited = bool(local_mirrors(s)) or report.host is not None
     if awaited and s.group.settled and s.me in s.group.peers and report != s.mirrors.told:
         s.mirrors.told = report
-        s.out.do(Multicast(report))
+        s.out.emit(Multicast(report))

@@ -57,7 +57,7 @@ def _end_scrub_if_over(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | 
     scrub = None if report is None else report.scrub
     if scrub is not None and scrub.number == found.scrubs and scrub.done:
         if not scrub.broken:
-            s.out.note(NoteCode.MIRROR_VERIFIED, mirror=row.name, differing=scrub.differing)
+            s.out.log(NoteCode.MIRROR_VERIFIED, mirror=row.name, differing=scrub.differing)
             done = upkeep_after_scrub(s, row, found, "")
             return replace(done, verified=scrub.number, verified_day=done.day, differing=scrub.differing)
         broken = scrub.broken
@@ -65,7 +65,7 @@ def _end_scrub_if_over(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | 
         broken = _why_scrub_cannot_go_on(s, row)
     if not broken:
         return None
-    s.out.note(NoteCode.MIRROR_NOT_VERIFIED, mirror=row.name, why=broken)
+    s.out.log(NoteCode.MIRROR_NOT_VERIFIED, mirror=row.name, why=broken)
     return upkeep_after_scrub(s, row, found, broken)
 
 

@@ -44,7 +44,7 @@ def on_grant_received(s: OperatorsScope, grant: Granted) -> None:
     each.before = row
     followed = s.requests.followed.get(grant.request)
     if followed is not None and grant.request in s.requests.asked:
-        s.requests.asked.expect(grant.request, max(followed.until, s.requests.asked.until[grant.request]))
+        s.requests.asked.track_request(grant.request, max(followed.until, s.requests.asked.until[grant.request]))
 
 
 def _must_await_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
@@ -75,10 +75,10 @@ def answer_settled_grants(s: OperatorsScope, now: Instant) -> None:
 def _answer_as_uncommitted(s: OperatorsScope, grant: Granted) -> None:
     """Tell the operator that the change is not committed yet. It takes effect with its commit."""
     if grant.request in s.requests.followed:
-        s.requests.asked.answer(grant.request, "ok", (("node", str(grant.where)), ("pending", "True")), s.out)
+        s.requests.asked.send_final_answer(grant.request, "ok", (("node", str(grant.where)), ("pending", "True")), s.out)
         return
     why = "the command is accepted, but not stored by a majority yet; it may still take effect: see `corolistener status`"
-    s.requests.asked.answer(grant.request, "timed-out", (("why", why),), s.out)
+    s.requests.asked.send_final_answer(grant.request, "timed-out", (("why", why),), s.out)
 
 
 def _answer_if_committed(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
@@ -96,9 +96,9 @@ def _answer_if_committed(s: OperatorsScope, each: Unconfirmed, grant: Granted) -
         pass  # the master has not read the node's report yet
     elif each.applied:
         why = "the members and the VM have changed meanwhile; look at `corolistener vm list` before asking again"
-        s.requests.asked.answer(grant.request, "timed-out", (("why", why),), s.out)
+        s.requests.asked.send_final_answer(grant.request, "timed-out", (("why", why),), s.out)
     else:
-        s.requests.asked.answer(grant.request, "failed", (("why", UNSTORED),), s.out)
+        s.requests.asked.send_final_answer(grant.request, "failed", (("why", UNSTORED),), s.out)
 
 
 def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
@@ -136,7 +136,7 @@ def _answer_with_grant(s: OperatorsScope, grant: Granted) -> None:
         fields += (("warning", grant.warning),)
     followed = s.requests.followed.get(number)
     if followed is None:
-        s.requests.asked.answer(number, "ok", fields if grant.where else (), s.out)
+        s.requests.asked.send_final_answer(number, "ok", fields if grant.where else (), s.out)
     elif s.requests.asked.until.pop(number, None) is not None:
         followed.accepted = True
-        s.out.do(Answer(number, False, "ok", (("stage", "accepted"), *fields)))
+        s.out.emit(Answer(number, False, "ok", (("stage", "accepted"), *fields)))

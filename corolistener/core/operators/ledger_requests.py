@@ -47,9 +47,9 @@ def on_request(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
         case _:
             assert_never(event)
     if why or not s.group.joined:
-        s.out.do(Answer(event.request, True, "refused", (("why", why or "corosync is not connected"),)))
+        s.out.emit(Answer(event.request, True, "refused", (("why", why or "corosync is not connected"),)))
         return
-    s.out.do(Multicast(message))
+    s.out.emit(Multicast(message))
     s.requests.uncommitted.append(Uncommitted(event, Instant(now + WAIT_MS), delay_ms))
 
 
@@ -112,7 +112,7 @@ def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instan
         late = disarming.awaited_nodes(s, each.event.calm) if isinstance(each.event, AlarmAsked) and each.event.by else []
         if (committed and not late) or now >= each.until:
             s.requests.uncommitted.remove(each)
-            s.out.do(_build_answer(each, committed, late))
+            s.out.emit(_build_answer(each, committed, late))
     return [each.until for each in s.requests.uncommitted]
 
 

@@ -41,7 +41,7 @@ def decide_request(s: OperatorsScope, request: MaintenanceRequest, by: str, admi
     admission.add_warning(dependence.why_host_must_stay_on(s, node))
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.cancel_back_off(name, DRAIN_ATTEMPTS if request.drain else 1)
-    s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
+    s.out.log(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
     return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, _maintenance_marks(s, request)),))
 
 
@@ -59,7 +59,7 @@ def _end_maintenance(s: OperatorsScope, request: MaintenanceRequest, by: str) ->
     node = request.node
     staying = homes.without_homes(homes.vms_away_from(s, node)) if request.stay else ()
     if node in s.replica.ledger.maintenance:
-        s.out.note(NoteCode.READMITTED, node=node, by=by)
+        s.out.log(NoteCode.READMITTED, node=node, by=by)
     elif not staying:
         raise Refusal("not-in-maintenance", f"{presence.node_name(s, node)} is not in maintenance")
     return Rows(placed=staying, recalled=(node,))

@@ -19,9 +19,9 @@ from corolistener.ids import NodeId
 
 def why_would_be_refused(s: OperatorsScope, request: MirrorRequest) -> str:
     """Return why the request would be refused now, or ''. Any member can tell, and nothing is logged."""
-    answer = open_requests.unreachable(0, s.quorate, s.elected.master)
+    answer = open_requests.refusal_without_master(0, s.quorate, s.elected.master)
     if answer is None and s.group.has_member_below_level(request.level):
-        answer = open_requests.unknown_to_some(0)
+        answer = open_requests.refusal_for_older_member(0)
     if answer is not None:
         return dict(answer.fields)["why"]
     if s.replica.ledger.panic is not None:

@@ -54,7 +54,7 @@ def begin_requested_move(
 def _require_movable(s: OperatorsScope, name: VmName, companions: list[Placed]) -> None:
     for each in companions:
         if why := voluntary.why_not_migratable(s, each, ordered=True):
-            free = commands.about_vm("set --together ''", name)
+            free = commands.vm_command("set --together ''", name)
             raise Refusal(
                 "immovable", f"{name} must be with {each.vm.name}, which cannot be migrated: {why}; `{free}` parts them"
             )
@@ -84,7 +84,7 @@ def follow_user_migration(s: OperatorsScope, row: Placed, to: NodeId, job: str, 
 
 def _why_cannot_follow_job(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
     report = member_reports.instance_report(s, row.vm.name, row.node)
-    instead = f"use `{commands.about_vm('migrate', row.vm.name)}`"
+    instead = f"use `{commands.vm_command('migrate', row.vm.name)}`"
     if report is None or report.job is None or report.job.id != job or to == row.node:
         return f"{presence.node_name(s, row.node)} reports no such migration; try again"
     if not row.on or not migration.can_migrate(report) or report.pause == Pause.ASLEEP.value:

@@ -69,7 +69,7 @@ class Admission:
         overruled = isinstance(request, StartRequest | RestartRequest | MoveRequest | MaintenanceRequest) and request.overcommit
         if found.binding and not overruled:
             raise Refusal("overcommit", f"{refused}: {found.why}; --overcommit does it anyway")
-        self._s.out.note(NoteCode.OVERCOMMITTED, why=found.why, by=self._message.by)
+        self._s.out.log(NoteCode.OVERCOMMITTED, why=found.why, by=self._message.by)
 
 
 def _crowding_objection(s: OperatorsScope, change: Rows) -> Objection | None:

@@ -78,7 +78,7 @@ def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instan
         each.forced = each.forced or _has_cut_power(s, each)  # the next daemon of that node does not know it
         result = _track_result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
-            s.out.do(_build_answer(number, followed.pop(number), result))
+            s.out.emit(_build_answer(number, followed.pop(number), result))
     return [at for each in followed.values() for at in (each.until, each.stale_until, dependence.reports_settle_at(s))]
 
 
@@ -86,7 +86,7 @@ def answer_all_as_pending(s: OperatorsScope) -> None:
     """Stop following after an invariant violation. The other members continue the work."""
     for number, each in s.requests.followed.items():
         if each.accepted:
-            s.out.do(_build_answer(number, each, None))
+            s.out.emit(_build_answer(number, each, None))
     s.requests.followed.clear()
 
 

@@ -49,7 +49,7 @@ def decide_return_to_cluster(s: OperatorsScope, before: Placed, to: NodeId, admi
         raise Refusal("refused", f"{before.vm.name} has not left the cluster")
     row = _row_after_start(s, replace(before, vm=needs.for_live_migration(before.vm)), to)
     admission.check_start(before, row)
-    s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
+    s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
     return homes.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
 
 
@@ -97,7 +97,7 @@ def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest
     if request.force:
         return _row_for_forced_start(s, row, request)
     if here and name in s.group.peers[row.node].inventory.saved:
-        use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
+        use, discard = commands.virsh_command("start", name), commands.virsh_command("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
     code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
@@ -157,7 +157,7 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
     name, lost = anew.vm.name, presence.node_name(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
-            mend = commands.about_vm("start --on NODE", name)
+            mend = commands.vm_command("start --on NODE", name)
             raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
         return anew  # the master relocates the VM after a proof that the lost node runs nothing
     if s.replica.ledger.proof_about(anew.node) is None:
@@ -174,7 +174,7 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
 def _log_new_placement(s: OperatorsScope, before: Placed, row: Placed) -> None:
     if row.node != before.node:
         if not presence.is_present(s, before.node):
-            s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
+            s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
         choices.log_chosen_node(s.out, Placement(row.vm, row.node), "ordered")
 
 

@@ -29,7 +29,7 @@ def decide_cancel_stop(s: OperatorsScope, row: Placed) -> Placed:
     """Return the row without its stop. Raises Refusal."""
     name = row.vm.name
     if not row.on or (member_reports.has_seen_current_row(s, name, row.node) and _has_no_instance(s, row)):
-        raise Refusal("not-running", f"{name} does not run; `{commands.about_vm('start', name)}` starts it")
+        raise Refusal("not-running", f"{name} does not run; `{commands.vm_command('start', name)}` starts it")
     wish = wishes.wish_of(s, row)
     if wish is None or wish.goal is not Goal.STOP:
         raise Refusal("nothing-to-do", f"{name} is not being stopped")
@@ -60,11 +60,11 @@ def decide_restart(s: OperatorsScope, row: Placed, request: RestartRequest, admi
     if not _may_be_running(s, row):
         return start_requests.decide_start(s, row, StartRequest(name), admission)
     if disks := needs.ties_of(row.vm, needs.LAST_DISKS):
-        mend = f"correct the disks with `{commands.virsh('edit', name)}` on {node}"
+        mend = f"correct the disks with `{commands.virsh_command('edit', name)}` on {node}"
         raise Refusal(
             "disks", f"{name} would not start again, because its definition lacks {need_texts.join_needs(disks)}: {mend}"
         )
     if any(not each.vm for each in storage.failures_affecting_vm(s, row.vm, row.node)):
-        mend = f"`{commands.about_vm('relocate', name)}` restarts it on another node"
+        mend = f"`{commands.vm_command('relocate', name)}` restarts it on another node"
         raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")
     return wishes.with_wish(s, row, Goal.RESTART, request.force)

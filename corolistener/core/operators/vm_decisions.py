@@ -82,15 +82,15 @@ def _decide_forget(s: OperatorsScope, row: Placed, by: str) -> Rows:
         report = s.group.peers[node].inventory.instance_of(row.vm)
         if report is not None and not report.unmanaged:
             why = f"{row.vm.name} is on {presence.node_name(s, node)}, and would be adopted again"
-            raise Refusal("runs", f"{why}: `{commands.about_vm('set --manage no', row.vm.name)}` lets it go")
-    s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=f"asked for by {by}" if by else "asked for")
+            raise Refusal("runs", f"{why}: `{commands.vm_command('set --manage no', row.vm.name)}` lets it go")
+    s.out.log(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=f"asked for by {by}" if by else "asked for")
     return Rows(forgotten=(row.vm.name,))
 
 
 def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
     name = row.vm.name
     if not row.on:
-        mend = commands.about_vm("start --on NODE", name)
+        mend = commands.vm_command("start --on NODE", name)
         raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
     instance = member_reports.instance_report(s, name, row.node)
     if instance is not None and instance.unmanaged:
@@ -100,7 +100,7 @@ def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admissi
         if storage.hangs_for_vm(s, row)
         else migration.why_not_movable_yet(s, row) or inputs.why_immovable(s, row)
     ):
-        mend = commands.about_vm("relocate", name)
+        mend = commands.vm_command("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:
         raise Refusal("there-already", f"{name} is on {presence.node_name(s, to)} already")

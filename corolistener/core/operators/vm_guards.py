@@ -48,7 +48,7 @@ def _refusal_by_outside_mark(s: OperatorsScope, request: VmRequest, row: Placed)
     if mark is None or not isinstance(request, StartRequest | RestartRequest | MoveRequest):
         return None
     if row.node in s.group.present and member_reports.instance_report(s, name, row.node) is not None:
-        show = commands.about_vm("show", name)
+        show = commands.vm_command("show", name)
         return Refusal("moves", f"{name} is in a migration with a host outside the cluster; see `{show}`")
     if isinstance(request, StartRequest) and request.force:
         return None

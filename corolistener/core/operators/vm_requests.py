@@ -25,7 +25,7 @@ from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.mirrors import MirrorRequest
-from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
+from corolistener.core.protocol.open_requests import refusal_for_older_member, refusal_without_master
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
@@ -49,18 +49,18 @@ QUEUE_MOST = 64
 
 def on_request_made(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     """Send an operator request from this node to all members. Refuse the request if there is no quorum or no master."""
-    if refusal := unreachable(event.request, s.quorate, s.elected.master):
-        s.out.do(refusal)
+    if refusal := refusal_without_master(event.request, s.quorate, s.elected.master):
+        s.out.emit(refusal)
         return
     if s.group.has_member_below_level(event.body.level):
-        s.out.do(unknown_to_some(event.request))
+        s.out.emit(refusal_for_older_member(event.request))
         return
     grants.remember_request(s, event)
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
         until = Instant(now + event.wait_ms)
         stale_until = min(until, Instant(now + REPORT_LAG_MS))  # or a short timeout would turn a failure into "pending"
         s.requests.followed[event.request] = Followed(event.body, until, stale_until=stale_until)
-    s.requests.asked.send(
+    s.requests.asked.send_and_track(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
     )
 
@@ -74,7 +74,7 @@ def on_answer_delivered(s: OperatorsScope, message: Granted | Refused) -> None:
             results.record_state_at_grant(s, message)
             grants.on_grant_received(s, message)
         case Refused(code=code, why=why):
-            s.requests.asked.answer(message.request, code, (("why", why),), s.out)
+            s.requests.asked.send_final_answer(message.request, code, (("why", why),), s.out)
         case _:
             assert_never(message)
 
@@ -89,9 +89,9 @@ def on_request_delivered(s: OperatorsScope, sender: NodeId, message: RequestForw
     if isinstance(request, PolicyRequest) and (row := _row_if_vm_node_handles(s, request)):
         voluntary.on_policy_request(s, request, now)
         if row.node == s.me:
-            ticket = s.out.ticket(Owner.REQUESTS)
+            ticket = s.out.new_ticket(Owner.REQUESTS)
             s.requests.edits[ticket] = sender, message.request
-            s.out.do(EditVm(ticket, request.name, request.policy, row.vm.uuid))
+            s.out.emit(EditVm(ticket, request.name, request.policy, row.vm.uuid))
         return
     if s.elected.master != s.me:
         return
@@ -99,7 +99,7 @@ def on_request_delivered(s: OperatorsScope, sender: NodeId, message: RequestForw
         return
     if not s.role.acting or len(s.requests.queue) >= QUEUE_MOST:
         why = "the master is not allowed to act at the moment" if not s.role.acting else "too many requests are queued"
-        s.out.do(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
+        s.out.emit(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
     else:
         s.requests.queue.append((sender, message))
         s.requests.queued_at[sender, message.request] = now
@@ -130,10 +130,10 @@ def on_policy_edit_finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome,
     if found is None:
         return False
     if outcome.result is Result.DONE:
-        s.out.do(Multicast(Granted(*found, s.me)))
+        s.out.emit(Multicast(Granted(*found, s.me)))
     else:
         why = outcome.why or outcome.result.value
-        s.out.do(Multicast(Refused(*found, "failed", why if found[0] == s.me else f"{presence.node_name(s, s.me)}: {why}")))
+        s.out.emit(Multicast(Refused(*found, "failed", why if found[0] == s.me else f"{presence.node_name(s, s.me)}: {why}")))
     return True
 
 
@@ -151,13 +151,13 @@ def serve_queued_requests(s: OperatorsScope, judge: Judge, now: Instant) -> Rows
             if refusal.code == "immovable" and _wait_for_newer_report(s, sender, message, now):
                 continue
             _dequeue(s, sender, message)
-            s.out.do(Multicast(Refused(sender, message.request, refusal.code, refusal.why)))
+            s.out.emit(Multicast(Refused(sender, message.request, refusal.code, refusal.why)))
             if admission.warning:  # one search in each pass; the delivery of this refusal causes the next pass
                 break
             continue
         _refuse_overtaken_starts(s, sender, message)
         _dequeue(s, sender, message)
-        s.out.do(Multicast(Granted(sender, message.request, where, admission.warning)))
+        s.out.emit(Multicast(Granted(sender, message.request, where, admission.warning)))
         if rows:
             return rows
     return EMPTY
@@ -185,7 +185,7 @@ def _refuse_overtaken_starts(s: OperatorsScope, sender: NodeId, granted: Request
     for node, message in s.requests.queue[: s.requests.queue.index((sender, granted))]:
         if isinstance(message.body, StartRequest) and message.body.name == name:
             _dequeue(s, node, message)
-            s.out.do(Multicast(Refused(node, message.request, "busy", f"a later command about {name} has replaced this one")))
+            s.out.emit(Multicast(Refused(node, message.request, "busy", f"a later command about {name} has replaced this one")))
 
 
 def _wait_for_newer_report(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> bool:

@@ -10,7 +10,7 @@ from corolistener.ids import NodeId
 def log_chosen_node(out: Out, placement: Placement, cause: str) -> NodeId:
     """Log why a VM is placed on a node, and return that node. `cause`: a key of CAUSES in cli/history/why_past."""
     if (grounds := placement.reason) is not None:
-        out.note(
+        out.log(
             NoteCode.VM_CHOSEN,
             vm=placement.vm.name,
             node=placement.node,
@@ -22,5 +22,5 @@ def log_chosen_node(out: Out, placement: Placement, cause: str) -> NodeId:
             excluded=format_refusals(grounds.passed) if grounds.passed else "",
         )
     else:
-        out.note(NoteCode.VM_CHOSEN, vm=placement.vm.name, node=placement.node, cause=cause)
+        out.log(NoteCode.VM_CHOSEN, vm=placement.vm.name, node=placement.node, cause=cause)
     return placement.node

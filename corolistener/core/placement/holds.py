@@ -16,14 +16,14 @@ def advice_for_tied_vm(vm: Vm, node: str) -> str:
 
     `node` is the name of the VM's node.
     """
-    force = f"`{commands.about_vm('start --force', vm.name)}`"
+    force = f"`{commands.vm_command('start --force', vm.name)}`"
     if (mark := outside.mark_of(vm)) is not None:
         return advice_for_departed_vm(vm, mark)
     if last := needs.ties_of(vm, needs.LAST_DISKS):
-        mend = f"correct the disks with `{commands.virsh('edit', vm.name)}` on {node}, or {force} starts it as defined"
+        mend = f"correct the disks with `{commands.virsh_command('edit', vm.name)}` on {node}, or {force} starts it as defined"
         return f"its definition does not have {need_texts.join_needs(last)}: {mend}"
     if needs.ties_of(vm, needs.SAVED):
-        use = commands.virsh("start", vm.name)
+        use = commands.virsh_command("start", vm.name)
         saved = need_texts.format_need(Tie(needs.SAVED))
         return f"only {node} has {saved}: there, `{use}` continues with it; {force} discards it and boots the VM"
     if data := needs.ties_of(vm):
@@ -33,18 +33,18 @@ def advice_for_tied_vm(vm: Vm, node: str) -> str:
 
 def advice_for_departed_vm(vm: Vm, mark: Mark) -> str:
     """Return the advice for a VM that has no instance here, and may have one outside the cluster."""
-    force = f"if it runs nowhere, `{commands.about_vm('start --force', vm.name)}` boots it from its old definition"
+    force = f"if it runs nowhere, `{commands.vm_command('start --force', vm.name)}` boots it from its old definition"
     force += ", which lacks the writes after any later snapshot"
     if mark is Mark.LEFT:
-        forget = f"run `{commands.about_vm('forget', vm.name)}` and start it only on its new host"
+        forget = f"run `{commands.vm_command('forget', vm.name)}` and start it only on its new host"
         return f"it has left the cluster by a migration: migrate it back, or {forget}; {force}"
-    stop = f"if it runs there, `{commands.about_vm('stop', vm.name)}` records that"
+    stop = f"if it runs there, `{commands.vm_command('stop', vm.name)}` records that"
     return f"it may have left the cluster, so look at the target of its migration: {stop}; {force}"
 
 
 def _forced_start_advice(vm: Vm, force: str) -> str:
     if blank := blank_state_warning(vm):
-        return f"`{commands.about_vm('start --blank-state', vm.name)}` starts it {blank}"
+        return f"`{commands.vm_command('start --blank-state', vm.name)}` starts it {blank}"
     if needs.has_drifted(vm):
         return f"{force} starts it as it was defined before the hold, perhaps from outdated disks or state"
     if all(each.kind in needs.STATE for each in needs.ties_of(vm)):

@@ -166,7 +166,7 @@ def why_immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
     if report.unmanaged:
         return f"it is not managed any more: {report.unmanaged}"
     if report.pause == Pause.USER.value and (why := paused.why_cannot_migrate(row.vm, s.config.vms.migration.latched)):
-        return f"its user has suspended it, and {why}; `{commands.about_vm('start', row.vm.name)}` resumes it"
+        return f"its user has suspended it, and {why}; `{commands.vm_command('start', row.vm.name)}` resumes it"
     if others := knowledge.vms_sharing_mirror(s, row.vm):
         return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"
     if report.job is not None and report.job.id == job:

@@ -16,5 +16,5 @@ def why_cannot_migrate(vm: Vm, latched: bool) -> str:
 
 def why_cannot_migrate_again(name: str) -> str:
     """Return why an instance that has arrived paused cannot migrate again. QEMU activates its disks only at a resume."""
-    resume = commands.about_vm("start", name)
+    resume = commands.vm_command("start", name)
     return f"it has never run on its node, and QEMU could crash in another migration; `{resume}` resumes it"

@@ -390,7 +390,7 @@ class SaveCopy:
 
 @dataclass(frozen=True, slots=True)
 class RestoreFiles:
-    """Put the files of a copy in place. Intact files stay, unless `replaces` is true. Lane `belongings:UUID`.
+    """Put the files of a copy in place. Intact files stay, unless `must_replace_files` is true. Lane `belongings:UUID`.
 
     `outdated`: the ledger does not name this node for the files. The action then ends with a receipt for `generation`.
     A receipt counts only in its `series`, because the generations begin again when a VM is forgotten and adopted anew.
@@ -403,7 +403,7 @@ class RestoreFiles:
     generation: int
     series: str = ""
 
-    def replaces(self, receipt: int | None) -> bool:
+    def must_replace_files(self, receipt: int | None) -> bool:
         """Return whether the files are older than the copy. Only a newer generation can have run elsewhere."""
         return self.outdated and receipt not in (self.generation, self.generation - 1)
 
@@ -662,7 +662,7 @@ class CastVote:
     nodes: Whole | None
     left_out: frozenset[NodeId] = frozenset()
 
-    def votes_for(self, ring: Collection[NodeId]) -> bool:
+    def votes_for_ring(self, ring: Collection[NodeId]) -> bool:
         """Return whether the device votes for this ring. The answer needs no step of the core, so a ring change never waits."""
         return self.nodes is not None and self.nodes.has_arbiter_vote(ring, self.left_out)
 

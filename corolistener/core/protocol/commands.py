@@ -4,28 +4,28 @@ import shlex
 from collections.abc import Mapping
 
 
-def about_vm(words: str, name: str) -> str:
+def vm_command(words: str, name: str) -> str:
     """Return `corolistener vm WORDS NAME`, quoted for a shell. `words`: the verb and its options. The options come before the
     name, because a name that starts with a dash needs `--`, and options are not allowed after `--`."""
     return f"corolistener vm {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}"
 
 
-def history_of_vm(name: str) -> str:
+def vm_events_command(name: str) -> str:
     """Return the command that shows the events about a VM, quoted for a shell."""
     return f"corolistener events --vm={shlex.quote(name)}"
 
 
-def virsh(words: str, name: str, more: str = "") -> str:
+def virsh_command(words: str, name: str, more: str = "") -> str:
     """Return `virsh WORDS NAME MORE`, quoted for a shell, with the options before the name."""
     return f"virsh {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}{' ' if more else ''}{more}"
 
 
-def push(path: str) -> str:
+def config_push_command(path: str) -> str:
     """Return the command that puts a corosync.conf into force, quoted for a shell."""
     return f"corolistener config push {shlex.quote(path)}"
 
 
-def node_word(node_id: int, names: Mapping[int, str]) -> str:
+def node_argument(node_id: int, names: Mapping[int, str]) -> str:
     """Return the argument that selects this node and no other, quoted for a shell. `names`: the nodelist's names by id.
 
     The word is the node's name, or its id if the name could be read as something else: an id, an option, a list, another node.

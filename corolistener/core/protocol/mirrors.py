@@ -67,7 +67,8 @@ class MirrorStep(Enum):
 
     @property
     def lane(self) -> str:
-        """A permit waits for no call of DRBD, DRBD's calls do not wait for zeros, and a growth does not wait for a reading."""
+        """The name of this step's lane. A permit waits for no call of DRBD, DRBD's calls do not wait for zeros, and a growth
+        does not wait for a reading."""
         if self in (MirrorStep.PERMIT, MirrorStep.FORBID):
             return "permit"
         if self is MirrorStep.DELETE:

@@ -9,7 +9,7 @@ from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId
 
 
-def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | None:
+def refusal_without_master(number: int, quorate: bool, master: NodeId | None) -> Answer | None:
     """Return an answer that rejects the request if there is no master or no quorum; otherwise return None."""
     if quorate and master is not None:
         return None
@@ -17,7 +17,7 @@ def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | N
     return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed"),))
 
 
-def unknown_to_some(number: int) -> Answer:
+def refusal_for_older_member(number: int) -> Answer:
     """Return an answer that rejects a request because a member has too low a protocol level."""
     why = "a member runs an older version of corolistener, which does not know this request: upgrade all nodes first"
     return Answer(number, True, "refused", (("why", why),))
@@ -36,30 +36,32 @@ class OpenRequests:
     def __contains__(self, number: int) -> bool:
         return number in self.until
 
-    def send(self, message: RequestForwarded | Proposed, until: Instant, out: Out) -> None:
+    def send_and_track(self, message: RequestForwarded | Proposed, until: Instant, out: Out) -> None:
         """Send a request to all members, and wait for its answer."""
-        self.expect(message.request, until)
-        out.do(Multicast(message))
+        self.track_request(message.request, until)
+        out.emit(Multicast(message))
 
-    def expect(self, number: int, until: Instant) -> None:
+    def track_request(self, number: int, until: Instant) -> None:
         """Wait for the answer to a request."""
         self.until[number] = until
 
-    def answer(self, number: int, code: str, fields: tuple[tuple[str, str], ...], out: Out) -> None:
+    def send_final_answer(self, number: int, code: str, fields: tuple[tuple[str, str], ...], out: Out) -> None:
         """Give the final answer, unless the request already has one."""
         if self.until.pop(number, None) is not None:
-            out.do(Answer(number, True, code, fields))
+            out.emit(Answer(number, True, code, fields))
 
-    def abandon(self, code: str, why: str, out: Out) -> None:
+    def abandon_all(self, code: str, why: str, out: Out) -> None:
         """Close all open requests with `code`, because the master will not answer them. The requests may still take effect."""
         for number in list(self.until):
-            self._unknown(number, code, why, out)
+            self._answer_outcome_unknown(number, code, why, out)
 
-    def expire(self, now: Instant, out: Out) -> Iterable[Instant]:
+    def expire_overdue(self, now: Instant, out: Out) -> Iterable[Instant]:
         """Answer the requests that have timed out. Return the deadlines of the other requests."""
         for number in [number for number, until in self.until.items() if now >= until]:
-            self._unknown(number, "timed-out", "no answer in time", out)
+            self._answer_outcome_unknown(number, "timed-out", "no answer in time", out)
         return self.until.values()
 
-    def _unknown(self, number: int, code: str, why: str, out: Out) -> None:
-        self.answer(number, code, (("why", f"{why}; look at `corolistener {self.listing}` before asking again"),), out)
+    def _answer_outcome_unknown(self, number: int, code: str, why: str, out: Out) -> None:
+        self.send_final_answer(
+            number, code, (("why", f"{why}; look at `corolistener {self.listing}` before asking again"),), out
+        )

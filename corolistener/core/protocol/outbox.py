@@ -54,23 +54,23 @@ class Out:
     owners: dict[Ticket, Owner] = field(default_factory=dict)
     """For each action in flight, the part of the core that receives the outcome."""
 
-    def ticket(self, owner: Owner | None = None) -> Ticket:
+    def new_ticket(self, owner: Owner | None = None) -> Ticket:
         """Return a new ticket. Without an `owner`, a failure of the action is only logged."""
         self.tickets += 1
         if owner is not None:
             self.owners[Ticket(self.tickets)] = owner
         return Ticket(self.tickets)
 
-    def do(self, action: Action) -> None:
+    def emit(self, action: Action) -> None:
         self.actions.append(action)
 
-    def do_first(self, action: Action) -> None:
+    def emit_first(self, action: Action) -> None:
         """Put an action before all others of this step, so that no crash leaves it out while they are done."""
         self.actions.insert(0, action)
 
-    def note(self, code: NoteCode, loss: NodeLost | LeaseLost | None = None, /, **fields: object) -> None:
+    def log(self, code: NoteCode, loss: NodeLost | LeaseLost | None = None, /, **fields: object) -> None:
         self.actions.append(Note(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()), loss))
 
-    def take(self) -> list[Action]:
+    def take_actions(self) -> list[Action]:
         taken, self.actions = self.actions, []
         return taken

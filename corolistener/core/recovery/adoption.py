@@ -70,7 +70,7 @@ class Draft:
         """Remove this row."""
         self.forgotten.add(row.vm.name)
         self.placed.pop(row.vm.name, None)
-        self.s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=why)
+        self.s.out.log(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=why)
 
 
 def on_view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
@@ -262,7 +262,7 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
         nodes.append(node)
         twice = f"runs on {presence.format_node_names(s, nodes)}" if len(nodes) > 1 else ""
-        s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
+        s.out.log(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
         draft.put_row(replace(row, frozen=twice) if row is not None else adopted.with_adoption_mark(s, new))
 
@@ -327,7 +327,7 @@ def _put_row_and_log_freeze(draft: Draft, row: Placed, changed: Placed) -> None:
         return
     draft.put_row(changed)
     if changed.frozen and not row.frozen:
-        draft.s.out.note(NoteCode.VM_FROZEN, vm=row.vm.name, why=changed.frozen)
+        draft.s.out.log(NoteCode.VM_FROZEN, vm=row.vm.name, why=changed.frozen)
 
 
 def _apply_stops_and_undefines(draft: Draft, node: NodeId, peer: Peer) -> None:
@@ -408,14 +408,14 @@ def _place_where_found(draft: Draft, row: Placed, node: NodeId, report: Report) 
         return
     if report.brought:
         draft.put_row(Placed(_vm_as_found(row, report), node, row.generation + 1))
-        s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why="it was found there")
+        s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why="it was found there")
         return
     here = replace(wishes.without_wish(row), node=node, to=NodeId(0), live=True, asked=False)
     if outside.mark_of(row.vm):
         here = replace(here, vm=outside.with_mark(row.vm, None))  # it has migrated to a member without the hook
     draft.put_row(replace(here, frozen="", tried=(), generation=row.generation + 1))
     why = "its user started it there"
-    s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)
+    s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)
 
 
 def _vm_as_found(row: Placed, report: Report) -> Vm:

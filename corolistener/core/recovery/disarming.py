@@ -47,7 +47,7 @@ def _advance_stand_down(s: RecoveryScope, token: str) -> None:
             mine.stage = ArmingStage.BOOTED if mine.stage is ArmingStage.BOOTED else ArmingStage.ASKING
             return
         mine.stage = ArmingStage.DOWN
-        s.out.note(NoteCode.NODE_DISARMED)
+        s.out.log(NoteCode.NODE_DISARMED)
     if not dog.timeout_ms or dog.device is DeviceState.STOPPED:
         _announce_notice(s, Notice(arming.DOWN, token))
     elif dog.resting and dog.switching is None:
@@ -63,7 +63,7 @@ def _advance_rearming(s: RecoveryScope, now: Instant) -> None:
     if s.arming.stage is ArmingStage.WAKING and device.may_announce_watchdog(s):
         s.arming.stage = ArmingStage.ARMED
         _announce_notice(s, None)
-        s.out.note(NoteCode.NODE_ARMED)
+        s.out.log(NoteCode.NODE_ARMED)
 
 
 def _announce_notice(s: RecoveryScope, notice: Notice | None) -> None:

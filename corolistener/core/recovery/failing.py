@@ -60,7 +60,7 @@ def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Inst
     planned = inputs.choose_nodes(s, [row], tried)
     if planned.placements:
         to = choices.log_chosen_node(s.out, planned.placements[0], "given-up")
-        s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
+        s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
         return replace(row, node=to, generation=generation, tried=tried)
     s.log_if_changed(
         f"vm-{row.vm.name}",

@@ -108,7 +108,7 @@ def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId],
 def _record_failed_move(s: RecoveryScope, row: Placed, here: Report, ending: Ending, lost: set[NodeId], now: Instant) -> Placed:
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
     why = moves.cancellation_text(row) or here.stuck or f"{presence.node_name(s, row.to)} is lost"
-    s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
+    s.out.log(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.live and ending is Ending.BOOT:
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
     elif member_reports.move_would_fail_anywhere(s, row, here):
@@ -169,7 +169,7 @@ def _abandon_move(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
     target = presence.node_name(s, row.to)
     why = f"{target} must destroy its suspended instance"
-    s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
+    s.out.log(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     return moves.with_abandonment(row)
 
 
@@ -212,7 +212,7 @@ def _wait_for_late_reports(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 def _log_move_and_clear_retries(s: RecoveryScope, row: Placed) -> Placed:
     s.planning.failed_to.pop(row.vm.name, None)
     s.planning.spare_attempts.pop(row.vm.name, None)
-    s.out.note(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
+    s.out.log(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
     return row
 
 
@@ -241,7 +241,7 @@ def begin_move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     """Return the row that moves a VM to node `to`. A VM that cannot migrate, or whose storage hangs, is started on `to`."""
     instance = member_reports.instance_report(s, row.vm.name, row.node)
     live = live and instance is not None and can_migrate(instance) and not storage.hangs_for_vm(s, row)
-    s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
+    s.out.log(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
     return replace(
         moves.without_move_marks(homes.with_home_if_drained(s, wishes.without_wish(row))),
         to=to,

@@ -74,7 +74,7 @@ def _dismiss_unlisted_node(s: RecoveryScope) -> Rows:
         if presence.is_present(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
             continue
         if node in ledger.known:
-            s.out.note(NoteCode.DISMISSED, node=node)
+            s.out.log(NoteCode.DISMISSED, node=node)
         stays_out = node in out and node in ledger.known
         marks = () if stays_out else sync.row_removals(s, node)
         return Rows(dismissed=(node,), maintenance=_lasting_maintenance(s, node), extras=marks)
@@ -200,7 +200,7 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
         s.out.told.pop(f"vm-{placement.vm.name}", None)
         choices.log_chosen_node(s.out, placement, "node-lost")
-        s.out.note(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
+        s.out.log(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
     return found
 
 
@@ -239,19 +239,19 @@ def on_view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
     if s.planning.alarm is not None and s.me in fact.formed.left_behind:
         s.planning.alarm = None
     elif s.planning.alarm is not None:
-        s.out.do(Multicast(s.planning.alarm))
+        s.out.emit(Multicast(s.planning.alarm))
 
 
 def log_and_clear_alarm(s: RecoveryScope, rows: Rows, before: Panic | None) -> None:
     """If this ledger change begins or ends a panic, log that and clear the pending request."""
     if rows.panic is not None and (order := arming.disarm_order_of(rows.panic)) is not None:
-        s.out.note(NoteCode.DISARMED, by=order.by, reason=rows.panic.reason, at=rows.panic.at)
+        s.out.log(NoteCode.DISARMED, by=order.by, reason=rows.panic.reason, at=rows.panic.at)
     elif rows.calm and arming.disarm_order_of(before) is not None:
-        s.out.note(NoteCode.ARMED, by=s.planning.alarm.by if s.planning.alarm is not None else "")
+        s.out.log(NoteCode.ARMED, by=s.planning.alarm.by if s.planning.alarm is not None else "")
     elif rows.panic is not None:
-        s.out.note(NoteCode.PANIC, reason=rows.panic.reason, at=rows.panic.at)
+        s.out.log(NoteCode.PANIC, reason=rows.panic.reason, at=rows.panic.at)
     elif rows.calm:
-        s.out.note(NoteCode.RECOVERED)
+        s.out.log(NoteCode.RECOVERED)
     else:
         return
     s.planning.alarm = None

@@ -192,7 +192,7 @@ def _begin_first_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Insta
         "" if agenda.overcommit or keeps(rows_after_moves(s, [first])) else OVERCOMMITS
     ):
         for name, source in first.vms:
-            s.out.note(NoteCode.VM_NOT_MOVED, vm=name, node=source, to=first.to, why=why)
+            s.out.log(NoteCode.VM_NOT_MOVED, vm=name, node=source, to=first.to, why=why)
         return _retire_first_move(s, agenda, now)
     rows = [s.replica.ledger.placements[name] for name, _ in first.vms]
     moving = []

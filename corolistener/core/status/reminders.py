@@ -27,7 +27,7 @@ def remind(s: StatusScope, now: Instant) -> None:
     for why in TOLD:
         if names := found.get(why):
             more = f" and {len(names) - NAMES_MOST} more" * (len(names) > NAMES_MOST)
-            s.out.note(NoteCode.VM_WAITS, why=why, vms=len(names), names=", ".join(names[:NAMES_MOST]) + more)
+            s.out.log(NoteCode.VM_WAITS, why=why, vms=len(names), names=", ".join(names[:NAMES_MOST]) + more)
 
 
 def deadline(s: StatusScope) -> list[Instant]:

@@ -72,7 +72,7 @@ def _outlook(s: StatusScope, row: Placed, where: str) -> str:
         return "no member that reaches it takes VMs now"
     limit_s, order = (
         s.config.vms.storage_ms // 1000,
-        f"`{commands.about_vm('relocate', row.vm.name)}` restarts it elsewhere now",
+        f"`{commands.vm_command('relocate', row.vm.name)}` restarts it elsewhere now",
     )
     if not limit_s or inputs.why_immovable(s, row):
         return order

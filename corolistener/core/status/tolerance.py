@@ -69,7 +69,7 @@ def reason_not_to_start(s: StatusScope, name: VmName, uuid: str) -> str:
     found = objection(s, Rows(placed=(replace(row, on=True),)))
     if found is None or not found.binding:
         return ""
-    return f"{found.why}; `{commands.about_vm('start --overcommit', row.vm.name)}` starts it anyway"
+    return f"{found.why}; `{commands.vm_command('start --overcommit', row.vm.name)}` starts it anyway"
 
 
 def _fits(layout: Layout, wanted: int, work: int) -> bool:

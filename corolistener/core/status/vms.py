@@ -190,8 +190,8 @@ def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
         return "it is migrating back into the cluster"
     if state == VmState.RUNNING.value:
         return "it is migrating out of the cluster"
-    destroy = commands.virsh("destroy", row.vm.name)
-    resume = commands.virsh("resume", row.vm.name)
+    destroy = commands.virsh_command("destroy", row.vm.name)
+    resume = commands.virsh_command("resume", row.vm.name)
     advice = f"run `{resume}` if the migration's target has not run it; otherwise, or if that fails, run `{destroy}`"
     return f"it may have left the cluster: on its node, {advice}"
 

@@ -152,7 +152,7 @@ def reconcile_volumes(s: VmsScope, young: bool, now: Instant) -> None:
     # before the action, so that the members learn of an activation before they learn of its consequences
     _send_report_if_changed(s, rows)
     if action is not None:
-        s.out.do(action)
+        s.out.emit(action)
 
 
 def _has_instance(s: VmsScope, name: VmName) -> bool:
@@ -177,7 +177,7 @@ def _prepare_next_action(s: VmsScope, rows: list[Placed], leased: bool, now: Ins
     if now < volumes.look_at and not (on | off) - volumes.failed.keys():
         return None
     volumes.coming |= on
-    volumes.asked = SetVolumes(s.out.ticket(Owner.VOLUMES), tuple(sorted(on)), tuple(sorted(off)))
+    volumes.asked = SetVolumes(s.out.new_ticket(Owner.VOLUMES), tuple(sorted(on)), tuple(sorted(off)))
     return volumes.asked
 
 
@@ -226,7 +226,7 @@ def _log_volume_changes(s: VmsScope, operation: str, volumes: tuple[str, ...]) -
             s.log_if_changed(f"volume-{volume}", NoteCode.VOLUME_FAILED, operation=operation, volume=volume, why=why)
         else:
             s.out.told.pop(f"volume-{volume}", None)
-            s.out.note(NoteCode.VOLUME_SET, operation=operation, volume=volume)
+            s.out.log(NoteCode.VOLUME_SET, operation=operation, volume=volume)
 
 
 def next_deadlines(s: VmsScope) -> list[Instant]:
@@ -247,7 +247,7 @@ def _send_report_if_changed(s: VmsScope, rows: list[Placed]) -> None:
     report = VolumeReport(*sets, tuple(volumes.failed.items()), tuple(sorted(lost)))
     if report != volumes.told:
         volumes.told = report
-        s.out.do(Multicast(report))
+        s.out.emit(Multicast(report))
 
 
 def _demand_proofs(s: VmsScope) -> None:

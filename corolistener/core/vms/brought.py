@@ -123,4 +123,4 @@ def _end_claim(s: VmsScope, instance: Instance, row: Placed | None) -> None:
     instance.brought = Brought.NO
     instance.lapsed_in = 0
     if instance.rogue and row is not None:
-        s.out.note(NoteCode.VM_ROGUE, vm=instance.vm.name, belongs=row.node)
+        s.out.log(NoteCode.VM_ROGUE, vm=instance.vm.name, belongs=row.node)

@@ -41,7 +41,7 @@ def on_leave_asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
         s.departure.resync_until = Instant(now + RESYNC_MS - 2 * s.config.vms.shutdown_ms)
     if s.departure.emptying is None and (must_empty_node(s, now) or must_stay_for_quorum(s, now)):
         s.departure.emptying = s.departure.ask_at = now
-        s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
+        s.out.log(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
     else:
         _enter_leaving_mode(s, now)
 
@@ -75,7 +75,7 @@ def advance_graceful_leave(s: VmsScope, now: Instant) -> None:
     maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.vms.on_shutdown is OnShutdown.MIGRATE
     if now >= s.departure.ask_at and (maintenance is None or (drain and not _drains_at_once(s, maintenance))):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
-        s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
+        s.out.emit(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
 
 
 def _restart_timer_during_resync(s: VmsScope, now: Instant) -> None:

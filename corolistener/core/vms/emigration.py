@@ -246,7 +246,7 @@ def report_left_vm_as_off(s: VmsScope, instance: Instance, row: Placed | None) -
     if outside.mark_of(row.vm) is Mark.LEFT and row.relocatable and not instance.ended and wishes.wish_of(s, row) is None:
         instance.ended = True
         s.instances.turn += 1
-        s.out.note(NoteCode.VM_LEFT, vm=row.vm.name)
+        s.out.log(NoteCode.VM_LEFT, vm=row.vm.name)
 
 
 def adjust_target_for_mark(s: VmsScope, instance: Instance, row: Placed | None, target: Target) -> Target:

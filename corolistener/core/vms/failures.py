@@ -27,12 +27,12 @@ def update_and_log_failures(s: VmsScope, instance: Instance, now: Instant) -> No
     if instance.time_out_wait_for_cause(now, s.config.timing) or pauses.reset_if_recovered(instance, now):
         s.instances.turn += 1
     if instance.failures.pop_unlogged_crash():
-        s.out.note(NoteCode.VM_CRASHED, vm=instance.vm.name, crashes=instance.failures.crashes)
+        s.out.log(NoteCode.VM_CRASHED, vm=instance.vm.name, crashes=instance.failures.crashes)
     if instance.pause.pop_unlogged_pause():
         if instance.pause.cause is Pause.USER:
-            s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why="its user has suspended it")
+            s.out.log(NoteCode.VM_PAUSED, vm=instance.vm.name, why="its user has suspended it")
         elif instance.pause.troubles & (instance.pause.troubles - 1) == 0:
-            s.out.note(NoteCode.VM_PAUSED, vm=instance.vm.name, why=instance.failures.why, times=instance.pause.troubles)
+            s.out.log(NoteCode.VM_PAUSED, vm=instance.vm.name, why=instance.failures.why, times=instance.pause.troubles)
 
 
 def _pauses_too_often(s: VmsScope, instance: Instance, row: Placed) -> bool:
@@ -139,7 +139,7 @@ def _give_up_if_failing(s: VmsScope, instance: Instance, row: Placed) -> None:
     if _pauses_too_often(s, instance, row):
         instance.pause.ask_for_other_node(row.generation)
         s.instances.turn += 1
-        s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
+        s.out.log(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
     starts = instance.failures.attempts - instance.failures.locked if instance.failing and instance.state is None else 0
     is_unresumable = instance.failures.refusals >= RESUMES_MOST and instance.ticket is None
     if is_unresumable:
@@ -147,7 +147,7 @@ def _give_up_if_failing(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.failures.crashes >= CRASHES_MOST or starts >= STARTS_MOST or is_unresumable:
         instance.failures.give_up(row.generation)
         s.instances.turn += 1
-        s.out.note(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
+        s.out.log(NoteCode.VM_GIVEN_UP, vm=instance.vm.name, why=instance.failures.why)
 
 
 def _why_cannot_migrate(s: VmsScope, instance: Instance, row: Placed) -> str:

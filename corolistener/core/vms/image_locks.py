@@ -134,8 +134,8 @@ def _request_lock_release(s: VmsScope, now: Instant) -> None:
     due = frozenset((name, node) for name, node in locks.holders.items() if free and may_release_lock(s, rows[name], node))
     if due - locks.asked or (locks.ticket is not None and locks.asked - due):
         held = tuple((entry, rows[name].vm) for name, node in sorted(due) if (entry := s.nodelist_entry(node)) is not None)
-        locks.ticket = s.out.ticket(Owner.LOCKS)
-        s.out.do(FreeDisks(locks.ticket, Until(s.group.ring, s.lease.ends or now), held))
+        locks.ticket = s.out.new_ticket(Owner.LOCKS)
+        s.out.emit(FreeDisks(locks.ticket, Until(s.group.ring, s.lease.ends or now), held))
     locks.asked = due
 
 
@@ -166,7 +166,7 @@ def on_free_disks_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: I
     if outcome.result is Result.SUPERSEDED:
         locks.asked = frozenset()
     elif outcome.result is not Result.DONE:
-        s.out.note(NoteCode.DISKS_NOT_FREED, nodes=nodes, why=outcome.why)
+        s.out.log(NoteCode.DISKS_NOT_FREED, nodes=nodes, why=outcome.why)
     elif nodes:
-        s.out.note(NoteCode.DISKS_FREED, nodes=nodes, vms=len(locks.asked))
+        s.out.log(NoteCode.DISKS_FREED, nodes=nodes, vms=len(locks.asked))
     return True

@@ -125,7 +125,7 @@ def send_whole_or_change(s: VmsScope, said: Inventory) -> None:
         said = replace(said, number=instances.numbered)
     instances.told = said
     instances.request_reconcile()
-    s.out.do(Multicast(InventoryChange.between(told, said) if told is not None and told.number and said.number else said))
+    s.out.emit(Multicast(InventoryChange.between(told, said) if told is not None and told.number and said.number else said))
 
 
 def resolve_message(s: VmsScope, sender: NodeId, message: Inventory | InventoryChange) -> Inventory | None:

@@ -77,8 +77,8 @@ def may_resume_release_latch(instance: Instance) -> bool:
 
 
 def _send_latch_action(s: VmsScope, instance: Instance, closed: bool, job: str = "", vouched: bool = False) -> Ticket:
-    ticket = s.out.ticket(Owner.LATCHES)
-    s.out.do(LatchVm(ticket, instance.vm.name, closed, instance.vm.uuid, job, vouched))
+    ticket = s.out.new_ticket(Owner.LATCHES)
+    s.out.emit(LatchVm(ticket, instance.vm.name, closed, instance.vm.uuid, job, vouched))
     return ticket
 
 

@@ -41,7 +41,7 @@ def start_operation(
     s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant
 ) -> None:
     ticket, generation = (
-        s.out.ticket(Owner.INSTANCES),
+        s.out.new_ticket(Owner.INSTANCES),
         row.generation if row is not None and not instance.needs_suspend_label else 0,
     )
     instance.begin_operation(ticket, operation, generation)
@@ -49,31 +49,33 @@ def start_operation(
     until = Until(s.group.ring, s.lease.ends or Instant(0))
     match operation:
         case Operation.START:
-            s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
+            s.out.emit(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
         case Operation.RESUME:
             arrivals.record_resume_attempt(s, name)
-            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, latches.may_resume_release_latch(instance)))
+            s.out.emit(
+                ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, latches.may_resume_release_latch(instance))
+            )
         case Operation.SUSPEND:
             instance.unheard = rogues.is_unclaimed_by_cluster(s, instance, row)
-            s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
+            s.out.emit(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
         case Operation.DESTROY:
             shutdowns.record_power_cut(s, instance, row, now)
-            s.out.do(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
+            s.out.emit(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
         case Operation.MARK:
-            s.out.do(
+            s.out.emit(
                 MarkVm(ticket, name, generation, instance.vm.uuid, pauses.cause_for_label(instance).value, instance.pressed)
             )
         case Operation.SHUT_DOWN:
             assert instance.shutdown is not None
             instance.shutdown.pressed_at = now
-            s.out.do(
+            s.out.emit(
                 ShutDownVm(ticket, name, Reason.ORDERED if orders.wish_to_fulfil(s, row) else Reason.LEAVING, instance.vm.uuid)
             )
         case Operation.MIGRATE:
             assert row is not None
             instance.move.record_attempt(row)
             instance.latch = Latch()
-            s.out.do(begin.build_migrate_action(s, ticket, instance, row, until))
+            s.out.emit(begin.build_migrate_action(s, ticket, instance, row, until))
 
 
 def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
@@ -119,7 +121,7 @@ def on_operation_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: In
     if outcome.result is Result.DONE:
         repeated = code is NoteCode.VM_SHUT_DOWN and instance.shutdown is not None and instance.shutdown.presses > 1
         if code is not None and not repeated:
-            s.out.note(code, vm=name, generation=instance.generation)
+            s.out.log(code, vm=name, generation=instance.generation)
     elif outcome.result is not Result.SUPERSEDED and instance.failures.attempts & (instance.failures.attempts - 1) == 0:
-        s.out.note(NoteCode.VM_FAILED, vm=name, operation=instance.operation.value, why=outcome.why or outcome.result.value)
+        s.out.log(NoteCode.VM_FAILED, vm=name, operation=instance.operation.value, why=outcome.why or outcome.result.value)
     return True

@@ -26,10 +26,10 @@ SAVING_MS = 30_000
 def on_storages_changed(s: VmsScope, event: StoragesChanged) -> None:
     """Record which storages have failed their test on this node, and which are slow or nearly full."""
     for name in sorted(set(event.slow).difference(s.storages.slow)):
-        s.out.note(NoteCode.STORAGE_SLOW, storage=name)
+        s.out.log(NoteCode.STORAGE_SLOW, storage=name)
     s.storages.tested, s.storages.slow = event.failed, event.slow
     for name in sorted(set(event.full).difference(s.storages.full)):
-        s.out.note(NoteCode.STORAGE_FULL, storage=name)
+        s.out.log(NoteCode.STORAGE_FULL, storage=name)
     s.storages.full = event.full
 
 
@@ -51,9 +51,9 @@ def _apply_failure_changes(s: VmsScope, failed: tuple[StorageFailure, ...], now:
     old, new = ({each.storage: each for each in told} for told in (s.storages.failed, failed))
     for name, each in sorted(new.items()):
         if old.get(name) != each:
-            s.out.note(NoteCode.STORAGE_FAILED, storage=name, why=each.why)
+            s.out.log(NoteCode.STORAGE_FAILED, storage=name, why=each.why)
     for name in sorted(old.keys() - new.keys()):
-        s.out.note(NoteCode.STORAGE_BACK, storage=name)
+        s.out.log(NoteCode.STORAGE_BACK, storage=name)
         if not old[name].vm:
             s.storages.back_at = now
     for instance in s.instances.vms.values():

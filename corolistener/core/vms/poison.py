@@ -25,7 +25,7 @@ def obey_request(s: VmsScope, now: Instant) -> None:
         return
     spared = s.arming.spares or s.guard.patience_ms  # to obey would reset a host of xapi before xapi's timeout
     if is_left_behind(s, now) and is_request_current(s, mail, now) and not spared:
-        s.out.note(NoteCode.POISONED, by=mail.by)
+        s.out.log(NoteCode.POISONED, by=mail.by)
         s.lease.void_sent_heartbeats(now)
         promise.give(mail.token, now)
         beats.speed_up_beats(s, now)
@@ -64,7 +64,7 @@ def update_answer(s: VmsScope, now: Instant) -> None:
     if promise.set_kept(kept):
         beats.speed_up_beats(s, now)
         if kept:
-            s.out.note(NoteCode.POISON_ANSWERED)
+            s.out.log(NoteCode.POISON_ANSWERED)
 
 
 def is_promise_stored(s: VmsScope) -> bool:

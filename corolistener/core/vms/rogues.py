@@ -191,4 +191,4 @@ def mark_as_rogue(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Mark the instance as rogue, and report that to the other members."""
     instance.rogue = True
     s.instances.turn += 1
-    s.out.note(NoteCode.VM_ROGUE, vm=instance.vm.name, belongs=row.node)
+    s.out.log(NoteCode.VM_ROGUE, vm=instance.vm.name, belongs=row.node)

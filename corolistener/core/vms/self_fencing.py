@@ -44,7 +44,7 @@ def advance_self_fence(s: VmsScope, now: Instant) -> None:
     elif mine.fencing_since is None:
         mine.fencing_since = now
         s.out.told.pop("stuck", None)
-        s.out.note(NoteCode.STORAGE_FENCING, vms=",".join(stuck))
+        s.out.log(NoteCode.STORAGE_FENCING, vms=",".join(stuck))
     _request_or_end_drain(s, now)
     if mine.fencing_since is not None and _may_step_aside(s, mine.fencing_since, now):
         mine.aside_since = now
@@ -97,7 +97,7 @@ def _request_or_end_drain(s: VmsScope, now: Instant) -> None:
         s.storages.ask_at = None
     elif now >= (s.storages.ask_at or now):
         s.storages.ask_at = Instant(now + s.config.timing.hello_ms)
-        s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, wanted, drain=wanted, leaving=wanted), by)))
+        s.out.emit(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, wanted, drain=wanted, leaving=wanted), by)))
 
 
 def _may_step_aside(s: VmsScope, since: Instant, now: Instant) -> bool:
@@ -131,7 +131,7 @@ def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:
         mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
         mine.declared.clear()
     elif s.me in s.group.peers and mine.declared.update_if_changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
-        s.out.do(Multicast(Absent(s.group.ring, s.me)))
+        s.out.emit(Multicast(Absent(s.group.ring, s.me)))
 
 
 def next_deadlines(s: VmsScope) -> list[Instant | None]:

@@ -122,7 +122,7 @@ def record_power_cut(s: VmsScope, instance: Instance, row: Placed | None, now: I
     s.instances.forced[name] = 0 if row is None else row.generation
     if _is_stop_forced(s, row):
         return
-    s.out.note(NoteCode.VM_POWER_CUT, vm=name, why=_why_power_is_cut(s, instance, now))
+    s.out.log(NoteCode.VM_POWER_CUT, vm=name, why=_why_power_is_cut(s, instance, now))
 
 
 def _why_power_is_cut(s: VmsScope, instance: Instance, now: Instant) -> str:

@@ -77,7 +77,7 @@ def _advice_to_free_name(s: VmsScope, row: Placed) -> str:
     """Return how to free the name of a managed VM."""
     if row.on:
         return f"it belongs on {presence.node_name(s, row.node)}; undefine or rename the VM that you tried to start"
-    forget = f"`{commands.about_vm('forget', row.vm.name)}` frees the name"
+    forget = f"`{commands.vm_command('forget', row.vm.name)}` frees the name"
     nodes = member_reports.nodes_with_dormant_vm(s, row)
     return f"it is still defined on {presence.format_node_names(s, nodes)}; {forget}" if nodes else forget
 
@@ -99,7 +99,7 @@ def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None,
         return "the watchdog of this node is not armed yet"
     if row.node == s.me:
         return ""
-    instead = commands.about_vm("migrate --to NODE" if row.on else "start --on NODE", name)
+    instead = commands.vm_command("migrate --to NODE" if row.on else "start --on NODE", name)
     return f"{name} belongs on {presence.node_name(s, row.node)}; `{instead}` moves it"
 
 

@@ -78,7 +78,7 @@ def enter(s: XapiScope, stage: HostStage, why: str = "") -> None:
     """Change the stage."""
     if stage is not s.xapi.own.stage:
         s.xapi.change(stage=stage)
-        s.out.note(NoteCode.XAPI_STAGE, stage=stage.value, why=why)
+        s.out.log(NoteCode.XAPI_STAGE, stage=stage.value, why=why)
 
 
 def _fail(s: XapiScope, reply: Reply) -> None:
@@ -91,7 +91,7 @@ def invalidate(s: XapiScope, tell: bool) -> None:
     own = s.xapi.own
     if own.present and own.stage is not HostStage.FENCING:
         if tell and own.stage in JOINED and s.group.joined:
-            s.out.do(Multicast(PoolInvalid(s.xapi.pool.generation)))
+            s.out.emit(Multicast(PoolInvalid(s.xapi.pool.generation)))
         s.xapi.change(bound=False)
         _fail(s, (ExitCode.INVALID_POOL_STATE, "the pool state is INVALID"))
 
@@ -173,4 +173,4 @@ def _excluded(s: XapiScope, waited_ms: int) -> Reply | None:
 
 
 def _answer(s: XapiScope, request: int, reply: Reply) -> None:
-    s.out.do(Answer(request, True, "ok", (("exit", str(reply[0].value)), ("text", reply[1]))))
+    s.out.emit(Answer(request, True, "ok", (("exit", str(reply[0].value)), ("text", reply[1]))))

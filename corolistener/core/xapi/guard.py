@@ -114,11 +114,11 @@ def _others(s: XapiScope) -> None:
 def fence(s: XapiScope, why: str, now: Instant) -> None:
     """Fence this host. Setting a timeout also feeds the watchdog, so that happens only if it does not delay the reset."""
     s.xapi.change(stage=HostStage.FENCING)
-    s.out.note(NoteCode.XAPI_FENCING, why=why)
+    s.out.log(NoteCode.XAPI_FENCING, why=why)
     fed_until = now if s.lease.is_valid(now) else s.lease.ended_at
     if fed_until is not None and now + SHORT_MS < fed_until + s.watchdog.timeout_ms:
-        s.xapi.shortening = s.out.ticket(Owner.XAPI)
-        s.out.do(ShortenWatchdog(s.xapi.shortening, SHORT_MS))
+        s.xapi.shortening = s.out.new_ticket(Owner.XAPI)
+        s.out.emit(ShortenWatchdog(s.xapi.shortening, SHORT_MS))
 
 
 def _doomed(s: XapiScope) -> None:
@@ -126,7 +126,7 @@ def _doomed(s: XapiScope) -> None:
     stack = s.xapi
     s.standing.set_out_of_view(True)
     if s.me in s.group.peers and stack.declared.update_if_changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
-        s.out.do(Multicast(Absent(s.group.ring, s.me)))
+        s.out.emit(Multicast(Absent(s.group.ring, s.me)))
     if stack.stored == stack.own and stack.shortening is None and not s.watchdog.resting:
         s.guard.reset_ms = stack.short_ms or s.watchdog.longest_ms
 

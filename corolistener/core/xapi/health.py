@@ -21,9 +21,9 @@ def proceed(s: XapiScope, now: Instant) -> None:
     """Begin the next check or restart if it is due."""
     health, pool = s.xapi.health, s.xapi.pool
     if watched(s) and health.ticket is None and now >= health.at:
-        health.ticket, health.began = s.out.ticket(Owner.XAPI), now
+        health.ticket, health.began = s.out.new_ticket(Owner.XAPI), now
         within_s = pool.restart_timeout_s if health.restart else pool.check_timeout_s
-        s.out.do(CheckXapi(health.ticket, health.restart, within_s * 1000))
+        s.out.emit(CheckXapi(health.ticket, health.restart, within_s * 1000))
 
 
 def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
@@ -46,7 +46,7 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
         health.at = Instant(health.began + pool.check_interval_s * 1000)
     elif health.restarts < pool.restart_attempts:
         health.restart, health.restarts = True, health.restarts + 1
-        s.out.note(NoteCode.XAPI_UNHEALTHY, why=health.error, tries=health.restarts)
+        s.out.log(NoteCode.XAPI_UNHEALTHY, why=health.error, tries=health.restarts)
     else:
         guard.fence(s, f"xapi fails its health check after {health.restarts} restarts: {health.error}", now)
 

@@ -32,7 +32,7 @@ def report(s: XapiScope, now: Instant) -> None:
     if heard and stack.stored == stack.own and not _new(s, now, reports=False):
         told = _own_report(s, now)
         if stack.reported.update_if_changed(HostReportKey(report=told, epoch=s.group.epoch)):
-            s.out.do(Multicast(told))
+            s.out.emit(Multicast(told))
 
 
 def _own_report(s: XapiScope, now: Instant) -> HostReport:

@@ -71,8 +71,8 @@ def _store(s: XapiScope, now: Instant) -> None:
     )
     due = now >= stack.store_at and (stack.own.present or stack.stored != stack.own)
     if stack.shown.update_if_changed(key) or due:
-        stack.storing, stack.store_at = (s.out.ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
-        s.out.do(StoreCheckpoint(stack.storing[0], stack.own, shown))
+        stack.storing, stack.store_at = (s.out.new_ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
+        s.out.emit(StoreCheckpoint(stack.storing[0], stack.own, shown))
 
 
 def describe(s: XapiScope, status: Status) -> None:

@@ -47,9 +47,9 @@ def follow(s: XapiScope) -> None:
     for node, row in rows if s.xapi.own.stage in JOINED else ():
         before = s.xapi.row(node)
         if row.proof and not before.proof:
-            s.out.note(NoteCode.XAPI_HOST_DEAD, node=node, proof=row.proof)
+            s.out.log(NoteCode.XAPI_HOST_DEAD, node=node, proof=row.proof)
         if row.master and not before.master:
-            s.out.note(NoteCode.XAPI_MASTER, node=node)
+            s.out.log(NoteCode.XAPI_MASTER, node=node)
     s.xapi.change(rows=rows)
 
 

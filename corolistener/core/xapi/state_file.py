@@ -20,14 +20,14 @@ def proceed(s: XapiScope, now: Instant) -> None:
     if not (stack.own.present and attached) or file.ticket is not None or now < file.at:
         return
     starting = stack.own.stage is HostStage.STARTING
-    file.ticket, file.began = s.out.ticket(Owner.XAPI), now
+    file.ticket, file.began = s.out.new_ticket(Owner.XAPI), now
     file.at, file.writing = Instant(now + (STARTING_MS if starting else pool.file_interval_s * 1000)), None
     if file.good is not None and s.has_row:
         formed, master = starting or file.good.state is PoolState.ACTIVE, bool(stack.row(s.me).master)
         sequence = file.good.slot_of(s.me).sequence + 1
         file.writing = HostSlot(s.me, sequence, formed, stack.own.excluding, master, s.group.present, moving(s, now))
     within_s = min(LATE_INTERVALS * pool.file_interval_s, pool.file_timeout_s)
-    s.out.do(AccessStateFile(file.ticket, pool, file.writing, within_s * 1000))
+    s.out.emit(AccessStateFile(file.ticket, pool, file.writing, within_s * 1000))
 
 
 def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
@@ -36,9 +36,9 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     file.ticket, file.found = None, found
     before, file.why = file.why, _flaw(s, outcome)
     if file.why and not before:
-        s.out.note(NoteCode.XAPI_STATE_FILE_LOST, why=file.why)
+        s.out.log(NoteCode.XAPI_STATE_FILE_LOST, why=file.why)
     elif before and not file.why:
-        s.out.note(NoteCode.XAPI_STATE_FILE_BACK)
+        s.out.log(NoteCode.XAPI_STATE_FILE_BACK)
     if found is None or file.why:
         return
     for slot in found.slots:

@@ -44,7 +44,7 @@ async def read(node: Node, path: str) -> Cluster:
             break
     if files().accepts(found.id):
         return found
-    why = f"{path} was edited by hand: `{commands.push(path)}` applies the edit on all nodes"
+    why = f"{path} was edited by hand: `{commands.config_push_command(path)}` applies the edit on all nodes"
     node.log.say("config-differs", version=found.id.version, agreed=before.version, why=why)
     return files().own
 

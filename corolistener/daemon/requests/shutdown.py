@@ -175,7 +175,7 @@ class Shutdown:
         names = self._node.core.vms_blocking_shutdown(drain)
         shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
         roster = self._node.core.nodes_and_votes()
-        me = commands.node_word(roster.me, {node: seat.entry.name for node, seat in roster.seats.items()})
+        me = commands.node_argument(roster.me, {node: seat.entry.name for node, seat in roster.seats.items()})
         reason = f"managed VMs are here ({shown}): run `corolistener drain {me}` first"
         return [Veto(name="corolistener", pid=os.getpid(), reason=reason)] if names else []
 

@@ -77,6 +77,6 @@ class Voter:
         if not registered:
             handle.qdevice_register(ARBITER)
         if ring is not None:
-            handle.qdevice_poll(ARBITER, order.votes_for([NodeId(node) for node in ring.nodes]), ring.ring)
+            handle.qdevice_poll(ARBITER, order.votes_for_ring([NodeId(node) for node in ring.nodes]), ring.ring)
             self._why = ""
         return True

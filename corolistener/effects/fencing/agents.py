@@ -320,7 +320,7 @@ class FenceAgents:
         """Return the levels of the node's agents. Raises EffectError if it has no agent."""
         if found := self._levels(node):
             return found
-        word = commands.node_word(node, dict(self._names.items()))
+        word = commands.node_argument(node, dict(self._names.items()))
         mend = f"`corolistener fence agent add {word} PROGRAM` adds one"
         raise EffectError("Fence", f"no fence agent is configured for {self._called(node)}: {mend}")
 

@@ -286,14 +286,14 @@ def _snapshots(domain: Domain, driver: Qemu) -> str:
     if not (count := driver.snapshots(domain)):
         return ""
     some = "a snapshot" if count == 1 else f"{count} snapshots"
-    mend = commands.virsh("snapshot-delete", domain.name(), "SNAPSHOT")
+    mend = commands.virsh_command("snapshot-delete", domain.name(), "SNAPSHOT")
     return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
 
 
 def immovable(domain: Domain, live: Content, job: str, rules: Rules) -> str:
     """Return why libvirt would refuse to migrate the VM, and the command that fixes this. Returns '' if the VM can migrate."""
     if live.copying:
-        mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
+        mend = commands.virsh_command("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"
     if live.transient:
         return f"libvirt cannot migrate its transient disk {live.transient}"

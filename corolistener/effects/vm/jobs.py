@@ -128,7 +128,7 @@ def outgoing(name: str) -> OutgoingJob | None:
     element = OUTGOING.search(_status(name).partition("<domain ")[0])
     if element is None:
         return None
-    instead = f"`{commands.about_vm('migrate', name)}`"
+    instead = f"`{commands.vm_command('migrate', name)}`"
     found = FLAGS.search(element[0])
     if found is None:
         return OutgoingJob(UNKNOWN_JOB, f"this libvirt is too old for the cluster to follow its migration; use {instead}")
@@ -157,12 +157,14 @@ def is_handed_over(name: VmName) -> bool:
 def obstacle(name: str, job: str) -> str:
     """Return why this job keeps the VM from migrating, and the command that ends the job; '' without a job."""
     if job.startswith(DISK):
-        return f"its {job} has a block job: wait, or `{commands.virsh('blockjob --abort', name, job.removeprefix(DISK))}`"
+        return (
+            f"its {job} has a block job: wait, or `{commands.virsh_command('blockjob --abort', name, job.removeprefix(DISK))}`"
+        )
     if job == Job.REVERT.value:
         return "libvirt is reverting it to a snapshot: wait"
     if may_be_latched(name) and job == Job.DUMP.value:
         return "libvirt is running a dump of it: wait"  # an abort would crash a stuck QEMU
-    return f"libvirt is running a {job} of it: wait, or `{commands.virsh('domjobabort', name)}`" if job else ""
+    return f"libvirt is running a {job} of it: wait, or `{commands.virsh_command('domjobabort', name)}`" if job else ""
 
 
 class JobFiles:

@@ -53,13 +53,13 @@ def _older_disks(vm: Vm, text: bytes) -> str:
     found = origin.valid_origin_of(vm)
     if found is None or found.disks in ("", domain_xml.fingerprint(domain_xml.content(text.decode()).data)):
         return ""
-    force = commands.about_vm("start --force", vm.name)
+    force = commands.vm_command("start --force", vm.name)
     return f"it last had other disks, on node {found.node}: define it there, or `{force}` starts it from the older disks"
 
 
 def about_memory(vm: Vm, me: NodeId) -> str:
     """Return why a VM does not start while this node has saved memory that is not known to be outdated."""
-    use, remove = (commands.virsh(verb, vm.name) for verb in ("start", "managedsave-remove"))
+    use, remove = (commands.virsh_command(verb, vm.name) for verb in ("start", "managedsave-remove"))
     if origin.is_elsewhere(vm, me):
         return f"its memory was saved here, and may be older than its disks: `{remove}` discards it"
     return f"its memory was saved here: `{use}` continues with it, `{remove}` discards it"

@@ -59,7 +59,7 @@ class ClaimChecker(Rule):
             daemon is self.world.daemons[node]
             and vote is not None
             and corosync is not None
-            and vote.votes_for(corosync.ring.nodes)
+            and vote.votes_for_ring(corosync.ring.nodes)
         )
 
     def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:

@@ -30,7 +30,7 @@ class DiskVotes:
     def poll(self, node: NodeId, ring: tuple[NodeId, ...]) -> None:
         """Cast or withhold the node's vote for this ring, if its daemon polls."""
         if node in self.orders:
-            self.nodes[node].votes.casts = self.orders[node].votes_for(ring)
+            self.nodes[node].votes.casts = self.orders[node].votes_for_ring(ring)
 
     def daemon_ended(self, node: NodeId) -> None:
         if self.orders.pop(node, None) is not None:

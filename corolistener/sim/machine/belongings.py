@@ -52,7 +52,7 @@ class LocalBelongings:
                 return Outcome(Result.DONE, facts=(("sha256", checksum),))
             case StoreReceipt():
                 self.receipts[uuid] = {action.series: action.generation}
-            case RestoreFiles() if here.tpm and not action.replaces(self.receipts.get(uuid, {}).get(action.series)):
+            case RestoreFiles() if here.tpm and not action.must_replace_files(self.receipts.get(uuid, {}).get(action.series)):
                 pass
             case _ if action.sha256 not in self.copies:
                 return Outcome(Result.FAILED, "the copy of its state cannot be fetched")

@@ -49,9 +49,9 @@ def test_a_disk_that_did_not_give_an_offer_back_is_asked_again_and_in_the_end_ke
     asked, now = 0, NOW
     while s.changes.withdrawn is not None and asked < 20:
         coordinator._retry_withdrawal(s, now)
-        asked += sum(isinstance(action, WithdrawConfig) for action in s.out.take())
+        asked += sum(isinstance(action, WithdrawConfig) for action in s.out.take_actions())
         s.local_file.withdraw = None  # the withdrawal failed
         now = s.changes.withdrawn.until if s.changes.withdrawn is not None else now
     assert asked == WITHDRAW_TRIES - 1
     coordinator._retry_withdrawal(s, Instant(now + 1))
-    assert s.out.take() == []
+    assert s.out.take_actions() == []

@@ -28,15 +28,15 @@ class Node:
 
     def ask(self, now: int, *holders: NodeId) -> list[Action]:
         self.local_file.request_target_file(holders or (OTHER,), Instant(now), self.out)
-        return self.out.take()
+        return self.out.take_actions()
 
     def text(self, version: int) -> list[Action]:
         self.local_file.on_content_delivered(ConfigContent(FILES[version].id, b"text"), OTHER, self.out)
-        return self.out.take()
+        return self.out.take_actions()
 
     def finish(self, ticket: Ticket, outcome: Outcome, now: int = 0) -> list[Action]:
         assert self.local_file.on_action_finished(ticket, outcome, Instant(now), TIMING, self.out)
-        return self.out.take()
+        return self.out.take_actions()
 
 
 def done(version: int) -> Outcome:
@@ -86,7 +86,7 @@ def test_nothing_is_told_of_a_file_while_the_disk_is_written() -> None:
     (install,) = node.text(2)
     assert isinstance(install, InstallConfig)
     node.local_file.on_offer_withdrawn(FILES[2].id, FILES[1].id, node.out)
-    (withdraw,) = node.out.take()
+    (withdraw,) = node.out.take_actions()
     assert isinstance(withdraw, WithdrawConfig)
     node.finish(install.ticket, done(2))
     assert node.local_file.take_unsent_report() is None, "it is about to be withdrawn"
@@ -122,35 +122,35 @@ def test_a_writing_that_does_not_end_is_taken_back_until_it_is_known_what_is_the
 def test_withdrawing_what_is_not_here_does_nothing() -> None:
     node = Node()
     node.local_file.on_offer_withdrawn(FILES[2].id, FILES[1].id, node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
 
 
 def test_one_text_in_flight_serves_everybody() -> None:
     node = Node()
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, ME), node.out)
-    (read,) = node.out.take()
+    (read,) = node.out.take_actions()
     assert isinstance(read, ReadConfig)
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, ME), node.out)
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, OTHER), node.out)
     node.local_file.on_file_requested(ConfigRequest(FILES[2].id, ME), node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
     said = node.finish(read.ticket, Outcome(Result.DONE, cluster=FILES[1], text=b"text"))
     assert said == [Multicast(ConfigContent(FILES[1].id, b"text"))]
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, ME), node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
     node.local_file.on_content_delivered(ConfigContent(FILES[1].id, b"text"), ME, node.out)
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, ME), node.out)
-    assert isinstance(node.out.take()[0], ReadConfig)
+    assert isinstance(node.out.take_actions()[0], ReadConfig)
 
 
 def test_a_text_that_cannot_be_read_is_asked_for_again() -> None:
     node = Node()
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, ME), node.out)
-    (read,) = node.out.take()
+    (read,) = node.out.take_actions()
     assert isinstance(read, ReadConfig)
     assert node.finish(read.ticket, Outcome(Result.FAILED, "somebody changed it")) == []
     node.local_file.on_file_requested(ConfigRequest(FILES[1].id, ME), node.out)
-    assert isinstance(node.out.take()[0], ReadConfig)
+    assert isinstance(node.out.take_actions()[0], ReadConfig)
 
 
 def test_a_file_changed_by_hand_is_believed() -> None:
@@ -174,34 +174,34 @@ def test_a_file_changed_by_hand_while_it_is_written_counts_only_if_the_writing_f
 def test_a_file_below_what_corosync_runs_with_gets_a_version_above_it() -> None:
     node = Node()
     node.local_file.bump_version_if_behind(6, (ME,), Instant(0), node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
     node.local_file.running = 5
     node.local_file.bump_version_if_behind(6, (ME,), Instant(0), node.out)
-    (prepare,) = node.out.take()
+    (prepare,) = node.out.take_actions()
     assert isinstance(prepare, PrepareConfig)
     assert (prepare.base, prepare.version, prepare.change) == (FILES[1].id, 6, BumpVersion())
     node.local_file.bump_version_if_behind(6, (ME,), Instant(1), node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
     (install,) = node.finish(prepare.ticket, Outcome(Result.DONE, cluster=FILES[6], text=b"text"))
     assert isinstance(install, InstallConfig)
     said = node.finish(install.ticket, done(6))
     assert [type(action).__name__ for action in said] == ["Note"], "no reload is requested"
     node.local_file.bump_version_if_behind(6, (ME,), Instant(2), node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
 
 
 def test_a_restamp_that_fails_is_tried_again_later() -> None:
     node = Node()
     node.local_file.running = 5
     node.local_file.bump_version_if_behind(6, (ME,), Instant(0), node.out)
-    (prepare,) = node.out.take()
+    (prepare,) = node.out.take_actions()
     assert isinstance(prepare, PrepareConfig)
     (note,) = node.finish(prepare.ticket, FULL)
     assert getattr(note, "code", None) is NoteCode.EFFECT_FAILED
     node.local_file.bump_version_if_behind(6, (ME,), Instant(BUMP_AGAIN_MS - 1), node.out)
-    assert node.out.take() == []
+    assert node.out.take_actions() == []
     node.local_file.bump_version_if_behind(6, (ME,), Instant(BUMP_AGAIN_MS), node.out)
-    assert isinstance(node.out.take()[0], PrepareConfig)
+    assert isinstance(node.out.take_actions()[0], PrepareConfig)
 
 
 def test_a_ticket_of_somebody_else() -> None:

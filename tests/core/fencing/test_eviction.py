@@ -42,7 +42,7 @@ def master(*instances: Report) -> State:
 
 def ended(s: State, now: Instant) -> list[NodeId]:
     eviction.evict_overdue_member(s, now)
-    return [action.node for action in s.out.take() if isinstance(action, KillNode)]
+    return [action.node for action in s.out.take_actions() if isinstance(action, KillNode)]
 
 
 def late(s: State) -> Instant:

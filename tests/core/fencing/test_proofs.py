@@ -128,7 +128,7 @@ def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
     s.config = replace(s.config, vms=replace(s.config.vms, agents=(GONE,)))
     s.requests.queue.append((ME, RequestForwarded(4, FenceRequest(GONE))))
     assert vm_requests.serve_queued_requests(s, lambda change: None, Instant(0)) == EMPTY
-    (said,) = s.out.take()
+    (said,) = s.out.take_actions()
     assert isinstance(said, Multicast)
     assert isinstance(said.message, Refused)
     assert (said.message.request, said.message.code) == (4, "unknown-node")
@@ -160,9 +160,9 @@ def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     s.quorum.votes = dict.fromkeys((ME, OTHER, GONE), 1)
     s.fencing.attempts = {OTHER: Attempt("boot-2", Ticket(7)), GONE: Attempt("boot-3", Ticket(8))}
     agents.cancel_needless_agents(s, NOW)
-    assert [each for each in s.out.take() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
+    assert [each for each in s.out.take_actions() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
     agents.cancel_needless_agents(s, NOW)
-    assert s.out.take() == []
+    assert s.out.take_actions() == []
 
 
 @pytest.mark.parametrize(("terms", "changes", "stored"), [(0, 0, False), (0, 1, True), (1, 0, False), (1, 9, False)])

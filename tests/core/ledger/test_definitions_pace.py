@@ -26,7 +26,7 @@ def test_many_at_once_do_not_fill_the_lane_and_all_are_told() -> None:
     waiting, told = list[Action](), set[VmName]()
     for _ in range(1000):
         definitions.send_and_retry_writes(NOW, out)
-        waiting += out.take()
+        waiting += out.take_actions()
         assert sum(not isinstance(each, Multicast) for each in waiting) <= 2 * WORK_MOST < MOST
         if not waiting:
             break
@@ -56,4 +56,4 @@ def test_many_requested_definitions_are_read_a_few_at_a_time() -> None:
     definitions.on_definition_request(DefinitionRequest(definitions=keys, of=me), me)
     definitions.send_and_retry_writes(NOW, out)
     definitions.send_and_retry_writes(NOW, out)
-    assert [type(each) for each in out.take()] == [ReadDefinition] * WORK_MOST
+    assert [type(each) for each in out.take_actions()] == [ReadDefinition] * WORK_MOST

@@ -23,16 +23,16 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
     s.replica.apply_rows(Rows(placed=(row,)))
     s.definitions.unwritten[A.name, TEXT.definition] = TEXT
     writing.start_write_if_due(s, NOW)
-    assert s.out.take() == []
+    assert s.out.take_actions() == []
     assert s.replica.behind
     s.definitions.unwritten.clear()
     writing.start_write_if_due(s, NOW)
-    (record,) = s.out.take()
+    (record,) = s.out.take_actions()
     assert isinstance(record, Record)
     assert record.rows.placed == (row,)
     assert not s.replica.behind
     writing.start_write_if_due(s, NOW)
-    assert s.out.take() == [], "only one write runs at a time"
+    assert s.out.take_actions() == [], "only one write runs at a time"
 
 
 @given(st.lists(st.tuples(st.integers(1, 5), st.integers(0, 9), st.booleans()), max_size=12), st.integers(1, 5))

@@ -22,13 +22,13 @@ def s() -> State:
     s.replica.open = True
     assert s.elected.master is not None
     assert replication.on_append_delivered(s, s.elected.master, Append(s.replica.version, Rows(placed=(NEW,))))
-    s.out.take()
+    s.out.take_actions()
     return s
 
 
 def kinds(s: State, at: int) -> list[type]:
     writing.start_write_if_due(s, Instant(NOW + at))
-    return [type(action) for action in s.out.take()]
+    return [type(action) for action in s.out.take_actions()]
 
 
 def test_the_row_waits_for_the_definition(s: State) -> None:

@@ -50,10 +50,10 @@ def test_a_difference_is_told_once_and_again_when_it_is_another_one() -> None:
     told = Note(NoteCode.SETTINGS_DIFFER, (("node", "2"), ("why", "version is 2 there and 1 here")))
     log_differences(s)
     log_differences(s)
-    assert s.out.take() == [told]
+    assert s.out.take_actions() == [told]
     s.group.peers[N2] = replace(s.group.peers[N2], relied_on=(VERSION,))
     log_differences(s)
-    assert s.out.take() == []
+    assert s.out.take_actions() == []
     s.group.peers[N2] = replace(s.group.peers[N2], relied_on=(("version", "2"),))
     log_differences(s)
-    assert s.out.take() == [told]
+    assert s.out.take_actions() == [told]

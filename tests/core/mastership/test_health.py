@@ -18,13 +18,13 @@ def master_with(**settings):
         duty.ticket = None
         duty.had = duty.toward = duty.tried = True
     s.config = replace(s.config, **settings)
-    s.out.take()
+    s.out.take_actions()
     return s
 
 
 def next_actions(s):
     mastership.reconcile_duties(s, Instant(1_000))
-    return [type(each) for each in s.out.take()]
+    return [type(each) for each in s.out.take_actions()]
 
 
 @pytest.mark.parametrize(("old", "starts"), [(Serving(hook=None, absent=True), 1), (Serving(hook=None), 1), (Serving(), 0)])

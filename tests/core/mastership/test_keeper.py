@@ -19,7 +19,7 @@ NOW, WAIT_MS = Instant(1000), 5130 + 2000
 
 def renewed(s: State, now: int = NOW) -> list[int]:
     keeper.renew_deadline(s, Instant(now))
-    return [action.at for action in s.out.take() if isinstance(action, SetDeadline)]
+    return [action.at for action in s.out.take_actions() if isinstance(action, SetDeadline)]
 
 
 def test_the_deadline_lies_between_the_daemons_kill_and_the_end_of_the_grace() -> None:

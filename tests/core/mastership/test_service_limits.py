@@ -65,12 +65,12 @@ def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> N
     s = acting().state
     s.role.acting, s.duties.service.had, s.lease.ended_at = False, True, Instant(1_000)
     mastership.reconcile_duties(s, Instant(1_000))
-    stop = [each for each in s.out.take() if isinstance(each, StopService)]
+    stop = [each for each in s.out.take_actions() if isinstance(each, StopService)]
     assert len(stop) == 1
     mastership.reconcile_duties(s, Instant(2_400))
-    assert not [each for each in s.out.take() if isinstance(each, StopService | KillService)]
+    assert not [each for each in s.out.take_actions() if isinstance(each, StopService | KillService)]
     mastership.reconcile_duties(s, Instant(2_500))
-    assert [type(each) for each in s.out.take() if isinstance(each, StopService | KillService)] == [KillService]
+    assert [type(each) for each in s.out.take_actions() if isinstance(each, StopService | KillService)] == [KillService]
     assert s.duties.service.hard
 
 
@@ -131,7 +131,7 @@ def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None
     assert s.ability.unable, "the problem recurred, which restarted the recovery period"
     ability.update_ability(s, Instant(71_000))
     assert s.ability.unable == ""
-    said = [each.message for each in s.out.take() if isinstance(each, Multicast) and isinstance(each.message, Able)]
+    said = [each.message for each in s.out.take_actions() if isinstance(each, Multicast) and isinstance(each.message, Able)]
     assert said == [Able("/tmp: read-only"), Able("")] or said == [Able("/tmp: read-only")]
 
 

@@ -68,7 +68,7 @@ class Node:
         if seen is not None:
             connectivity.on_links_surveyed(self.s, LinksSurveyed(tuple(seen.items())), Instant(now))
         connectivity.stop_or_restart_corosync(self.s, Instant(now))
-        taken = self.s.out.take()
+        taken = self.s.out.take_actions()
         self.logged += [each.code for each in taken if isinstance(each, Note)]
         return [each for each in taken if isinstance(each, StopCorosync | StartCorosync)]
 

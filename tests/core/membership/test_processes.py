@@ -90,7 +90,7 @@ def test_another_process_is_told_once(group: Group) -> None:
     group.joins((OTHER, STRANGER))
     for _ in range(3):
         group.says(OTHER, DAEMON, hello(DAEMON))
-    told = [each for each in group.out.take() if isinstance(each, Note)]
+    told = [each for each in group.out.take_actions() if isinstance(each, Note)]
     assert [(each.code, dict(each.fields)) for each in told] == [
         (NoteCode.SECOND_PROCESS, {"node": str(OTHER), "pid": str(STRANGER), "daemon": str(DAEMON)})
     ]

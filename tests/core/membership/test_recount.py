@@ -50,7 +50,7 @@ def stuck() -> State:
 
 def told(s: State, now: int) -> list[Action]:
     recount.correct_expected_votes(s, Instant(now))
-    return [each for each in s.out.take() if isinstance(each, TellExpected)]
+    return [each for each in s.out.take_actions() if isinstance(each, TellExpected)]
 
 
 def heard(s: State, quorate: bool, now: int, ring: RingId = RING) -> None:

@@ -108,7 +108,7 @@ def without_owner(node):
 def test_a_ledger_that_level_1_wrote_is_replaced_although_its_version_is_the_newest(node):
     s = without_owner(node)
     replication.maintain_replica(s, s.lease.ends - 1)
-    (term,) = [each.message for each in s.out.take() if isinstance(each, Multicast)]
+    (term,) = [each.message for each in s.out.take_actions() if isinstance(each, Multicast)]
     assert (term.whole, term.rows.cluster, term.rows.owned) == (True, "ours", True)
 
 

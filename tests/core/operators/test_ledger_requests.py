@@ -27,7 +27,7 @@ def test_a_confirmation_is_refused_if_the_settings_do_not_accept_it() -> None:
     s.group.joined, s.config = True, replace(s.config, vms=replace(s.config.vms, proofs=(ProofKind.FAREWELL,)))
     s.replica.ledger.apply_rows(Rows(known=(Known(LOST, "boot", 5000, 2000),)))
     ledger_requests.on_request(s, ConfirmAsked(1, LOST, "root"), NOW)
-    answer = s.out.take()[-1]
+    answer = s.out.take_actions()[-1]
     assert isinstance(answer, Answer)
     assert answer.code == "refused"
     assert "[fencing] proofs" in dict(answer.fields)["why"]

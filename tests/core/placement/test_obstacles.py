@@ -34,7 +34,7 @@ def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
     rows = vm_requests.serve_queued_requests(s, lambda change: None, NOW)
     if s.requests.held:
         rows = vm_requests.serve_queued_requests(s, lambda change: None, NOW + REPORT_LAG_MS)
-    sent = [each.message for each in s.out.take() if isinstance(each, Multicast)]
+    sent = [each.message for each in s.out.take_actions() if isinstance(each, Multicast)]
     (answer,) = [each for each in sent if isinstance(each, Granted | Refused)]
     return rows, answer
 
@@ -51,10 +51,10 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
     assert (rows, answer.code) == (Rows(), "immovable")
     assert answer.why == f"a cannot be migrated: {SNAPSHOTS}; or `corolistener vm relocate a`, which restarts it"
     assert drained(s) is None
-    assert s.out.take() == [], "the report may be older than the drain"
+    assert s.out.take_actions() == [], "the report may be older than the drain"
     assert migration.begin_next_drain_moves(s, NOW + REPORT_LAG_MS) == {}
     assert migration.begin_next_drain_moves(s, NOW + REPORT_LAG_MS) == {}
-    (note,) = [each for each in s.out.take() if isinstance(each, Note)]
+    (note,) = [each for each in s.out.take_actions() if isinstance(each, Note)]
     assert (note.code, dict(note.fields)["why"]) == (NoteCode.VM_NOT_MOVED, f"it cannot be migrated: {SNAPSHOTS}")
     (planned,) = inputs.plan_for_loss_or_drain(s, [SOURCE], drained=True).owed
     assert planned.refusals == (Refusal(Obstacle.IMMOVABLE, 0, SNAPSHOTS),)

@@ -16,7 +16,7 @@ def core(teller: Teller, node: int) -> Core:
 
 def told(core: Core, at: int) -> list[Note]:
     remind(core.state, Instant(at))
-    return [each for each in core.state.out.take() if isinstance(each, Note) and each.code is NoteCode.VM_WAITS]
+    return [each for each in core.state.out.take_actions() if isinstance(each, Note) and each.code is NoteCode.VM_WAITS]
 
 
 def frozen(vms: int) -> Teller:

@@ -113,7 +113,7 @@ class Side:
         self.state.instances.turn += 1
         reconciler.reconcile_instances(self.state, self.now)
         watch.watch_migrations(self.state, self.now)
-        return [each for each in self.state.out.take() if not isinstance(each, Note)]
+        return [each for each in self.state.out.take_actions() if not isinstance(each, Note)]
 
     def does(self, kind):
         """Return the action of this kind in a pass, or None."""

@@ -17,14 +17,14 @@ def test_it_empties_first_and_who_asks_twice_has_no_time() -> None:
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4)
     departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert (s.mode, s.departure.emptying, s.departure.ask_at) == (Mode.RUNNING, NOW, NOW)
-    (note,) = s.out.take()
+    (note,) = s.out.take_actions()
     assert isinstance(note, Note)
     assert note.code is NoteCode.EMPTYING
     departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert s.mode is Mode.LEAVING
     departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert s.mode is Mode.LEAVING
-    assert s.out.take() == [], "the node is already leaving"
+    assert s.out.take_actions() == [], "the node is already leaving"
     assert s.elected.master == ME
 
 

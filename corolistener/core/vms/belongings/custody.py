@@ -49,7 +49,7 @@ def start_due_copies_and_restores(s: VmsScope, now: Instant) -> None:
         if custody.asked is None and now >= custody.retry_at and replication.is_committed(s, name, upto):
             custody.asked = _prepare_next_action(s, custody, row, instance, now)
             if custody.asked is not None:
-                s.out.do(custody.asked)
+                s.out.emit(custody.asked)
 
 
 def _refresh_custodies(s: VmsScope) -> None:
@@ -120,14 +120,14 @@ def _prepare_next_action(
             custody.records = False  # libvirt has no records without the VM
         outdated = standing.may_files_be_outdated(s, custody, row)
         return RestoreFiles(
-            s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.copy_series_of(row)
+            s.out.new_ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.copy_series_of(row)
         )
     if not standing.is_vm_in_libvirt(s, custody, row) or _is_starting(row, instance):
         return None
     if copy is not None and not custody.records:
         if instance.sending or not _has_tried_to_fetch(s, row, copy):
             return None
-        return RestoreRecords(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, copy.node != s.me)
+        return RestoreRecords(s.out.new_ticket(Owner.BELONGINGS), row.vm, copy.sha256, copy.node != s.me)
     return _prepare_save_action(s, custody, row, now) if _is_copy_due(s, custody, row, now) else None
 
 
@@ -137,7 +137,7 @@ def _prepare_save_action(s: VmsScope, custody: Custody, row: Placed, now: Instan
     custody.pace.count_copy(now)
     moving = bool(row.to) and row.live
     handed_over = moving and bool(standing.migration_copy_checksum(row))
-    return SaveCopy(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256 if copy else "", moving, handed_over)
+    return SaveCopy(s.out.new_ticket(Owner.BELONGINGS), row.vm, copy.sha256 if copy else "", moving, handed_over)
 
 
 def _needs_file_restore(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> bool:

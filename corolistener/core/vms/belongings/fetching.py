@@ -44,8 +44,8 @@ def start_due_fetches(s: VmsScope, now: Instant) -> None:
     missing = shelf.wanted.keys() - shelf.stored - shelf.fetching.keys()
     due = sorted((shelf.failed.get(key, 0), key) for key in missing if now >= shelf.failed.get(key, 0))
     for _, key in due[: PARALLEL - len(shelf.fetching)]:
-        shelf.fetching[key] = FetchCopy(s.out.ticket(Owner.COPIES), *key, _nodes_to_fetch_from(s, shelf.wanted[key]))
-        s.out.do(shelf.fetching[key])
+        shelf.fetching[key] = FetchCopy(s.out.new_ticket(Owner.COPIES), *key, _nodes_to_fetch_from(s, shelf.wanted[key]))
+        s.out.emit(shelf.fetching[key])
 
 
 def _copies_to_store(s: VmsScope) -> dict[Key, NodeId]:
@@ -76,6 +76,6 @@ def on_fetch_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instan
         shelf.failed.pop(key, None)
         return True
     if key not in shelf.failed:
-        s.out.note(NoteCode.COPY_MISSING, vm=s.replica.ledger.names.get(key[0], key[0]), why=outcome.why)
+        s.out.log(NoteCode.COPY_MISSING, vm=s.replica.ledger.names.get(key[0], key[0]), why=outcome.why)
     shelf.failed[key] = Instant(now + RETRY_MS)
     return True

@@ -62,7 +62,7 @@ def _clear_forgotten_vms(s: VmsScope) -> None:
         if replication.is_committed(s, vm.name, replication.committed_index(s)):
             del s.belongings.forgotten[uuid]
             if vm.name not in s.replica.ledger.at.get(s.me, ()):
-                s.out.do(ClearLeftovers(s.out.ticket(), vm, (), forgotten=True))
+                s.out.emit(ClearLeftovers(s.out.new_ticket(), vm, (), forgotten=True))
 
 
 def _is_taken_over(s: VmsScope, vm: Vm, row: Placed) -> bool:
@@ -80,6 +80,6 @@ def _clear_leftovers(s: VmsScope, vm: Vm, row: Placed) -> None:
     if vm.uuid in s.belongings.found and not copied:
         return  # no other node has these belongings
     if copied or vm.name in s.instances.written:
-        ticket = s.out.ticket(Owner.BELONGINGS)
+        ticket = s.out.new_ticket(Owner.BELONGINGS)
         s.belongings.clearing[ticket] = vm.uuid
-        s.out.do(ClearLeftovers(ticket, vm, (vm.definition, row.vm.definition)))
+        s.out.emit(ClearLeftovers(ticket, vm, (vm.definition, row.vm.definition)))

@@ -19,7 +19,7 @@ def store_for_arrived_vms(s: VmsScope) -> None:
     arrived = [row for row in rows if _has_arrived(s, row)]
     for row in arrived:
         if row.vm.uuid not in s.belongings.arrived:
-            s.out.do(StoreReceipt(s.out.ticket(), row.vm, row.generation, copies.copy_series_of(row)))
+            s.out.emit(StoreReceipt(s.out.new_ticket(), row.vm, row.generation, copies.copy_series_of(row)))
     s.belongings.arrived = {row.vm.uuid for row in arrived}
 
 

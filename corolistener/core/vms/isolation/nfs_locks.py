@@ -38,8 +38,8 @@ def report_dead_nodes(s: VmsScope, now: Instant) -> None:
             continue
         if now < locks.quiet_until.pop(node, now):
             until = Until(s.group.ring, s.lease.ends or now)
-            locks.reports[node] = ReportRestart(s.out.ticket(Owner.NFS_LOCKS), until, node, tuple(sorted(clients)))
-            s.out.do(locks.reports[node])
+            locks.reports[node] = ReportRestart(s.out.new_ticket(Owner.NFS_LOCKS), until, node, tuple(sorted(clients)))
+            s.out.emit(locks.reports[node])
         elif now >= locks.report_at:
             _ping_lost_node(s, node)
 
@@ -50,9 +50,9 @@ def _ping_lost_node(s: VmsScope, node: NodeId) -> None:
     addresses = offers.list_field(s.replica.ledger.known[node], offers.ADDRESSES)
     if (entry := s.nodelist_entry(node)) is not None:
         addresses.append(entry.address)
-    ticket = s.out.ticket(Owner.NFS_LOCKS)
+    ticket = s.out.new_ticket(Owner.NFS_LOCKS)
     s.locks.pings[ticket] = node
-    s.out.do(PingHost(ticket, node, tuple(addresses)))
+    s.out.emit(PingHost(ticket, node, tuple(addresses)))
 
 
 def _was_switched_off(s: VmsScope, node: NodeId) -> bool:
@@ -123,7 +123,7 @@ def on_ping_or_report_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, no
     if node is None:
         return True
     if outcome.result is Result.DONE:
-        s.out.note(NoteCode.NFS_LOCKS_ENDED, node=node)
+        s.out.log(NoteCode.NFS_LOCKS_ENDED, node=node)
         s.out.told.pop(f"nfs-{node}", None)
         return True
     del locks.reports[node]

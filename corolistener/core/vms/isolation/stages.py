@@ -47,7 +47,7 @@ def advance_isolation(s: VmsScope, now: Instant) -> None:
     if not mine.resets and not ending and (why := _why_must_reset(s, mine.vms, now)):
         mine.resets = why
         timeouts.choose_timeout_and_announce(s)
-        s.out.note(NoteCode.ISOLATION_RESETS, why=why)
+        s.out.log(NoteCode.ISOLATION_RESETS, why=why)
     if mine.asked is None:
         _send_isolate_or_end(s, mine.vms, now)
 
@@ -164,11 +164,11 @@ def _send_isolate_or_end(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
     )
     if may_end and (mine.confirmed or now >= mine.ask_at):
         mine.stage = IsolationStage.UNCONFIRMED
-        mine.asked = EndIsolation(s.out.ticket(Owner.ISOLATION), Until(s.group.ring, s.lease.ends or now))
+        mine.asked = EndIsolation(s.out.new_ticket(Owner.ISOLATION), Until(s.group.ring, s.lease.ends or now))
     elif now >= mine.ask_at:
-        mine.asked = Isolate(s.out.ticket(Owner.ISOLATION), vms)
+        mine.asked = Isolate(s.out.new_ticket(Owner.ISOLATION), vms)
     if mine.asked is not None:
-        s.out.do(mine.asked)
+        s.out.emit(mine.asked)
 
 
 def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

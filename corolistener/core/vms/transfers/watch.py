@@ -90,7 +90,7 @@ def _current_transfer(instance: Instance, row: Placed | None, now: Instant) -> T
 def _request_abort(s: VmsScope, instance: Instance, transfer: Transfer, why: str, now: Instant) -> None:
     if not transfer.why:
         transfer.why, transfer.next_at, transfer.ending_at = why, now, now
-        s.out.note(NoteCode.VM_MIGRATION_ABORTED, vm=instance.vm.name, to=transfer.move[1], why=why)
+        s.out.log(NoteCode.VM_MIGRATION_ABORTED, vm=instance.vm.name, to=transfer.move[1], why=why)
 
 
 def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -> None:
@@ -107,14 +107,14 @@ def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, no
     else:
         return
     s.instances.turn += 1
-    s.out.note(NoteCode.VM_MIGRATION_SLOW, vm=instance.vm.name, to=to, why=transfer.note)
+    s.out.log(NoteCode.VM_MIGRATION_SLOW, vm=instance.vm.name, to=to, why=transfer.note)
 
 
 def _send_steer_action(s: VmsScope, instance: Instance, transfer: Transfer) -> None:
     """Ask for the counters. An abort is repeated, because the hypervisor ignores it before the job has begun."""
-    transfer.ticket = s.out.ticket(Owner.TRANSFERS)
+    transfer.ticket = s.out.new_ticket(Owner.TRANSFERS)
     downtime_ms = s.config.vms.migration.downtime_ms if transfer.progress.diverges and _is_cluster_migration(s, instance) else 0
-    s.out.do(SteerMigration(transfer.ticket, instance.vm.name, instance.vm.uuid, bool(transfer.why), downtime_ms))
+    s.out.emit(SteerMigration(transfer.ticket, instance.vm.name, instance.vm.uuid, bool(transfer.why), downtime_ms))
 
 
 def _is_cluster_migration(s: VmsScope, instance: Instance) -> bool:

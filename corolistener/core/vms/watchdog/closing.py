@@ -45,7 +45,7 @@ def _close_device(s: VmsScope) -> None:
         s.watchdog.closing = Closing.CLOSED
     else:
         s.watchdog.closing = Closing.CLOSED_UNANNOUNCED
-    s.out.do(DisarmWatchdog(s.out.ticket()))
+    s.out.emit(DisarmWatchdog(s.out.new_ticket()))
 
 
 def _leaves_vms_behind(s: VmsScope) -> bool:

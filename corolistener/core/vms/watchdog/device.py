@@ -43,8 +43,8 @@ def stop_or_arm_as_needed(s: VmsScope) -> None:
 
 def _begin_switch(s: VmsScope, state: DeviceState) -> None:
     s.watchdog.device = state
-    s.watchdog.switching = s.out.ticket(Owner.WATCHDOG)
-    s.out.do(SwitchWatchdog(s.watchdog.switching, state is DeviceState.ARMING))
+    s.watchdog.switching = s.out.new_ticket(Owner.WATCHDOG)
+    s.out.emit(SwitchWatchdog(s.watchdog.switching, state is DeviceState.ARMING))
 
 
 def _may_stop_device(s: VmsScope) -> bool:

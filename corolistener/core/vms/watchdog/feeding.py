@@ -66,8 +66,8 @@ def feed_or_starve(s: VmsScope, now: Instant) -> None:
 def _send_feed(s: VmsScope, until: Until | None, timeout_ms: int) -> None:
     s.watchdog.starving = None
     s.out.told.pop("starving", None)
-    s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
-    s.out.do(FeedWatchdog(s.watchdog.feeding, until, timeout_ms))
+    s.watchdog.feeding = s.out.new_ticket(Owner.WATCHDOG)
+    s.out.emit(FeedWatchdog(s.watchdog.feeding, until, timeout_ms))
 
 
 def _record_starving(s: VmsScope, now: Instant) -> None:

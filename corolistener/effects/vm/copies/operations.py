@@ -44,7 +44,7 @@ class VmFiles:
     def restore_files(self, action: RestoreFiles) -> None:
         """Put the files in place that a start needs."""
         present = {kind: local_files.read(kind, place) for kind, place in self.places.items() if kind.need}
-        replaces = action.replaces(self.store.receipt(self.uuid, action.series))
+        replaces = action.must_replace_files(self.store.receipt(self.uuid, action.series))
         wanted = {kind: self._copied(action.sha256, kind) for kind in present if replaces or not present[kind]}
         differing = [kind for kind in wanted if wanted[kind] and wanted[kind] != present[kind]]
         self._put_aside({kind: present[kind] for kind in differing})

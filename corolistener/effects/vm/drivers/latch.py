@@ -63,7 +63,7 @@ def close(domain: Domain, optional: bool = False) -> bool:
         raise EffectError("latch", "QEMU has not recovered from its last migration yet; try again")
     if why := _why_fragile(domain):
         if not optional:
-            instead = commands.about_vm("migrate", domain.name())
+            instead = commands.vm_command("migrate", domain.name())
             raise EffectError("latch", f"{why}, so only `{instead}` can migrate it, to a node newer than 0.7.0")
         release(domain)
         return False
