@@ -25,18 +25,25 @@ from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
 from corolistener.core.status import rules, tolerance
-from corolistener.core.status.comparison import Comparison, comparison_of
-from corolistener.core.status.database import unwell
-from corolistener.core.status.failover import Bearable, survey
-from corolistener.core.status.files import Files, files_of
-from corolistener.core.status.forecast import forecast_of
-from corolistener.core.status.node import status_of
-from corolistener.core.status.outages import endured
-from corolistener.core.status.outlook import Outlook, outlook_of
-from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_the_way
-from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
-from corolistener.core.status.vm_changes import Sources, sources_of
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.comparison import Comparison, compare_instances_with_ledger
+from corolistener.core.status.database import nodes_needing_operator
+from corolistener.core.status.failover import Bearable, survey_losses
+from corolistener.core.status.files import Files, config_file_state
+from corolistener.core.status.forecast import build_forecast
+from corolistener.core.status.node import build_status
+from corolistener.core.status.outages import cluster_endurance
+from corolistener.core.status.outlook import Outlook, outlook_for_clients
+from corolistener.core.status.roster import Roster, build_roster, is_node_leaving, vms_blocking_shutdown
+from corolistener.core.status.situation import (
+    Failure,
+    Situation,
+    current_situation,
+    harmful_failures_with_vms,
+    last_boot_id,
+    vms_lost_with_node,
+)
+from corolistener.core.status.vm_changes import Sources, snapshot_sources
+from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.core.vms import mirrored, start_check
 from corolistener.core.vms.user_moves import Incoming
 from corolistener.core.vms.watchdog import feeding, needs, retiming
@@ -85,7 +92,7 @@ class Questions:
     @property
     def leaving(self) -> bool:
         """Whether this node was asked to leave."""
-        return leaving(self.state)
+        return is_node_leaving(self.state)
 
     @property
     def holds_nothing(self) -> bool:
@@ -151,7 +158,7 @@ class Questions:
 
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""
-        status = status_of(self.state, now)
+        status = build_status(self.state, now)
         if self.broken is not None and not self.state.watchdog.stopped:
             self.broken.correct_watchdog_status(status, self.state.config.timing.grace_ms, now)
         if self.state.config.xapi is not None:
@@ -160,7 +167,7 @@ class Questions:
 
     def compare_instances_with_ledger(self) -> Comparison:
         """Return how the instances of the members differ from the ledger."""
-        return comparison_of(self.state)
+        return compare_instances_with_ledger(self.state)
 
     def is_start_a_placement_request(self, name: VmName, uuid: str) -> bool:
         """Return whether a start of this VM with libvirt asks the master to place the VM on this node."""
@@ -191,15 +198,15 @@ class Questions:
 
     def outlook_for_clients(self, now: Instant, before: Outlook) -> Outlook:
         """Return the cluster state as client programs see it. `before` is the result of the previous call."""
-        return outlook_of(self.state, now, before)
+        return outlook_for_clients(self.state, now, before)
 
     def nodes_and_votes(self) -> Roster:
         """Return nodes, votes and quorum."""
-        return roster_of(self.state)
+        return build_roster(self.state)
 
     def config_file_states(self) -> Files:
         """Return the state of this node's corosync.conf and of the corosync.conf that is in force in the cluster."""
-        return files_of(self.state)
+        return config_file_state(self.state)
 
     def shared_settings_reports(self) -> tuple[ConfigId, dict[NodeId, SettingsReport]]:
         """Return the version of the shared settings in force, and the reports of this node and of the other members."""
@@ -217,43 +224,43 @@ class Questions:
 
     def incident_facts(self, now: Instant) -> Situation:
         """Return the facts that begin and end incidents."""
-        return situation_of(self.state, now)
+        return current_situation(self.state, now)
 
     def harmful_link_failures(self, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
         """Return the failed links that the ring, the cloud IP or VMs need, each with the VMs that are cut off."""
-        return harmful(self.state, failures)
+        return harmful_failures_with_vms(self.state, failures)
 
     def unhealthy_database_nodes(self) -> list[NodeId]:
         """Return the nodes whose PostgreSQL server needs an operator."""
-        return unwell(self.state)
+        return nodes_needing_operator(self.state)
 
     def boot_id_of(self, node: NodeId) -> str:
         """Return the id of a node's last known boot; '' if it is unknown."""
-        return boot_of(self.state, node)
+        return last_boot_id(self.state, node)
 
     def vms_lost_with(self, node: NodeId) -> list[VmName]:
         """Return the VMs that should run on a node."""
-        return vms_lost_with(self.state, node)
+        return vms_lost_with_node(self.state, node)
 
     def list_vms(self, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
         """Return the answer to `list_vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
-        return vms_of(self.state, selection, unmanaged)
+        return build_vms_answer(self.state, selection, unmanaged)
 
     def vm_change_key(self, before: Sources | None) -> Sources:
         """Return a value that is cheap to compare, and that changes with the ledger, the members and their reports."""
-        return sources_of(self.state, before)
+        return snapshot_sources(self.state, before)
 
     def forecast_placements(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
-        return forecast_of(self.state, nodes, drained)
+        return build_forecast(self.state, nodes, drained)
 
     def failover_survey(self) -> Failover:
         """Return what would prevent a failover after each loss, which outages the VMs survive, and the time of a failover."""
-        return {"losses": survey(self.state), "endurance": endured(self.state)}
+        return {"losses": survey_losses(self.state), "endurance": cluster_endurance(self.state)}
 
     def layout_snapshot(self) -> tuple[Layout, Bearable, int]:
         """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""
-        return *tolerance.snapshot_of(self.state), self.state.config.vms.tolerate
+        return *tolerance.snapshot_for_loss_search(self.state), self.state.config.vms.tolerate
 
     def local_networks(self) -> list[LocalNetwork]:
         """Return the networks of VMs that end at the host."""
@@ -273,11 +280,11 @@ class Questions:
 
     def preview_balance(self, most: int) -> Balance:
         """Return what `corolistener balance` would do, or still has to do. Raises RequestRefused."""
-        return rules.preview(self.state, most)
+        return rules.preview_balance(self.state, most)
 
     def vms_blocking_shutdown(self, drain: bool) -> list[VmName]:
         """Return the VMs that block a shutdown of this node.
 
         `drain` is True if there is time to move VMs to other nodes.
         """
-        return vms_in_the_way(self.state, drain)
+        return vms_blocking_shutdown(self.state, drain)

@@ -241,8 +241,8 @@ def _reconcile_vms(s: State, now: Instant) -> Deadlines:
 
 def _log_reminders(s: State, now: Instant) -> Deadlines:
     """Log reminders about VMs that are waiting to run. This step only writes to the log."""
-    reminders.remind(s, now)
-    return reminders.deadline(s)
+    reminders.log_waiting_vms_if_due(s, now)
+    return reminders.next_deadlines(s)
 
 
 def _fence_lost_nodes(s: State, now: Instant) -> Deadlines:
@@ -265,7 +265,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
 
     def next_requested_rows() -> Rows:
-        judge = partial(tolerance.objection, s)
+        judge = partial(tolerance.objection_to_change, s)
         rows = resignation.next_sync_change(s) or deciding.next_mirror_changes(s) or recovered.rows_for_returning_nodes(s)
         rows = rows or vm_requests.serve_queued_requests(s, judge, now)
         rows = rows or database.next_lineage_rows(s) or database_hosts.next_host_list_rows(s)
@@ -277,7 +277,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
         )
         return rows or upkeeping.next_upkeep_changes(s)
 
-    relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.kept, s))
+    relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.is_kept_after, s))
     resignation.propose_as_leaving_master(s)
     return (*migration.recheck_times(s), *voluntary.recheck_times(s), *s.requests.held.values()) if s.role.acting else ()
 
@@ -293,7 +293,7 @@ def _control_corosync(s: State, now: Instant) -> Deadlines:
     """Evict members, correct votequorum, and stop or start corosync. This step runs last, because these actions change
     the ring on which all other steps based their decisions."""
     eviction.evict_overdue_member(s, now)
-    hold_ending.end_due_holds(s, partial(forecast.against_reset, s), now)
+    hold_ending.end_due_holds(s, partial(forecast.why_reset_would_harm, s), now)
     recount.correct_expected_votes(s, now)
     connectivity.stop_or_restart_corosync(s, now)
     return *eviction.cleanup_deadlines(s), *recount.next_deadlines(s), *connectivity.next_deadlines(s)

@@ -48,11 +48,11 @@ def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:
 
 def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:
     s = acting(ROW).state
-    assert reminders.deadline(s) == []
+    assert reminders.next_deadlines(s) == []
     s.remind_at = Instant(9000)
-    assert reminders.deadline(s) == [9000]
+    assert reminders.next_deadlines(s) == [9000]
     s.role.acting = False
-    assert reminders.deadline(s) == []
+    assert reminders.next_deadlines(s) == []
 
 
 def test_kills_that_fail_are_repeated_ever_more_seldom() -> None:

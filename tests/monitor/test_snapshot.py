@@ -28,8 +28,8 @@ def _no_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_only_changed_vms_are_fetched_unless_rules_or_members_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Recorded(tmp_path, "nodes 3", "vms agents boots=never", "boot", "settle", "vm create a b c d on n1", "settle")
-    described, describe = set[str](), vms._described
-    monkeypatch.setattr(vms, "_described", lambda s, row, *more: described.add(row.vm.name) or describe(s, row, *more))
+    described, describe = set[str](), vms._describe_vm
+    monkeypatch.setattr(vms, "_describe_vm", lambda s, row, *more: described.add(row.vm.name) or describe(s, row, *more))
 
     async def fetched(watcher: Watcher) -> object:
         async with await aio.connect(str(tmp_path / "run")) as daemon:

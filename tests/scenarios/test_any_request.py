@@ -26,7 +26,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.core.state import State
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.engine.journal import snapshot
 from corolistener.ids import NodeId
 from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
@@ -89,7 +89,7 @@ class Operator:
     def ask(self, core: Core) -> None:
         s = core.state
         core.status(s.pace.last_step)
-        vms_of(s, Selection())
+        build_vms_answer(s, Selection())
         for entry in s.in_force.nodes:
             plan_for_loss_or_drain(s, {entry.id})
         for name in s.replica.ledger.placements:

@@ -6,7 +6,7 @@ from gate import few
 from corolistener.core.model.hold.drift import Drift, vm_name_tag
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.requests import StartRequest
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.sim.faults import user
 from corolistener.sim.world.holds import HUNG
 
@@ -33,7 +33,7 @@ def state(site):
 
 
 def shown(site, name="v2"):
-    return vms_of(state(site), Selection(frozenset({name})))["vms"][0]
+    return build_vms_answer(state(site), Selection(frozenset({name})))["vms"][0]
 
 
 def assert_only_v2_waits(site):

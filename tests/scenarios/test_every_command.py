@@ -86,7 +86,7 @@ def reached(vm, host):
 
 
 def shown_states():
-    """Return the texts that `vm_states.state_of` and its helpers can return."""
+    """Return the texts that `vm_states.vm_state_of` and its helpers can return."""
     tree = ast.parse(inspect.getsource(vm_states))
     functions = [each for each in tree.body if isinstance(each, ast.FunctionDef) and "state_" in each.name]
     returns = [each for function in functions for each in ast.walk(function) if isinstance(each, ast.Return)]

@@ -15,12 +15,12 @@ from corolistener.sim.runs.seeds import play
 VMS = ("boot", "settle", "vm create a on n1", "vm create b on n2", "vm create c on n3", "settle")
 SABOTAGES = {
     "any survivor can be master": (
-        (failover, "gaps", failover.basic_gaps),
+        (failover, "gaps_after_loss", failover.basic_gaps),
         ("nodes 3", "boot", "settle", "fault read-only n2", "fault read-only n3"),
         "the service is down",
     ),
     "every loss can be proven": (
-        (failover, "_absences", lambda s, nodes, heir, half: []),
+        (failover, "_unproven_absences", lambda s, nodes, heir, half: []),
         ("nodes 3", "vms watchdog=off", *VMS),
         "runs on \\[\\]",
     ),

@@ -3,7 +3,7 @@
 import pytest
 from gate import few
 
-from corolistener.core.status.forecast import against_reset
+from corolistener.core.status.forecast import why_reset_would_harm
 
 from .test_hold import AGENTS, README, Site
 from .test_sequences import PAIR, THREE
@@ -187,4 +187,4 @@ def test_holds_return_with_the_named_nodes():
 def test_a_hold_does_not_end_if_another_would_end_with_it():
     site = Site(FIVE)
     site.play("daemon-kill n3 n4", "advance 10s", "kill n5 n2", "advance 10s")
-    assert against_reset(site.world.daemons[1].pump.core.state, 3, []) == "the hold of n4 would end too"
+    assert why_reset_would_harm(site.world.daemons[1].pump.core.state, 3, []) == "the hold of n4 would end too"

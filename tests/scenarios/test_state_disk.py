@@ -56,7 +56,7 @@ class Scene:
         return sync.nodes_in_state(self.teller.w.daemons[self.well].pump.core.state.replica.ledger, sync.OUT, sync.RETURNING)
 
     def gaps(self, lost: NodeId) -> list[failover.Gap]:
-        return failover.gaps(self.teller.w.daemons[self.well].pump.core.state, frozenset({lost}))
+        return failover.gaps_after_loss(self.teller.w.daemons[self.well].pump.core.state, frozenset({lost}))
 
 
 @pytest.fixture(params=SETUPS)
@@ -129,6 +129,6 @@ def test_a_vm_that_waits_for_a_commit_names_the_disk() -> None:
     assert scene.gaps(NodeId(3)) == [{"why": "state-disk", "nodes": [scene.sick]}]
     scene.play("kill n3", "advance 20s")
     state = scene.teller.w.daemons[scene.well].pump.core.state
-    (far,) = vms.vms_of(state, vms.Selection(frozenset({VmName("far")})))["vms"]
+    (far,) = vms.build_vms_answer(state, vms.Selection(frozenset({VmName("far")})))["vms"]
     assert not scene.runs("far")
     assert far["advice"] == "n2 cannot write to its disk (read-only file system)"

@@ -21,7 +21,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.state import State
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.parts.failures import Failures, Stop
 from corolistener.core.vms.parts.move import Move
@@ -168,7 +168,7 @@ def _shown(
         s.replica.ledger.at[node] = {VM.name}
     if proven:
         s.replica.ledger.proofs[OTHER] = Proven(OTHER, "boot", ProofKind.AGENT)
-    [found] = vms_of(s, Selection())["vms"]
+    [found] = build_vms_answer(s, Selection())["vms"]
     return f"{found['state']}: {found['why']}" if found["why"] else found["state"]
 
 

@@ -34,7 +34,7 @@ def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
 
 def failover_gaps(s: StatusScope, node: NodeId) -> list[Gap]:
     """Return why the cluster could not bear the node's loss. A means that has failed may be tried again without a proof."""
-    found = failover.gaps(s, frozenset({node}), any_time=True)
+    found = failover.gaps_after_loss(s, frozenset({node}), any_time=True)
     if any(drill_results.has_failed(s.replica.ledger, node, means) for means in (AGENT, WATCHDOG)):
         return [each for each in found if each["why"] not in (Lack.PROOF.value, Lack.AGENT.value)]
     return found
@@ -49,7 +49,7 @@ def build_prospect(s: StatusScope, node: NodeId, now: Instant) -> Prospect:
         "boot": s.group.peers[node].boot if node in s.group.present else "",
         "watchdog_ms": _testable_watchdog_ms(s, node),
         "margin_ms": s.config.timing.margin_ms,
-        "endurance": outages.of_node(s, node),
+        "endurance": outages.node_endurance(s, node),
         "token": order.token if order is not None and s.drill.live else "",
         "echo": _latest_echo(s, now),
     }

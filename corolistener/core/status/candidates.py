@@ -7,7 +7,7 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import VmName
 
 
-def candidates_of(s: StatusScope, name: VmName) -> list[Candidate]:
+def candidate_nodes_for(s: StatusScope, name: VmName) -> list[Candidate]:
     """Evaluate each other node as a destination for this VM. Return the results sorted by node id."""
     row = s.replica.ledger.placements[name]
     leaving = {each.vm.name: each.vm for each in s.replica.ledger.placements_on(row.node) if each.on or each is row}

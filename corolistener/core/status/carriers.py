@@ -23,7 +23,7 @@ UNKNOWN: Capacity = {
 }
 
 
-def carriers_of(s: StatusScope) -> list[Carrier]:
+def describe_vm_hosts(s: StatusScope) -> list[Carrier]:
     """Return each node that is in the nodelist, may have VMs, is in maintenance, or holds up a half, sorted by id."""
     used, count = Counter[NodeId](), Counter[NodeId]()
     for row in s.replica.ledger.placements.values():
@@ -35,10 +35,10 @@ def carriers_of(s: StatusScope) -> list[Carrier]:
     # `fence --confirm` must find a node that was removed
     awaited = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
     nodes = sorted({*names, *awaited, *s.replica.ledger.nodes_with_vms(), *s.replica.ledger.maintenance})
-    return [_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
+    return [_describe_vm_host(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
 
 
-def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> Carrier:
+def _describe_vm_host(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> Carrier:
     peer, row = s.group.peers.get(node), s.replica.ledger.maintenance.get(node)
     return {
         "id": node,
@@ -46,15 +46,17 @@ def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int
         "here": node in s.group.present,
         "hypervisor": peer.hypervisor if peer is not None and node in s.group.present else None,
         "takes": takes,
-        "why": "" if takes else _closed(s, node),
-        **_capacity(s, node, used_kib),
+        "why": "" if takes else _why_takes_no_vms(s, node),
+        **_describe_capacity(s, node, used_kib),
         "vms": vms,
         "blocked": [vm for vm, _ in peer.inventory.blocked] if peer is not None else [],
-        "maintenance": None if row is None else {"drained": row.drained, "by": _by(s, row), "leaving": bool(row.incarnation)},
+        "maintenance": None
+        if row is None
+        else {"drained": row.drained, "by": _maintenance_requester(s, row), "leaving": bool(row.incarnation)},
     }
 
 
-def _capacity(s: StatusScope, node: NodeId, used_kib: int) -> Capacity:
+def _describe_capacity(s: StatusScope, node: NodeId, used_kib: int) -> Capacity:
     peer = s.group.peers.get(node)
     if peer is None or (capacity := peer.capacity) is None:
         return UNKNOWN
@@ -69,7 +71,7 @@ def _capacity(s: StatusScope, node: NodeId, used_kib: int) -> Capacity:
     }
 
 
-def _closed(s: StatusScope, node: NodeId) -> str:
+def _why_takes_no_vms(s: StatusScope, node: NodeId) -> str:
     """Return why a node gets no new VMs."""
     peer = s.group.peers.get(node)
     if peer is None or node not in s.group.present:
@@ -87,6 +89,6 @@ def _closed(s: StatusScope, node: NodeId) -> str:
     return "settings" if peer.capacity is None else "hypervisor-silent"
 
 
-def _by(s: StatusScope, row: Maintenance) -> str:
+def _maintenance_requester(s: StatusScope, row: Maintenance) -> str:
     """Return who asked for a maintenance. A node's own request is stored with its id, by which every release recognises it."""
     return row.by.replace(f"node {row.node}", presence.node_name(s, row.node)) if row.incarnation else row.by

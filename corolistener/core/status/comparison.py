@@ -39,25 +39,25 @@ class Comparison:
     absent: tuple[tuple[NodeId, str], ...]
 
 
-def comparison_of(s: StatusScope) -> Comparison:
+def compare_instances_with_ledger(s: StatusScope) -> Comparison:
     """Return what differs from the ledger now."""
     rows = s.replica.ledger.placements
-    found = [(what, name, row.node) for name, row in rows.items() if (what := _at_home(s, row)) is not None]
-    found += [each for node in s.group.present for each in _astray(s, node)]
+    found = [(what, name, row.node) for name, row in rows.items() if (what := _discrepancy_on_own_node(s, row)) is not None]
+    found += [each for node in s.group.present for each in _unexpected_instances(s, node)]
     rank = list(Discrepancy).index
-    absent = ((entry.id, _proof(s, entry.id)) for entry in s.in_force.nodes if entry.id not in s.group.present)
+    absent = ((entry.id, _proof_held_or_needed(s, entry.id)) for entry in s.in_force.nodes if entry.id not in s.group.present)
     differing = {name for what, name, _ in found if what is not Discrepancy.NEW}
     return Comparison(
         len(rows) - len(differing), tuple(sorted(found, key=lambda each: (rank(each[0]), *each[1:]))), tuple(sorted(absent))
     )
 
 
-def _at_home(s: StatusScope, row: Placed) -> Discrepancy | None:
+def _discrepancy_on_own_node(s: StatusScope, row: Placed) -> Discrepancy | None:
     report = member_reports.instance_report(s, row.vm.name, row.node)
     if row.to:
         return Discrepancy.MOVING
     if report is not None and report.state is not None:
-        return _of_instance(row, report)
+        return _discrepancy_of_instance(row, report)
     if not row.on:
         return None
     if report is not None or row.node not in s.group.present or not member_reports.is_inventory_complete(s, row.node):
@@ -65,13 +65,13 @@ def _at_home(s: StatusScope, row: Placed) -> Discrepancy | None:
     return Discrepancy.SHUT_DOWN if row.vm.name in s.group.peers[row.node].inventory.ended else Discrepancy.DOWN
 
 
-def _of_instance(row: Placed, report: Report) -> Discrepancy | None:
+def _discrepancy_of_instance(row: Placed, report: Report) -> Discrepancy | None:
     if report.state is VmState.RUNNING:
         return None if row.on else Discrepancy.STARTED
     return None if report.pause == Pause.USER.value else Discrepancy.PAUSED
 
 
-def _astray(s: StatusScope, node: NodeId) -> Iterator[tuple[Discrepancy, VmName, NodeId]]:
+def _unexpected_instances(s: StatusScope, node: NodeId) -> Iterator[tuple[Discrepancy, VmName, NodeId]]:
     """Yield a member's instances that the ledger does not place on it."""
     for report in s.group.peers[node].inventory.instances:
         row = s.replica.ledger.row_of(report.vm)
@@ -81,7 +81,7 @@ def _astray(s: StatusScope, node: NodeId) -> Iterator[tuple[Discrepancy, VmName,
             yield Discrepancy.ELSEWHERE, row.vm.name, node
 
 
-def _proof(s: StatusScope, node: NodeId) -> str:
+def _proof_held_or_needed(s: StatusScope, node: NodeId) -> str:
     if s.replica.ledger.proof_about(node) is not None:
         return "proven"
     master = s.elected.master

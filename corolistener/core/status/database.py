@@ -10,7 +10,7 @@ from corolistener.ids import NodeId
 WELL = (databases.STREAMING, databases.ABSENT)
 
 
-def database_of(s: StatusScope) -> answers.Database | None:
+def database_status(s: StatusScope) -> answers.Database | None:
     """Return the status of the database; None if no node is known to control one."""
     if not s.config.serving.promotes and not s.databases.reports and not database_hosts.has_cluster_a_database(s):
         return None
@@ -20,13 +20,13 @@ def database_of(s: StatusScope) -> answers.Database | None:
         "system": (source.system if source is not None else lineage.system) or None,
         "primary": s.elected.master if source is not None else None,
         "synchronous": sync,
-        "replicas": [_replica(each) for each in found],
-        "warnings": list(_warnings(s, found, sync)) if s.quorate else [],
+        "replicas": [_describe_replica(each) for each in found],
+        "warnings": list(_replication_warnings(s, found, sync)) if s.quorate else [],
         "overrulable": s.quorate and database.is_promotion_awaiting_operator(s),
     }
 
 
-def _replica(replica: Replica) -> answers.Replica:
+def _describe_replica(replica: Replica) -> answers.Replica:
     server, state, lag_bytes, lag_ms = replica
     return {
         "node": server.node,
@@ -40,12 +40,12 @@ def _replica(replica: Replica) -> answers.Replica:
     }
 
 
-def unwell(s: StatusScope) -> list[NodeId]:
+def nodes_needing_operator(s: StatusScope) -> list[NodeId]:
     """Return the nodes whose server needs an operator.
 
     A node that is away counts only if commits wait for it. During a pause of the watching, an operator is at work.
     """
-    status = database_of(s)
+    status = database_status(s)
     if status is None or not status["warnings"] or health.paused_by(s):
         return []
     broken = [each for each in status["replicas"] if each["state"] not in (*WELL, databases.PRIMARY)]
@@ -53,14 +53,14 @@ def unwell(s: StatusScope) -> list[NodeId]:
     return [NodeId(each["node"]) for each in broken or awaited]
 
 
-def _warnings(s: StatusScope, found: list[Replica], sync: int) -> tuple[str, ...]:
+def _replication_warnings(s: StatusScope, found: list[Replica], sync: int) -> tuple[str, ...]:
     standbys = [each for each in found if each.server.node != s.elected.master]
     if replicas.primary_server(s) is None:
         if s.elected.master in s.databases.reports:
             return ("the database has no primary",)
         # A master of an earlier release reports nothing.
-        return _not_well([each for each in standbys if each.state != databases.UNKNOWN])
-    warnings = list(_not_well(standbys))
+        return _broken_standby_warnings([each for each in standbys if each.state != databases.UNKNOWN])
+    warnings = list(_broken_standby_warnings(standbys))
     receiving = sum(each.state in (databases.STREAMING, replicas.REPLAY_LAGGING, databases.PAUSED) for each in standbys)
     if standbys and not receiving and not sync:
         warnings.append("no standby receives the WAL: new rows exist only on the primary")
@@ -69,6 +69,6 @@ def _warnings(s: StatusScope, found: list[Replica], sync: int) -> tuple[str, ...
     return tuple(warnings)
 
 
-def _not_well(standbys: list[Replica]) -> tuple[str, ...]:
+def _broken_standby_warnings(standbys: list[Replica]) -> tuple[str, ...]:
     names = [each.server.name for each in standbys if each.state not in WELL]
     return (f"the replication to {', '.join(names)} is broken or late",) if names else ()

@@ -8,18 +8,18 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
 
 
-def describe(s: StatusScope, node: Node, now: Instant) -> None:
+def add_to_node_status(s: StatusScope, node: Node, now: Instant) -> None:
     """Add the keys that only a cluster with a heartbeat disk has."""
     if not s.has_disk:
         return
-    node["disk"] = _on_disk(s, NodeId(node["id"]), now)
+    node["disk"] = _node_state_on_disk(s, NodeId(node["id"]), now)
     if node["id"] == s.me and s.disk.why:
         node["disk_error"] = s.disk.why
     elif node["id"] == s.me and s.disk.read_at is not None:
         node["disk_beat_ms"] = s.disk.took_ms
 
 
-def _on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
+def _node_state_on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
     disk = s.disk
     if disk.why if node == s.me else disk.works.get(node) is False:
         return "no-path"
@@ -35,7 +35,7 @@ def _on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
     return "released" if cell.answered else "moves" if cell.running == 0 else "runs-vms"
 
 
-def arbiter_of(s: StatusScope, now: Instant) -> Arbiter | None:
+def arbiter_status(s: StatusScope, now: Instant) -> Arbiter | None:
     """Return the arbiter's state; None if neither corosync.conf has an arbiter nor the settings ask for one."""
     if not s.local_file.cluster.arbiter:
         return (

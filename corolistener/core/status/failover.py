@@ -23,13 +23,13 @@ from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.vm import Vm
 from corolistener.core.status import findings
-from corolistener.core.status.database import database_of
+from corolistener.core.status.database import database_status
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 
 WORK_MOST = 2000
-"""The limit of `bearable`: the number of losses that it judges, times the number of members."""
+"""The limit of `find_bearable_losses`: the number of losses that it judges, times the number of members."""
 FOLLOWING = (databases.PRIMARY, databases.STREAMING, databases.PAUSED, databases.UNKNOWN, LAGGING, REPLAY_LAGGING)
 """The states of a server that could take the database over. Another hook reports no state."""
 Judge = Callable[[StatusScope, frozenset[NodeId], bool], list[Gap]]
@@ -62,7 +62,7 @@ class Lack(Enum):
     UNKNOWN = "not-known-yet"
 
 
-def _gap(why: Lack, nodes: Iterable[NodeId] = ()) -> Gap:
+def _make_gap(why: Lack, nodes: Iterable[NodeId] = ()) -> Gap:
     return {"why": why.value, "nodes": sorted(nodes)}
 
 
@@ -81,11 +81,11 @@ def refuse_without_ledger(s: StatusScope) -> None:
         raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
 
 
-def bearable(s: StatusScope, most: int, judge: Judge) -> Bearable:
+def find_bearable_losses(s: StatusScope, most: int, judge: Judge) -> Bearable:
     """Return how many members, up to `most`, can be lost. A later loss is judged together with the earlier ones."""
-    left, kinds = WORK_MOST // max(1, len(s.group.present)), _interchangeable(s)
+    left, kinds = WORK_MOST // max(1, len(s.group.present)), _group_interchangeable_members(s)
     for count in range(1, most + 1):
-        for lost in _choices(kinds, count):
+        for lost in _distinct_loss_sets(kinds, count):
             if (left := left - 1) < 0:
                 return Bearable(count - 1)
             if found := judge(s, frozenset(lost), True):
@@ -93,9 +93,9 @@ def bearable(s: StatusScope, most: int, judge: Judge) -> Bearable:
     return Bearable(most)
 
 
-def _provable_by_all(s: StatusScope) -> dict[NodeId, bool] | None:
+def _provability_by_node(s: StatusScope) -> dict[NodeId, bool] | None:
     """Return for each node whether a proof about it would come; None if that depends on which member is master."""
-    sure = {node: _provable(s, node) for node in (*s.group.present, *sync.absent_in_sync_nodes(s))}
+    sure = {node: _is_provable_without_agent(s, node) for node in (*s.group.present, *sync.absent_in_sync_nodes(s))}
     by_agent = [node for node in sure if not sure[node] and ProofKind.AGENT in proofs.accepted_kinds(s, node)]
     for node in by_agent:
         able = {node in side.nodes_fenceable_by(s, heir) for heir in s.group.present if heir != node}
@@ -105,9 +105,9 @@ def _provable_by_all(s: StatusScope) -> dict[NodeId, bool] | None:
     return sure
 
 
-def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
+def _group_interchangeable_members(s: StatusScope) -> list[list[NodeId]]:
     """Group the members that `gaps` cannot tell apart."""
-    present, quorum, database, sure = s.group.present, s.quorum, database_of(s), _provable_by_all(s)
+    present, quorum, database, sure = s.group.present, s.quorum, database_status(s), _provability_by_node(s)
     if sure is None:
         return [[each] for each in present]
     replicas = {each["node"] for each in database["replicas"]} if database is not None else set()
@@ -117,7 +117,12 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
         if election.elect_master([each], s.in_force.file, mastership.must_prefer_replicas(s))
     }
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.joint_voter_sets(s))
-    sets += frozenset(state_disk.unwritable_members(s)), _with_replica(s), _fit(s), _broken_standbys(database)
+    sets += (
+        frozenset(state_disk.unwritable_members(s)),
+        _members_with_replica(s),
+        _members_fit_to_serve(s),
+        _broken_standbys(database),
+    )
     sets += (frozenset(node for node in present if s.group.peers[node].health.uplinks),)
     sets += tuple({frozenset({node}) for row in s.mirrors.rows.values() for node in row.hosts})
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
@@ -130,17 +135,17 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     return list(kinds.values())
 
 
-def _choices(kinds: Sequence[list[NodeId]], count: int) -> Iterator[tuple[NodeId, ...]]:
+def _distinct_loss_sets(kinds: Sequence[list[NodeId]], count: int) -> Iterator[tuple[NodeId, ...]]:
     """Yield one set of `count` members for each way to take them from these groups."""
     if not count:
         yield ()
         return
     for at, kind in enumerate(kinds):
         for taken in range(min(count, len(kind)), 0, -1):
-            yield from ((*kind[:taken], *rest) for rest in _choices(kinds[at + 1 :], count - taken))
+            yield from ((*kind[:taken], *rest) for rest in _distinct_loss_sets(kinds[at + 1 :], count - taken))
 
 
-def survey(s: StatusScope) -> list[Loss]:
+def survey_losses(s: StatusScope) -> list[Loss]:
     """Return the loss of each member with its gaps, and of both halves of an even number of members.
 
     VMs and the mastership move, so each node counts as having them if it can.
@@ -151,10 +156,10 @@ def survey(s: StatusScope) -> list[Loss]:
     middle = len(present) // 2
     halves = [present[:middle], present[middle:]] if middle > 1 and len(present) % 2 == 0 else []
     losses = (*((node,) for node in present), *halves)
-    return [{"lose": list(lost), "gaps": gaps(s, frozenset(lost), any_time=True)} for lost in losses]
+    return [{"lose": list(lost), "gaps": gaps_after_loss(s, frozenset(lost), any_time=True)} for lost in losses]
 
 
-def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
+def keeps_quorum_without(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     """Return whether the other members would have a quorum. The device's vote counts only if each of them has it."""
     rest, quorum = frozenset(s.group.present) - lost, s.quorum
     if s.arbitrated:
@@ -165,8 +170,8 @@ def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     return replace(quorum, device=votes if rest.isdisjoint(quorum.unserved) else 0).is_reached_by(rest)
 
 
-def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
-    """Return what would prevent or spoil the failover after the loss of these nodes. `any_time`: see `survey`."""
+def gaps_after_loss(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
+    """Return what would prevent or spoil the failover after the loss of these nodes. `any_time`: see `survey_losses`."""
     return _cluster_gaps(s, lost, any_time) + mirror_gaps(s, lost)
 
 
@@ -183,8 +188,8 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
         else:
             needed.update(node for node in row.hosts if node in lost and not row.excludes_copy_on(node))
     if needed:
-        return [_gap(Lack.MIRROR, needed)]
-    return [_gap(Lack.UNKNOWN, awaited)] if awaited else []
+        return [_make_gap(Lack.MIRROR, needed)]
+    return [_make_gap(Lack.UNKNOWN, awaited)] if awaited else []
 
 
 def _cluster_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[Gap]:
@@ -192,15 +197,16 @@ def _cluster_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> li
     if found:
         return found
     if s.replica.ledger.panic is not None:
-        return [_gap(Lack.PANIC)]
-    if (any_time or s.elected.master not in rest) and _elected(s, rest) not in _fit(s):
-        return [_gap(Lack.MASTER, rest)]
-    if s.config.serving.promotes and rest.isdisjoint(_with_replica(s)):  # even if the ledger has not recorded a database yet
-        return [_gap(Lack.REPLICA)]
-    database = database_of(s)
+        return [_make_gap(Lack.PANIC)]
+    if (any_time or s.elected.master not in rest) and _election_winner(s, rest) not in _members_fit_to_serve(s):
+        return [_make_gap(Lack.MASTER, rest)]
+    # even if the ledger has not recorded a database yet
+    if s.config.serving.promotes and rest.isdisjoint(_members_with_replica(s)):
+        return [_make_gap(Lack.REPLICA)]
+    database = database_status(s)
     if database is not None and (broken := rest & _broken_standbys(database)):
         working = sum(each["node"] in rest - broken for each in database["replicas"])
-        return [_gap(Lack.STREAM, broken)] if working <= database["synchronous"] else []
+        return [_make_gap(Lack.STREAM, broken)] if working <= database["synchronous"] else []
     return []
 
 
@@ -214,15 +220,15 @@ def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) 
     """Return the gaps in votes, proofs and replicas. The others do not keep `[vms] tolerate` from guarding the room for VMs."""
     rest = frozenset(s.group.present) - lost
     if arming.disarm_order_of(s.replica.ledger.panic) is not None:
-        return [_gap(Lack.DISARMED)]
-    found = verdict_after(s, lost, any_time)
+        return [_make_gap(Lack.DISARMED)]
+    found = verdict_after_loss(s, lost, any_time)
     if not isinstance(found, NeedsOperator):
-        return _standbys(s, rest)
-    gap = _gap_of(s, found, rest)
-    return [gap, *_standbys(s, rest)] if found.why is Need.NO_PROOF else [gap]
+        return _standby_gaps(s, rest)
+    gap = _gap_for_verdict(s, found, rest)
+    return [gap, *_standby_gaps(s, rest)] if found.why is Need.NO_PROOF else [gap]
 
 
-def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Verdict:
+def verdict_after_loss(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Verdict:
     """Return the verdict that the other members would have after the loss of these nodes."""
     rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
@@ -232,19 +238,19 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
         awaited = {*lost, *sync.absent_in_sync_nodes(s)}
     absent = tuple(sorted(awaited))
     unwritable = rest.intersection(state_disk.unwritable_members(s))
-    votes = Votes(absent=absent, enough=keeps_quorum(s, lost), half=_device_helps(s, rest))
+    votes = Votes(absent=absent, enough=keeps_quorum_without(s, lost), half=_would_device_give_quorum(s, rest))
     members = Members(
         missing=absent,
         voted=True,
         stores=not (commits and unwritable) or replication.can_commit(s, rest - unwritable),
         commits=not half,
         complete=not half or (sync.can_half_be_quorate(s) and replication.intersects_every_quorum(s, rest)),
-        current=not half or not _behind(s, rest),
+        current=not half or not _members_not_known_in_sync(s, rest),
     )
-    return verdict.judge_side(votes, members, _absences(s, absent, _heir(s, rest), half), s.pace.last_step)
+    return verdict.judge_side(votes, members, _unproven_absences(s, absent, _next_master(s, rest), half), s.pace.last_step)
 
 
-def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half: bool) -> list[Absence]:
+def _unproven_absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half: bool) -> list[Absence]:
     """Return the facts about those nodes that have no proof. A half with a dead public link needs the disk's vote."""
     peer = s.group.peers[heir] if heir is not None else None
     spared = (
@@ -254,27 +260,27 @@ def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half
     return [replace(side.absence_facts(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
 
 
-def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Gap:
+def _gap_for_verdict(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Gap:
     match found.why:
         case Need.NO_VOTE if s.arbitrated:
-            return _gap(Lack.ARBITER)
+            return _make_gap(Lack.ARBITER)
         case Need.NO_VOTE:
-            return _gap(Lack.DEVICE, rest.intersection(s.quorum.unserved) or rest)
+            return _make_gap(Lack.DEVICE, rest.intersection(s.quorum.unserved) or rest)
         case Need.STATE_DISK:
-            return _gap(Lack.STATE_DISK, rest.intersection(state_disk.unwritable_members(s)))
+            return _make_gap(Lack.STATE_DISK, rest.intersection(state_disk.unwritable_members(s)))
         case Need.INCOMPLETE:
-            return _gap(Lack.LEDGER)
+            return _make_gap(Lack.LEDGER)
         case Need.OUTDATED:
-            return _gap(Lack.SYNC, _behind(s, rest))
+            return _make_gap(Lack.SYNC, _members_not_known_in_sync(s, rest))
         case Need.LINK_DEAD:
-            return _gap(Lack.LINK, rest)
+            return _make_gap(Lack.LINK, rest)
         case Need.NO_PROOF:
-            return _gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, found.nodes)
+            return _make_gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, found.nodes)
         case _:
-            return _gap(Lack.QUORUM)
+            return _make_gap(Lack.QUORUM)
 
 
-def unanswered(s: StatusScope) -> frozenset[NodeId]:
+def members_yet_to_check_needs(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that have not yet examined what the VMs need."""
     vms = [row.vm for row in s.replica.ledger.placements.values()]
     examined = ("", needs.checksum_of(needs.all_need_texts(vms)))
@@ -284,19 +290,20 @@ def unanswered(s: StatusScope) -> frozenset[NodeId]:
 
 
 def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent: Set[NodeId]) -> list[Gap]:
-    """Return why these VMs might not start although the planner gives them to these members. `silent`: `unanswered`."""
+    """Return why these VMs might not start although the planner gives them to these members. `silent`:
+    `members_yet_to_check_needs`."""
     found = []
     config = s.config.vms
     if not config.releases and any(config.lock_duration_ms(vm.storages) == UNTIL_BOOT for vm in vms):
-        found.append(_gap(Lack.LOCKS))
-    if lacking := _without_definition(s, vms):
-        found.append(_gap(Lack.DEFINITION, lacking))
+        found.append(_make_gap(Lack.LOCKS))
+    if lacking := _members_lacking_definition(s, vms):
+        found.append(_make_gap(Lack.DEFINITION, lacking))
     if targets & silent and any(map(needs.needs_of, vms)):
-        found.append(_gap(Lack.UNKNOWN, targets & silent))
+        found.append(_make_gap(Lack.UNKNOWN, targets & silent))
     return found
 
 
-def _without_definition(s: StatusScope, vms: Collection[Vm]) -> list[NodeId]:
+def _members_lacking_definition(s: StatusScope, vms: Collection[Vm]) -> list[NodeId]:
     """Return the members that lack a definition of these VMs.
 
     Any member counts: it asks in vain only if the targets lack the file too.
@@ -307,17 +314,17 @@ def _without_definition(s: StatusScope, vms: Collection[Vm]) -> list[NodeId]:
 
 def finding_gaps(s: StatusScope, lost: Collection[NodeId], vms: Collection[Vm]) -> list[Gap]:
     """Return what the self-checks of the other members have against the failover of these VMs."""
-    doubted = findings.doubted(s, lost, vms)
-    return [_gap(Lack.FINDING, doubted)] if doubted else []
+    doubted = findings.nodes_with_blocking_finding(s, lost, vms)
+    return [_make_gap(Lack.FINDING, doubted)] if doubted else []
 
 
 def hold_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return the gap of the held nodes, if too few keepers would be left to confirm their holds."""
     held = holds_endangered_by_loss(s, lost)
-    return [_gap(Lack.HOLD, held)] if held else []
+    return [_make_gap(Lack.HOLD, held)] if held else []
 
 
-def _device_helps(s: StatusScope, rest: frozenset[NodeId]) -> bool:
+def _would_device_give_quorum(s: StatusScope, rest: frozenset[NodeId]) -> bool:
     return replace(s.quorum, device=_device_votes(s), left_out=None).is_reached_by(rest)
 
 
@@ -337,49 +344,53 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
     )
 
 
-def _behind(s: StatusScope, rest: frozenset[NodeId]) -> list[NodeId]:
+def _members_not_known_in_sync(s: StatusScope, rest: frozenset[NodeId]) -> list[NodeId]:
     """Return the members that could not know whether the lost nodes have gone on alone (core/ledger/sync)."""
     peers = s.group.peers
     return [node for node in rest if not sync.is_boot_in_sync(s, node, peers[node].boot)]
 
 
-def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
+def _next_master(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
     """Return the member that would be master, and so run the fence agents."""
     if s.elected.master in rest:
         return s.elected.master
-    return _elected(s, rest)
+    return _election_winner(s, rest)
 
 
-def _elected(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
+def _election_winner(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
     """Return the result of an election. A member whose state disk has failed reports itself as unable only some time later."""
-    fit = _fit(s)
+    fit = _members_fit_to_serve(s)
     standing = (each for each in mastership.election_candidates(s) if each.id in rest)
     standing = (each if each.id in fit else replace(each, unable=True) for each in standing)
     return election.elect_master(standing, s.in_force.file, mastership.must_prefer_replicas(s))
 
 
-def _fit(s: StatusScope) -> frozenset[NodeId]:
+def _members_fit_to_serve(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that report nothing that would keep them from running the service."""
     return frozenset(node for node in s.group.present if not s.group.peers[node].unable).difference(
         state_disk.unwritable_members(s)
     )
 
 
-def _provable(s: StatusScope, node: NodeId) -> bool:
+def _is_provable_without_agent(s: StatusScope, node: NodeId) -> bool:
     """Return whether a proof about the node would come without an agent or an operator."""
-    return not isinstance(verdict.judge_proofs(_absences(s, (node,), None, half=False)), NeedsOperator)
+    return not isinstance(verdict.judge_proofs(_unproven_absences(s, (node,), None, half=False)), NeedsOperator)
 
 
-def _with_replica(s: StatusScope) -> frozenset[NodeId]:
+def _members_with_replica(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that could run the cluster's database."""
     entries = ((node, s.nodelist_entry(node)) for node in s.group.present if database_hosts.has_server(s, node))
     return frozenset(node for node, entry in entries if entry is not None and entry.replicated)
 
 
-def _standbys(s: StatusScope, rest: frozenset[NodeId]) -> list[Gap]:
-    if database_hosts.has_cluster_a_database(s) and rest.isdisjoint(_with_replica(s)):
-        return [_gap(Lack.REPLICA)]
-    database = database_of(s)
+def _standby_gaps(s: StatusScope, rest: frozenset[NodeId]) -> list[Gap]:
+    if database_hosts.has_cluster_a_database(s) and rest.isdisjoint(_members_with_replica(s)):
+        return [_make_gap(Lack.REPLICA)]
+    database = database_status(s)
     if database is None or not database["synchronous"]:
         return []
-    return [_gap(Lack.STANDBY)] if sum(each["node"] in rest for each in database["replicas"]) <= database["synchronous"] else []
+    return (
+        [_make_gap(Lack.STANDBY)]
+        if sum(each["node"] in rest for each in database["replicas"]) <= database["synchronous"]
+        else []
+    )

@@ -26,7 +26,7 @@ class Files:
     agreed: bool
     on_probation: bool
 
-    def accepts(self, found: ConfigId) -> bool:
+    def may_adopt_file(self, found: ConfigId) -> bool:
         """Return whether the daemon may adopt the corosync.conf that it found on disk.
 
         A hand-edited file is adopted only if corosync has already loaded it, or if the members have not agreed on a file yet.
@@ -34,7 +34,7 @@ class Files:
         return found == self.own.id or self.running == found.version != self.own.id.version or not self.agreed
 
 
-def files_of(s: StatusScope) -> Files:
+def config_file_state(s: StatusScope) -> Files:
     """Return the state of the local corosync.conf and of the file in force."""
     own, on_probation = s.local_file, s.changes.probation is not None
     return Files(own.cluster, own.busy, own.running, s.in_force.file, s.in_force.nodes, s.group.formed_once, on_probation)

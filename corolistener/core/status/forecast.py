@@ -21,38 +21,38 @@ from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 
 
-def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
+def build_forecast(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
     """Return the forecast. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
     known = {*(entry.id for entry in s.in_force.nodes), *s.replica.ledger.nodes_with_vms()}
     if strange := sorted(nodes - known):
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     failover.refuse_without_ledger(s)
     rows, plan = s.replica.ledger.placements, plan_for_loss_or_drain(s, nodes, drained)
-    if drained and (why := _undrainable(s, min(nodes))):
-        plan = _all_stay(plan, why)
+    if drained and (why := _why_cannot_drain(s, min(nodes))):
+        plan = _plan_with_all_vms_refused(plan, why)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))
     targets = {each.node for each in plan.placements}
     vms = [each.vm for each in plan.placements]
-    starts = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, nodes, vms)
+    starts = failover.start_gaps(s, vms, targets, failover.members_yet_to_check_needs(s)) + failover.finding_gaps(s, nodes, vms)
     forecast: Forecast = {
-        "placements": [_placement(each, rows[each.vm.name].node) for each in plan.placements],
+        "placements": [_describe_placement(each, rows[each.vm.name].node) for each in plan.placements],
         "owed": [
             {"vm": each.vm.name, "from": rows[each.vm.name].node, "refusals": refusals_as_answers(each.refusals)}
             for each in plan.owed
         ],
         "frozen": [{"vm": row.vm.name, "from": row.node, "why": row.frozen} for row in frozen if row.node in nodes],
-        "quorate": drained or failover.keeps_quorum(s, nodes),
-        "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps(s, nodes) + starts,
-        "endurance": None if drained else outages.after_loss(s, nodes),
+        "quorate": drained or failover.keeps_quorum_without(s, nodes),
+        "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps_after_loss(s, nodes) + starts,
+        "endurance": None if drained else outages.endurance_after_loss(s, nodes),
         "local_networks": networks.local_networks_crossed(s, plan.placements),
     }
-    _add_mirrors(s, forecast, nodes, drained)
+    _add_mirror_effects(s, forecast, nodes, drained)
     return forecast
 
 
-def _add_mirrors(s: StatusScope, forecast: Forecast, nodes: frozenset[NodeId], drained: bool) -> None:
+def _add_mirror_effects(s: StatusScope, forecast: Forecast, nodes: frozenset[NodeId], drained: bool) -> None:
     if not drained:
-        if stall := _stall(s, nodes):
+        if stall := _mirror_write_stall(s, nodes):
             forecast["stall"] = stall
         return
     node = min(nodes)
@@ -62,11 +62,11 @@ def _add_mirrors(s: StatusScope, forecast: Forecast, nodes: frozenset[NodeId], d
         forecast["danger"] = danger
 
 
-def _stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
+def _mirror_write_stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
     vms = dependence.vms_stalled_by_loss(s, lost)
     if not vms:
         return None
-    times = [figures["failover_ms"] for node in lost if (figures := outages.of_node(s, node))]
+    times = [figures["failover_ms"] for node in lost if (figures := outages.node_endurance(s, node))]
     return {
         "vms": list(vms),
         "needs_proof": not replication.can_commit(s, frozenset(s.group.present) - lost),
@@ -74,7 +74,7 @@ def _stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
     }
 
 
-def _undrainable(s: StatusScope, node: NodeId) -> str:
+def _why_cannot_drain(s: StatusScope, node: NodeId) -> str:
     """Return why no VM can leave a node now, or ''."""
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
@@ -87,13 +87,13 @@ def _undrainable(s: StatusScope, node: NodeId) -> str:
             assert_never(state)
 
 
-def _all_stay(plan: planner.Plan, why: str) -> planner.Plan:
+def _plan_with_all_vms_refused(plan: planner.Plan, why: str) -> planner.Plan:
     vms = [each.vm for each in plan.placements] + [each.vm for each in plan.owed]
     refusals = (Refusal(Obstacle.IMMOVABLE, 0, why),)
     return planner.Plan((), tuple(planner.Unplaced(vm, refusals, (vm.name,)) for vm in vms))
 
 
-def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
+def why_reset_would_harm(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     """Return why the reset of a held node would leave one of these VMs down, or stop other VMs; '' if it would not."""
     lost = frozenset({node})
     if holds.may_run_unprotected_vms(s, node):
@@ -103,26 +103,26 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     if frozen := [row.vm.name for row in rows if row.frozen]:
         return f"{frozen[0]} is frozen"
     names = {row.vm.name for row in rows}
-    plan = inputs.choose_nodes(s, [*rows, *_rivals(s)], lost, sure=True)
+    plan = inputs.choose_nodes(s, [*rows, *_vms_of_other_lost_nodes(s)], lost, sure=True)
     if owed := [each for each in plan.owed if each.vm.name in names]:
         return f"{owed[0].vm.name} could not start elsewhere: {inputs.format_refusals(owed[0].refusals)}"
     if failover.mirror_gaps(s, lost):
         return "it may have the only current copy of a mirror"
     vms = [row.vm for row in rows]
     targets = {each.node for each in plan.placements}
-    gaps = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, lost, vms)
-    if gaps or not failover.keeps_quorum(s, lost):
+    gaps = failover.start_gaps(s, vms, targets, failover.members_yet_to_check_needs(s)) + failover.finding_gaps(s, lost, vms)
+    if gaps or not failover.keeps_quorum_without(s, lost):
         return f"its VMs might not start: see `corolistener plan --lose {presence.command_argument(s, node)}`"
     return ""
 
 
-def _rivals(s: StatusScope) -> list[Placed]:
+def _vms_of_other_lost_nodes(s: StatusScope) -> list[Placed]:
     """Return the VMs of lost nodes. They need room too."""
     lost = set(proofs.nodes_awaiting_recovery(s)) - held_nodes(s)
     return [row for node in sorted(lost) for row in s.replica.ledger.placements_on(node) if row.relocatable]
 
 
-def _placement(placement: planner.Placement, source: NodeId) -> Placement:
+def _describe_placement(placement: planner.Placement, source: NodeId) -> Placement:
     reason = placement.reason
     return {
         "vm": placement.vm.name,
@@ -131,10 +131,10 @@ def _placement(placement: planner.Placement, source: NodeId) -> Placement:
         "reason": reason.choice.value if reason is not None else "",
         "joined": reason.joined if reason is not None else "",
         "left_mib": reason.left_kib // 1024 if reason is not None else 0,
-        "loses": _loses(placement.vm),
+        "loses": _describe_failover_losses(placement.vm),
     }
 
 
-def _loses(vm: Vm) -> list[str]:
+def _describe_failover_losses(vm: Vm) -> list[str]:
     losses = needs.losses_of(vm)
     return need_texts.format_losses(losses._replace(overruled=losses.overruled - {needs.DRIFTED}))

@@ -7,13 +7,13 @@ from corolistener.core.model import needs
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.status import findings
 from corolistener.core.status.scope import StatusScope
-from corolistener.core.status.storages import devices_of, failed_of
+from corolistener.core.status.storages import failed_devices, failed_storages
 from corolistener.ids import NodeId
 
 NAMES_MOST = 20
 
 
-def duties_of(s: StatusScope) -> tuple[DutyHealth, ...]:
+def master_duty_health(s: StatusScope) -> tuple[DutyHealth, ...]:
     """Return what the master has last reported about its duties."""
     if s.role.acting:
         return s.duties.report
@@ -21,24 +21,24 @@ def duties_of(s: StatusScope) -> tuple[DutyHealth, ...]:
     return duties if s.quorate and sender == s.elected.master != s.me else ()
 
 
-def health_of(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
+def cluster_health(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
     """Return the health. Each failure names at most `most` VMs."""
     members = {node: s.group.peers[node].health for node in s.group.present}
     return {
         "duties": [
             {"duty": each.duty, "state": each.condition.value, "why": each.why or None, "failures": each.failures}
-            for each in duties_of(s)
+            for each in master_duty_health(s)
         ],
         "paused_by": health.paused_by(s) or None,
         "uplinks": [lost for node in members for lost in _lost_uplinks(s, node, most)],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in _failed_links(s)],
-        "storages": failed_of(s, most),
+        "storages": failed_storages(s, most),
         "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable_members(s).items()],
         "slow": [{"node": node, "storage": name} for node, each in members.items() for name in each.slow],
         "full": sorted({name for each in members.values() for name in each.full}),
-        "devices": devices_of(s),
-        "findings": findings.listed(s),
-        "checked": sorted(findings.by_member(s)),
+        "devices": failed_devices(s),
+        "findings": findings.findings_as_answers(s),
+        "checked": sorted(findings.findings_by_member(s)),
     }
 
 

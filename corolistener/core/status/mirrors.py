@@ -15,12 +15,12 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
 
-def mirrors_of(s: StatusScope) -> list[MirroredDisk]:
+def describe_mirrors(s: StatusScope) -> list[MirroredDisk]:
     """Return all mirrors, sorted by name."""
-    return [_mirror(s, row) for row in s.mirrors.rows.values()]
+    return [_describe_mirror(s, row) for row in s.mirrors.rows.values()]
 
 
-def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
+def _describe_mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
     return {
         "name": row.name,
         "id": row.id,
@@ -35,15 +35,15 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
         "owner": knowledge.hosts_allowed_primary(s, row)[0],
         "sole": row.sole or None,
         "vms": [each.vm.name for each in s.mirrors.users.get(row.name, ())],
-        "copies": [_copy(s, row, node) for node in row.hosts],
+        "copies": [_describe_copy(s, row, node) for node in row.hosts],
         "why": row.why,
         "sector": row.sector,
         "retries": knowledge.upkeep_of(s, row).retries,
-        "scrub": _scrub(s, row),
+        "scrub": _describe_scrub(s, row),
     }
 
 
-def _scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
+def _describe_scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
     upkeep = knowledge.upkeep_of(s, row)
     report = knowledge.copy_report(s, row, checking.scrubbing_host(row))
     running = report.scrub if report is not None and upkeep.scrub is ScrubStage.RUNNING else None
@@ -60,7 +60,7 @@ def _scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
     }
 
 
-def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
+def _describe_copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
     report = knowledge.copy_report(s, row, node)
     if report is None and node == s.me and s.mirrors.host is not None:
         report = CopyReport(tending.local_copy_state(s, row))
@@ -70,7 +70,7 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
     host = knowledge.mirror_capable_hosts(s).get(node) or MirrorHost("", "")
     other = knowledge.copy_report(s, row, row.peer_of(node))
     pause_s = 0 if other is None else other.pause_s
-    word = _word(s, row, node, report)
+    word = _copy_state_label(s, row, node, report)
     if word == "missing" and host.why and said.failed is None:  # the source is not read for it, so it does not try
         said = replace(said, failed=MirrorStep.MAKE, why=host.why)
     return {
@@ -91,7 +91,7 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "renewals": row.side_of(node).serial - 1 + row.side_of(node).repairs,
         "step": "" if said.failed is None else said.failed.value,
         "why": said.why,
-        "apart": _apart(s, row, node, pause_s),
+        "apart": _why_kept_apart(s, row, node, pause_s),
         "pause_s": pause_s,
         "group": host.group,
         "device": host.device,
@@ -100,25 +100,25 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "failing": state.failing,
         "read_percent": state.read_percent,
         "read_left_s": state.read_left_s,
-        "unreadable": _unreadable(s, row, said),
+        "unreadable": _unreadable_sectors(s, row, said),
         "fragile": host.fragile,
     }
 
 
-def _apart(s: StatusScope, row: Mirror, node: NodeId, pause_s: int) -> str:
+def _why_kept_apart(s: StatusScope, row: Mirror, node: NodeId, pause_s: int) -> str:
     if knowledge.upkeep_of(s, row).offline == node:
         return "offline"
     return "breaking" if pause_s else ""
 
 
-def _unreadable(s: StatusScope, row: Mirror, report: CopyReport) -> list[SectorRun]:
+def _unreadable_sectors(s: StatusScope, row: Mirror, report: CopyReport) -> list[SectorRun]:
     """A finding from before the last repair is being examined again."""
     if report.source is None or report.source.retries != knowledge.upkeep_of(s, row).retries:
         return []
     return [{"first": first, "count": count} for first, count in report.source.unreadable]
 
 
-def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) -> str:
+def _copy_state_label(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) -> str:
     if deciding.is_host_removed(s, node):
         return "removed"
     if row.kept == node:
@@ -134,7 +134,7 @@ def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) 
     return "current" if report.state.good or knowledge.is_copy_current(s, row, node) else "unconfirmed"
 
 
-def of_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
+def describe_for_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
     """Return what its mirrors mean for a VM. The history records each change, so this has no progress."""
     if not s.mirrors.rows:
         return {}
@@ -142,7 +142,7 @@ def of_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
     if frozen and has_instance:
         problem = f"its writes to the mirror {frozen[0]} are frozen; `corolistener status` says why"
         return {"mirror_problem": problem, "writes_frozen": True}
-    problem = _problem(s, placed)
+    problem = _mirror_problem_text(s, placed)
     return {"mirror_problem": problem} if problem else {}
 
 
@@ -151,7 +151,7 @@ def _is_frozen(s: StatusScope, row: Mirror, node: NodeId) -> bool:
     return state.frozen and state.primary
 
 
-def _problem(s: StatusScope, placed: Placed) -> str:
+def _mirror_problem_text(s: StatusScope, placed: Placed) -> str:
     for row in knowledge.mirrors_of_vm(s, placed.vm):
         if row.stage in (MirrorStage.CREATING, MirrorStage.FILLING):
             return f"the mirror {row.name} is not finished"
@@ -169,7 +169,7 @@ class CopyCondition(NamedTuple):
     awaited: bool
 
 
-def conditions(s: StatusScope) -> list[CopyCondition]:
+def change_detection_key(s: StatusScope) -> list[CopyCondition]:
     """Return a value that changes when the mirrors mean something else for VMs and forecasts."""
     return [
         CopyCondition(

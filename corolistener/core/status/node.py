@@ -25,9 +25,9 @@ from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import NO_RING
 from corolistener.core.status import disk
-from corolistener.core.status.database import database_of
-from corolistener.core.status.health import duties_of, health_of
-from corolistener.core.status.mirrors import mirrors_of
+from corolistener.core.status.database import database_status
+from corolistener.core.status.health import cluster_health, master_duty_health
+from corolistener.core.status.mirrors import describe_mirrors
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms.isolation.status import describe_isolation
 from corolistener.core.vms.watchdog.status import watchdog_status
@@ -37,7 +37,7 @@ HELD = {True: "held", False: "none", None: "in-doubt"}
 RUNS = {True: "running", False: "stopped", None: "in-doubt"}
 
 
-def status_of(s: StatusScope, now: Instant) -> Status:
+def build_status(s: StatusScope, now: Instant) -> Status:
     """Return the status. Only the daemon knows `uptime_ms`, `unusable` and `hook`, so these are empty."""
     group, agreed, file = s.group, s.in_force.file, s.local_file.file
     had = {duty.name.value: duty.had for duty in s.duties.all_duties()}
@@ -49,35 +49,36 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "held_back_by": list(group.held_back_by),
         "uptime_ms": 0,
         "cluster": s.local_file.cluster.name,
-        "node": _own(s),
-        "role": _role(s),
+        "node": _describe_own_node(s),
+        "role": _own_role(s),
         "mode": s.mode.value,
         "phase": s.role.phase.value,
         "acting": s.role.acting,
         "quorate": s.quorum.quorate,
         "ring": str(group.ring) if group.ring != NO_RING else None,
         "epoch": str(s.standing.epoch) if s.standing.epoch.seq else None,
-        "master": master_of(s),
+        "master": master_if_quorate(s),
         "waits_for": list(possible_holders.nodes_that_may_serve(s, now))
         if s.role.acting and not s.config.serving.absent
         else [],
         "lease": {"valid": lease_ms > 0, "ms_left": lease_ms, "duration_ms": s.config.timing.lease_ms},
-        "nodes": _nodes(s, now),
+        "nodes": _describe_nodes(s, now),
         "config": {"version": agreed.version, "sha256": agreed.sha256, "rewriting": s.transaction.stage.value},
         "file": {"version": file.version, "sha256": file.sha256},
-        "address": _address(s, now, had["address"]),
+        "address": _describe_cloud_address(s, now, had["address"]),
         "service": {"state": _service_state(s)},
-        "health": health_of(s),
-        "database": database_of(s),
+        "health": cluster_health(s),
+        "database": database_status(s),
         "locks": {"service": had["service-lock"] is True, "relocated": had["relocated-lock"] is True},
         "bad_messages": sum(s.bad.values()),
-        "ledger": _ledger(s),
+        "ledger": _describe_ledger(s),
         "owed": [
-            _debt(s, node, now) for node in sorted({*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s)})
+            _describe_pending_recovery(s, node, now)
+            for node in sorted({*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s)})
         ],
         "proven": [{"node": node, "proof": proof.kind.value} for node, proof in sorted(s.replica.ledger.proofs.items())],
         "alone": side_text.why_cannot_go_on_alone(s, now) or None,
-        "verdict": _verdict(s, now),
+        "verdict": _describe_verdict(s, now),
         "watchdog": watchdog_status(s, now),
         "foreign": cluster_identity.describe_mismatch(s) or None,
         "unusable": None,
@@ -85,36 +86,36 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "differences": differences.find_setting_differences(s),
         "missing_links": [{"node": a, "other": b, "heard_by": by} for a, b, by in find_broken_pairs(s.connectivity.links)],
         "corosync_stopped": s.connectivity.out,
-        "rolled_back": _rolled_back(s, now),
-        "panic": _panic(s),
-        "drills": _drills(s),
+        "rolled_back": _describe_recent_rollback(s, now),
+        "panic": _describe_panic(s),
+        "drills": _drill_results(s),
     }
-    if (arbiter := disk.arbiter_of(s, now)) is not None:
+    if (arbiter := disk.arbiter_status(s, now)) is not None:
         status["arbiter"] = arbiter
     if s.mirrors.rows:
-        status["mirrors"] = mirrors_of(s)
+        status["mirrors"] = describe_mirrors(s)
     shown.add_holds_to_status(s, status, now)
     describe_isolation(s, status, now)
     return status
 
 
-def master_of(s: StatusScope) -> NodeId | None:
+def master_if_quorate(s: StatusScope) -> NodeId | None:
     """Return the master; None without a quorum."""
     return s.elected.master if s.quorum.quorate else None
 
 
-def _own(s: StatusScope) -> OwnNode:
+def _describe_own_node(s: StatusScope) -> OwnNode:
     entry = s.nodelist_entry(s.me)
     return {"id": s.me, "name": entry.name if entry else "", "address": entry.address if entry else ""}
 
 
-def _role(s: StatusScope) -> str:
-    if (master := master_of(s)) is None:
+def _own_role(s: StatusScope) -> str:
+    if (master := master_if_quorate(s)) is None:
         return "none"
     return "master" if master == s.me else "slave"
 
 
-def _address(s: StatusScope, now: Instant, had: bool | None) -> Address | None:
+def _describe_cloud_address(s: StatusScope, now: Instant, had: bool | None) -> Address | None:
     if (cloud := s.config.cloud) is None:
         return None
     return {
@@ -129,12 +130,12 @@ def _address(s: StatusScope, now: Instant, had: bool | None) -> Address | None:
 def _service_state(s: StatusScope) -> str:
     if s.config.serving.absent:
         return "none"
-    if s.role.acting and any(each.duty == "service" and each.condition is Condition.FAILED for each in duties_of(s)):
+    if s.role.acting and any(each.duty == "service" and each.condition is Condition.FAILED for each in master_duty_health(s)):
         return "stopped"
     return RUNS[s.duties.service.had]
 
 
-def _nodes(s: StatusScope, now: Instant) -> list[Node]:
+def _describe_nodes(s: StatusScope, now: Instant) -> list[Node]:
     standing = {candidate.id: candidate for candidate in mastership.election_candidates(s)}
     replicated = election.has_eligible_replica(
         standing.values(), s.in_force.file, mastership.must_prefer_replicas(s), mastership.restarting_entries(s)
@@ -143,10 +144,12 @@ def _nodes(s: StatusScope, now: Instant) -> list[Node]:
         node: [why.value for why in election.reasons_against(each, s.in_force.file, replicated)]
         for node, each in standing.items()
     }
-    return [_node(s, entry, obstacles.get(entry.id), now) for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)]
+    return [
+        _describe_node(s, entry, obstacles.get(entry.id), now) for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)
+    ]
 
 
-def _node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: Instant) -> Node:
+def _describe_node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: Instant) -> Node:
     """`obstacles`: why the node cannot be master; None if it is no member."""
     peer, joined, role = s.group.peers.get(entry.id), entry.id in s.group.ring_nodes, "-"
     if joined and obstacles is not None and s.quorum.quorate:
@@ -165,26 +168,26 @@ def _node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: In
         "why": obstacles if obstacles is not None else ["no-daemon" if joined else "left"],
         "unable": peer.unable or None if peer is not None else None,
         "fences": None if peer is None or peer.fences is None else list(peer.fences),
-        "watchdog_ms": _watchdog_ms(s, entry.id),
+        "watchdog_ms": _watchdog_timeout_ms(s, entry.id),
     }
     if notice := arming.notice_of(s.replica.ledger.known.get(entry.id)):
         node["disarmed"] = notice.step
     if (level := old_daemons.ignored_nodes(s).get(entry.id)) is not None:
         node["refused_protocol"] = level
-    _describe_farewell(s, node)
-    disk.describe(s, node, now)
+    _add_farewell_flag(s, node)
+    disk.add_to_node_status(s, node, now)
     return node
 
 
-def _describe_farewell(s: StatusScope, node: Node) -> None:
-    """The ledger has that proof only if a decision has needed it."""
+def _add_farewell_flag(s: StatusScope, node: Node) -> None:
+    """Mark a node that has left with a farewell. The ledger has that proof only if a decision has needed it."""
     node_id = NodeId(node["id"])
     known = s.replica.ledger.known.get(node_id)
     if not node["member"] and known is not None and s.fencing.evidence_about(node_id, known.boot, (ProofKind.FAREWELL,)):
         node["farewell"] = True
 
 
-def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
+def _watchdog_timeout_ms(s: StatusScope, node: NodeId) -> int | None:
     if node == s.me:
         return s.watchdog.timeout_ms
     peer = s.group.peers.get(node)
@@ -192,13 +195,13 @@ def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
     return None if known is None or arming.notice_of(known) else waiver.watchdog_timeout_ms(known)
 
 
-def _drills(s: StatusScope) -> list[DrillResult]:
+def _drill_results(s: StatusScope) -> list[DrillResult]:
     """Return the results of drills, without those that are only kept for the return of an unlisted node."""
     nodes = {*s.replica.ledger.known, *(entry.id for entry in s.in_force.nodes)}
     return [each for each in drill_results.last_results(s.replica.ledger) if each["node"] in nodes]
 
 
-def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:
+def _describe_recent_rollback(s: StatusScope, now: Instant) -> RolledBack | None:
     last = s.changes.last_rollback
     if last is None or now >= last.at + address.REMEMBERED_MS:
         return None
@@ -211,7 +214,7 @@ def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:
     }
 
 
-def _panic(s: StatusScope) -> Panic | None:
+def _describe_panic(s: StatusScope) -> Panic | None:
     if (row := s.replica.ledger.panic) is None:
         return None
     panic: Panic = {"reason": row.reason, "evidence": row.evidence, "at": row.at}
@@ -220,7 +223,7 @@ def _panic(s: StatusScope) -> Panic | None:
     return panic
 
 
-def _verdict(s: StatusScope, now: Instant) -> Verdict:
+def _describe_verdict(s: StatusScope, now: Instant) -> Verdict:
     found = side.current_verdict(s, now)
     if isinstance(found, Acts):
         return {"state": "acts", "why": None, "text": "", "nodes": []}
@@ -238,7 +241,7 @@ def _verdict(s: StatusScope, now: Instant) -> Verdict:
     return told
 
 
-def _ledger(s: StatusScope) -> Ledger:
+def _describe_ledger(s: StatusScope) -> Ledger:
     replica, waits = s.replica, ""
     committed = replication.committed_index(s) >= replica.version.index
     if (
@@ -263,7 +266,7 @@ def _ledger(s: StatusScope) -> Ledger:
     }
 
 
-def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
+def _describe_pending_recovery(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     proof = s.replica.ledger.proof_about(node)
     debt: Debt = {
         "node": node,
@@ -279,11 +282,11 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     if (awaited_until := countdown.grace_ends_by(s, node, now)) is not None:
         debt["grace_ms"] = awaited_until - now
     if proof is None and s.quorate and node in s.fencing.gone:
-        _describe_timeout(s, debt, now)
+        _add_proof_countdown(s, debt, now)
     return debt
 
 
-def _describe_timeout(s: StatusScope, debt: Debt, now: Instant) -> None:
+def _add_proof_countdown(s: StatusScope, debt: Debt, now: Instant) -> None:
     node = NodeId(debt["node"])
     if (proof_at := schedule.proof_at(s, node, now, half=start_grace.are_members_a_half(s))) is not None:
         debt["proof_ms"] = max(0, proof_at - now)

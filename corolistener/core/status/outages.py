@@ -10,36 +10,36 @@ from corolistener.core.vms.isolation import nfs_locks
 from corolistener.ids import NodeId
 
 
-def endured(s: StatusScope) -> Endurance | None:
+def cluster_endurance(s: StatusScope) -> Endurance | None:
     """Return the figures of the worst member that can run VMs; None without such a member, or without a second member."""
     hosts = [node for node in s.group.present if s.group.peers[node].hypervisor and node in s.replica.ledger.known]
-    return _of(s, hosts, dict(s.config.vms.lock_ms)) if len(s.group.present) > 1 else None
+    return _endurance_of_hosts(s, hosts, dict(s.config.vms.lock_ms)) if len(s.group.present) > 1 else None
 
 
-def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
+def endurance_after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
     """Return the figures for the running VMs of these members; None if they have no such VM."""
     rows = [row for node in sorted(nodes) if node in s.group.present for row in s.replica.ledger.placements_on(node) if row.on]
     hosts = sorted({row.node for row in rows}.intersection(s.replica.ledger.known))
-    return _of(s, hosts, {storage for row in rows for storage in row.vm.storages})
+    return _endurance_of_hosts(s, hosts, {storage for row in rows for storage in row.vm.storages})
 
 
-def of_node(s: StatusScope, node: NodeId) -> Endurance | None:
+def node_endurance(s: StatusScope, node: NodeId) -> Endurance | None:
     """Return the figures for any VM that this node may get."""
-    return _of(s, [node], dict(s.config.vms.lock_ms)) if node in s.replica.ledger.known else None
+    return _endurance_of_hosts(s, [node], dict(s.config.vms.lock_ms)) if node in s.replica.ledger.known else None
 
 
-def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endurance | None:
-    vms, locks = s.config.vms, _locks(s)
+def _endurance_of_hosts(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endurance | None:
+    vms, locks = s.config.vms, _has_locking_storage(s)
     if not hosts:
         return None
     lasting = {each for each in storages if vms.lock_duration_ms([each])}
     reports = bool(lasting) and all(nfs_locks.would_members_end_locks(s, node, lasting) for node in hosts)
     return endurance.cluster_endurance(
-        [_means(s, node, locks) for node in hosts], vms.lock_duration_ms(storages), vms.releases, reports
+        [_means_of_proof(s, node, locks) for node in hosts], vms.lock_duration_ms(storages), vms.releases, reports
     )
 
 
-def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
+def _means_of_proof(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
     vms, known = s.config.vms, s.replica.ledger.known[node]
     accepted = drill_results.trusted_proof_kinds(s.replica.ledger, node, kinds.valid_proof_kinds(vms, known.weak))
     agent = ProofKind.AGENT in accepted and all(
@@ -48,7 +48,7 @@ def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
     return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, locks, s.has_disk)
 
 
-def _locks(s: StatusScope) -> bool:
+def _has_locking_storage(s: StatusScope) -> bool:
     """Return whether a VM of the cluster, or a storage on which the next one may be, has locks between nodes."""
     vms = s.config.vms
     storages = vms.capacity.storages if vms.capacity is not None else frozenset()

@@ -23,7 +23,7 @@ class Outlook(NamedTuple):
     """The nodes whose daemon runs."""
 
 
-def outlook_of(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
+def outlook_for_clients(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
     """Return the state for client programs. While a view forms, return the previous state, but report any loss of quorum."""
     group, quorate = s.group, s.quorum.quorate
     if not group.joined:

@@ -13,7 +13,7 @@ TOLD = ("disks", "frozen", "given-up", "manager", "may-have-left", "mirror", "no
 that a lost node is off is logged per node (core/fencing/proofs). A panic is logged for the whole cluster."""
 
 
-def remind(s: StatusScope, now: Instant) -> None:
+def log_waiting_vms_if_due(s: StatusScope, now: Instant) -> None:
     """Every minute, log the VMs that cannot run, one line per reason. Begin one minute after this node became master."""
     if not s.role.acting or not s.replica.open:
         s.remind_at = None
@@ -23,13 +23,13 @@ def remind(s: StatusScope, now: Instant) -> None:
     if now < s.remind_at:
         return
     s.remind_at = Instant(now + EVERY_MS)
-    found = vm_states.waiting(s)
+    found = vm_states.waiting_vms_by_reason(s)
     for why in TOLD:
         if names := found.get(why):
             more = f" and {len(names) - NAMES_MOST} more" * (len(names) > NAMES_MOST)
             s.out.log(NoteCode.VM_WAITS, why=why, vms=len(names), names=", ".join(names[:NAMES_MOST]) + more)
 
 
-def deadline(s: StatusScope) -> list[Instant]:
+def next_deadlines(s: StatusScope) -> list[Instant]:
     """Return when the next reminder is due."""
     return [s.remind_at] if s.role.acting and s.remind_at is not None else []

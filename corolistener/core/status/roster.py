@@ -8,7 +8,7 @@ from corolistener.core.model import arming, config
 from corolistener.core.model.config import ConfigId, EvictionPolicy, NodeEntry, OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.view import Arrival
-from corolistener.core.status.node import master_of
+from corolistener.core.status.node import master_if_quorate
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
@@ -78,16 +78,16 @@ class Roster:
     def votes(self) -> dict[NodeId, int]:
         return {node: seat.entry.votes for node, seat in self.seats.items()}
 
-    def called(self, node: NodeId) -> str:
+    def node_name(self, node: NodeId) -> str:
         """Return a node's name for operators."""
         return config.node_display_name((seat.entry for seat in self.seats.values()), node)
 
-    def having(self, presence: Presence) -> list[NodeId]:
+    def nodes_in_state(self, presence: Presence) -> list[NodeId]:
         """Return the nodes in this state."""
         return [node for node, seat in self.seats.items() if seat.presence is presence]
 
 
-def roster_of(s: StatusScope) -> Roster:
+def build_roster(s: StatusScope) -> Roster:
     """Return the nodes of the current nodelist, plus any nodes that are in the ring but not in the nodelist."""
     entries = {node: NodeEntry(node, "", "", 0, None, 0) for node in (s.me, *s.group.ring_nodes)}
     entries |= {entry.id: entry for entry in s.in_force.nodes}
@@ -99,7 +99,7 @@ def roster_of(s: StatusScope) -> Roster:
         needed = min(needed, sum(entry.votes for node, entry in entries.items() if node not in quorum.without[-1]))
     return Roster(
         me=s.me,
-        seats={node: _seat(s, entries[node]) for node in sorted(entries)},
+        seats={node: _build_seat(s, entries[node]) for node in sorted(entries)},
         config=s.in_force.file,
         quorate=quorum.quorate,
         expected=expected,
@@ -109,29 +109,29 @@ def roster_of(s: StatusScope) -> Roster:
         two_node=quorum.two_node,
         generation=s.group.ring.seq,
         cluster=s.local_file.cluster.name,
-        master=master_of(s),
+        master=master_if_quorate(s),
         panic=s.replica.ledger.panic is not None,
-        in_step=s.group.settled and s.replica.open and all(_in_step(s, node) for node in s.group.present),
+        in_step=s.group.settled and s.replica.open and all(_has_current_config_and_ledger(s, node) for node in s.group.present),
     )
 
 
-def _in_step(s: StatusScope, node: NodeId) -> bool:
+def _has_current_config_and_ledger(s: StatusScope, node: NodeId) -> bool:
     peer, file = s.group.peers[node], s.in_force.file
     return peer.file == file and peer.running == file.version and s.replica.acks.get(node) == s.replica.version
 
 
-def _seat(s: StatusScope, entry: NodeEntry) -> Seat:
+def _build_seat(s: StatusScope, entry: NodeEntry) -> Seat:
     node = entry.id
     if node not in s.group.present:
         return Seat(entry, Presence.JOINING if node in s.group.ring_nodes else Presence.DEAD, gone=s.group.gone.get(node, ""))
     peer, maintenance = s.group.peers[node], s.replica.ledger.maintenance.get(node)
     if peer.disallowed:
-        return Seat(entry, Presence.DISALLOWED, peer.arrival, awaits=_awaits(s, node))
-    leaves = (maintenance is not None and maintenance.incarnation == peer.incarnation) or (node == s.me and leaving(s))
+        return Seat(entry, Presence.DISALLOWED, peer.arrival, awaits=_what_ends_quarantine(s, node))
+    leaves = (maintenance is not None and maintenance.incarnation == peer.incarnation) or (node == s.me and is_node_leaving(s))
     return Seat(entry, Presence.LEAVING if leaves else Presence.MEMBER, peer.arrival)
 
 
-def _awaits(s: StatusScope, node: NodeId) -> str:
+def _what_ends_quarantine(s: StatusScope, node: NodeId) -> str:
     if not s.quorum.quorate:
         return "quorum"
     if arming.is_ordinary_panic(s.replica.ledger.panic):
@@ -144,12 +144,12 @@ def _awaits(s: StatusScope, node: NodeId) -> str:
     return "eviction" if evicted else "operator"
 
 
-def leaving(s: StatusScope) -> bool:
+def is_node_leaving(s: StatusScope) -> bool:
     """Return whether this node was asked to leave."""
     return s.departure.emptying is not None or s.mode in (Mode.LEAVING, Mode.LEFT)
 
 
-def vms_in_the_way(s: StatusScope, drain: bool) -> list[VmName]:
+def vms_blocking_shutdown(s: StatusScope, drain: bool) -> list[VmName]:
     """Return the managed VMs that block a shutdown of this node.
 
     `drain` is True if there is time to move VMs to other nodes.

@@ -17,7 +17,7 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
 
-def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
+def describe_preferences(row: Placed, found: Iterable[Breach]) -> Wishes:
     """Return where a VM would like to run. `found`: the rules against which it runs."""
     scores, failback = preferences.preferences_of(row.vm)
     marks = row.later.marks
@@ -31,7 +31,7 @@ def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
     }
 
 
-def broken(s: StatusScope) -> dict[VmName, list[Breach]]:
+def breaches_by_vm(s: StatusScope) -> dict[VmName, list[Breach]]:
     """Return the VMs that run against a rule. A moving VM counts as arrived, and the VMs of lost nodes do not count."""
     rows = (row for row in s.replica.ledger.placements.values() if breaches.has_placement_rule(row.vm))
     return breaches.find_breaches(
@@ -39,14 +39,14 @@ def broken(s: StatusScope) -> dict[VmName, list[Breach]]:
     )
 
 
-def _there(s: StatusScope, to: dict[VmName, NodeId]) -> list[tuple[Vm, NodeId]]:
+def _placements_after_moves(s: StatusScope, to: dict[VmName, NodeId]) -> list[tuple[Vm, NodeId]]:
     rows = s.replica.ledger.placements.items()
     return [
         (row.vm, to.get(name, row.to or row.node)) for name, row in rows if row.on and s.group.is_member_or_pending(row.node)
     ]
 
 
-def preview(s: StatusScope, most: int) -> Balance:
+def preview_balance(s: StatusScope, most: int) -> Balance:
     """Return the rest of an operator's agenda, or else a new plan. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
     agenda = agenda_of(s.replica.ledger)
@@ -55,7 +55,7 @@ def preview(s: StatusScope, most: int) -> Balance:
         if agenda.by or not most
         else voluntary.plan_for_operator(s, most)
     )
-    after = _there(s, {name: each.to for each in plan.moves for name, _ in each.vms})
+    after = _placements_after_moves(s, {name: each.to for each in plan.moves for name, _ in each.vms})
     return {
         "moves": [
             {"vm": name, "from": source, "to": each.to, "step": step, "cause": each.cause}
@@ -66,14 +66,16 @@ def preview(s: StatusScope, most: int) -> Balance:
         "by": agenda.by,
         "waits": "" if agenda.begun else calm.why_not_calm(s),
         "misplaced": sorted(breaches.find_breaches(after)),
-        "loads": _loads(s, after),
-        "overcommits": bool(plan.moves) and not agenda.by and not tolerance.kept(s, voluntary.rows_after_moves(s, plan.moves)),
+        "loads": _loads_before_and_after(s, after),
+        "overcommits": bool(plan.moves)
+        and not agenda.by
+        and not tolerance.is_kept_after(s, voluntary.rows_after_moves(s, plan.moves)),
     }
 
 
-def _loads(s: StatusScope, after: list[tuple[Vm, NodeId]]) -> list[Load]:
+def _loads_before_and_after(s: StatusScope, after: list[tuple[Vm, NodeId]]) -> list[Load]:
     used = Counter[NodeId](), Counter[NodeId]()
-    for counter, there in zip(used, (_there(s, {}), after), strict=True):
+    for counter, there in zip(used, (_placements_after_moves(s, {}), after), strict=True):
         for vm, node in there:
             counter[node] += vm.memory_kib
     usable = {each.node: each.usable_kib for each in inputs.nodes_taking_vms(s) if each.usable_kib > 0}

@@ -10,7 +10,7 @@ from corolistener.core.model.health import Condition, DutyHealth
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.view import Epoch
-from corolistener.core.status.health import health_of
+from corolistener.core.status.health import cluster_health
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -69,10 +69,10 @@ class Situation:
     unable: tuple[tuple[NodeId, str], ...] = ()
 
 
-def situation_of(s: StatusScope, now: Instant) -> Situation:
+def current_situation(s: StatusScope, now: Instant) -> Situation:
     """Return the current situation."""
     peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.is_valid(now), health.watched_duties(s)
-    duties = _duties(s)
+    duties = _required_duties(s)
     unchecked = any(each.condition is Condition.UNWATCHED for each in s.duties.report)
     return Situation(
         epoch=s.standing.epoch,
@@ -85,36 +85,36 @@ def situation_of(s: StatusScope, now: Instant) -> Situation:
         complete=s.group.settled and not s.group.pending,
         master=s.elected.master,
         duties=duties,
-        serves=_serves(s, bool(duties)) if leased or s.role.acting else False,
+        serves=_does_master_serve(s, bool(duties)) if leased or s.role.acting else False,
         unchecked_since=max((duty.watch.since for duty in watched), default=None) if unchecked else None,
-        failures=tuple(each for node in peers for each in _failures(s, node)),
+        failures=tuple(each for node in peers for each in _reported_failures(s, node)),
         unable=tuple((node, peer.unable) for node, peer in peers.items() if peer.unable),
     )
 
 
-def _duties(s: StatusScope) -> tuple[str, ...]:
+def _required_duties(s: StatusScope) -> tuple[str, ...]:
     """Return what a master must provide. That includes the cluster's database, even if this node has no replica."""
     own = tuple(duty.name.value for duty in health.watched_duties(s))
     return (*own, DATABASE) if database_hosts.has_cluster_a_database(s) and DATABASE not in own else own
 
 
-def _serves(s: StatusScope, has_duties: bool) -> bool:
+def _does_master_serve(s: StatusScope, has_duties: bool) -> bool:
     master = s.elected.master
     if master is None or master not in s.group.peers or (master == s.me and not s.role.acting):
         return False
     sender, report = (s.me, s.duties.report) if master == s.me else s.duties.heard
     if master != s.me and has_duties and (sender != master or not report or s.group.peers[master].health.failed):
         return False
-    return _all_work(s, report)
+    return _do_all_duties_work(s, report)
 
 
-def _all_work(s: StatusScope, report: tuple[DutyHealth, ...]) -> bool:
+def _do_all_duties_work(s: StatusScope, report: tuple[DutyHealth, ...]) -> bool:
     if database_hosts.has_cluster_a_database(s) and all(each.duty != DATABASE for each in report):
         return False  # a master of an earlier release does not know that it lacks the database
     return all(each.condition in (Condition.OK, Condition.UNWATCHED) for each in report)
 
 
-def _failures(s: StatusScope, node: NodeId) -> list[Failure]:
+def _reported_failures(s: StatusScope, node: NodeId) -> list[Failure]:
     report = s.group.peers[node].health
     return [
         *(Failure(Failing.DUTY, node, duty, why=why) for duty, why in report.failed),
@@ -128,9 +128,9 @@ def _failures(s: StatusScope, node: NodeId) -> list[Failure]:
     ]
 
 
-def harmful(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
+def harmful_failures_with_vms(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
     """Return the failed storages, and the failed links that the ring, the cloud IP or VMs need, each with its VMs."""
-    found = health_of(s, most=None)
+    found = cluster_health(s, most=None)
     users = {(each["node"], each["device"]): each["vms"] for each in found["uplinks"] if each["vms"]}
     users |= {(each["node"], each["storage"]): each["vms"] for each in found["storages"]}
     users |= {(each["node"], each["device"]): [each["vm"]] for each in found["devices"]}
@@ -143,17 +143,21 @@ def harmful(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tupl
     }
 
 
-def boot_of(s: StatusScope, node: NodeId) -> str:
+def last_boot_id(s: StatusScope, node: NodeId) -> str:
     """Return the id of a node's last known boot; '' if it is unknown."""
     known = s.group.peers.get(node) or s.replica.ledger.known.get(node)
     return known.boot if known is not None else ""
 
 
-def vms_lost_with(s: StatusScope, node: NodeId) -> list[VmName]:
+def vms_lost_with_node(s: StatusScope, node: NodeId) -> list[VmName]:
     """Return the VMs that should run on a node, except those that are only moving there, or already run at their target."""
-    return [row.vm.name for row in s.replica.ledger.placements_on(node) if row.on and row.node == node and not _arrived(s, row)]
+    return [
+        row.vm.name
+        for row in s.replica.ledger.placements_on(node)
+        if row.on and row.node == node and not _runs_on_move_target(s, row)
+    ]
 
 
-def _arrived(s: StatusScope, row: Placed) -> bool:
+def _runs_on_move_target(s: StatusScope, row: Placed) -> bool:
     report = s.group.peers[row.to].inventory.instance_of(row.vm) if row.to in s.group.peers else None
     return report is not None and report.state is VmState.RUNNING

@@ -17,7 +17,7 @@ ENDING_MS = 30_000
 """For this time after the proof, a lock that the cluster ends gets no countdown. That covers the VM's start too."""
 
 
-def devices_of(s: StatusScope) -> list[FailedDevice]:
+def failed_devices(s: StatusScope) -> list[FailedDevice]:
     """Return the failed devices of the VMs of all members."""
     return [
         {"node": node, "vm": each.vm, "device": each.storage, "why": each.why, "restarts": bool(each.lies_on)}
@@ -27,7 +27,7 @@ def devices_of(s: StatusScope) -> list[FailedDevice]:
     ]
 
 
-def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
+def failed_storages(s: StatusScope, most: int | None) -> list[FailedStorage]:
     """Return the failed storages of all members. Each names at most `most` VMs."""
     found: list[FailedStorage] = []
     for node in s.group.present:
@@ -47,7 +47,7 @@ def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
     return found
 
 
-def problem_of(s: StatusScope, row: Placed) -> str:
+def describe_storage_problem(s: StatusScope, row: Placed) -> str:
     """Return which storages and devices of a VM have failed on its node, and what happens next; '' if they work."""
     lost, where = storage.failures_affecting_vm(s, row.vm, row.node), presence.node_name(s, row.node)
     failed = [(f"storage {each.storage}", each.why) for each in lost if not each.vm]
@@ -59,10 +59,10 @@ def problem_of(s: StatusScope, row: Placed) -> str:
         return f"{what}; no other member has a current copy of the mirror {mirror.name}, so the VM stays"
     if not all(storage.other_nodes_reaching(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"
-    return "; ".join(filter(None, (what, _outlook(s, row, where) if row.on and not row.frozen else "")))
+    return "; ".join(filter(None, (what, _describe_what_follows(s, row, where) if row.on and not row.frozen else "")))
 
 
-def _outlook(s: StatusScope, row: Placed, where: str) -> str:
+def _describe_what_follows(s: StatusScope, row: Placed, where: str) -> str:
     if row.to and s.group.peers[row.node].health.fencing:
         return f"its process does not end, so {where} will be fenced when its other VMs have left"
     if row.to:
@@ -79,7 +79,7 @@ def _outlook(s: StatusScope, row: Placed, where: str) -> str:
     return f"it moves after {limit_s} s of that failure if another node has room, and {order}"
 
 
-def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
+def describe_lock_wait(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
     """Return for which lock of a lost node a starting VM waits, and how long; '' if it does not.
 
     No node sees a lock end. A member knows only whether a start has failed on it, and how long the server may keep it.
@@ -88,9 +88,9 @@ def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
     if node is None or (trouble is not None and not trouble.locked):
         return ""
     name = presence.node_name(s, node)
-    if _is_being_ended(s, row, node):
+    if _is_lock_being_ended(s, row, node):
         return "" if trouble is None else f"{name}'s lock has delayed its start, and the cluster ends that lock"
-    if trouble is None and not _may_hang(s, row, node):
+    if trouble is None and not _may_start_hang(s, row, node):
         return ""
     waits = f"{'may wait' if trouble is None else 'waits'} for the server to release {name}'s lock"
     lock_ms = s.config.vms.lock_duration_ms(row.vm.storages)
@@ -104,14 +104,14 @@ def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
     return f"{waits}, at most {-(-left_ms // 1000)} s more if {name} is off"
 
 
-def _is_being_ended(s: StatusScope, row: Placed, node: NodeId) -> bool:
+def _is_lock_being_ended(s: StatusScope, row: Placed, node: NodeId) -> bool:
     since = s.locks.proven_since.get(node)
     if since is None or s.pace.last_step >= since + ENDING_MS:
         return False
     return s.config.vms.releases or nfs_locks.will_members_end_locks(s, node, row.vm.storages)
 
 
-def _may_hang(s: StatusScope, row: Placed, node: NodeId) -> bool:
+def _may_start_hang(s: StatusScope, row: Placed, node: NodeId) -> bool:
     """Return whether a start that has not failed may hang on a delegation. A node that has given its VMs up has none."""
     proof = s.replica.ledger.proof_about(node)
     if proof is None or proof.kind is ProofKind.DISK:

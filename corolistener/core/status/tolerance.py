@@ -19,11 +19,11 @@ WORK_PER_MS, HEARTBEAT_MOST_MS = 200, 500
 The lease has two intervals to spare, so they cannot end it."""
 
 
-def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
+def snapshot_for_loss_search(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
-    layout, bearable = cluster_layout(s), failover.bearable(s, len(s.group.present), failover.gaps)
-    takers, silent = {each.node for each in layout.takers}, failover.unanswered(s)
+    layout, bearable = cluster_layout(s), failover.find_bearable_losses(s, len(s.group.present), failover.gaps_after_loss)
+    takers, silent = {each.node for each in layout.takers}, failover.members_yet_to_check_needs(s)
     for node in s.group.present if bearable.losses else ():
         vms = [row.vm for row in s.replica.ledger.placements_on(node) if row.on]
         if gaps := failover.start_gaps(s, vms, takers - {node}, silent) + failover.finding_gaps(s, (node,), vms):
@@ -31,7 +31,7 @@ def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     return layout, bearable
 
 
-def objection(s: StatusScope, change: Rows) -> Objection | None:
+def objection_to_change(s: StatusScope, change: Rows) -> Objection | None:
     """Return why the cluster would not tolerate its losses after this change, or None. It binds if the change is the cause."""
     wanted = s.config.vms.tolerate
     if not wanted:
@@ -42,22 +42,24 @@ def objection(s: StatusScope, change: Rows) -> Objection | None:
     if work <= 0:
         return Objection(f"the master has too many VMs to check that they survive {promise}; {plan}", binding=False)
     uncertain = Objection(f"it is already uncertain that all VMs survive {promise}; {plan}", binding=False)
-    if failover.bearable(s, wanted, failover.basic_gaps).losses == wanted:
-        if _fits(cluster_layout(s, replace(change, placed=tuple(_settled(s, row) for row in change.placed))), wanted, work):
-            return uncertain if _lacks_copy(s) else None
-        if _fits(cluster_layout(s, EMPTY), wanted, work):
+    if failover.find_bearable_losses(s, wanted, failover.basic_gaps).losses == wanted:
+        if _survives_losses(
+            cluster_layout(s, replace(change, placed=tuple(_with_planned_node(s, row) for row in change.placed))), wanted, work
+        ):
+            return uncertain if _has_mirror_with_single_copy(s) else None
+        if _survives_losses(cluster_layout(s, EMPTY), wanted, work):
             why = f"it would no longer be certain that all VMs survive {promise}"
             return Objection(why, s.config.vms.refuses_overcommit, caused=True)
     return uncertain
 
 
-def _lacks_copy(s: StatusScope) -> bool:
+def _has_mirror_with_single_copy(s: StatusScope) -> bool:
     return any(failover.mirror_gaps(s, frozenset({node})) for node in s.group.present)
 
 
-def kept(s: StatusScope, change: Rows) -> bool:
+def is_kept_after(s: StatusScope, change: Rows) -> bool:
     """Return False if this change would give the guarantee up, whatever `on_overcommit` says."""
-    found = objection(s, change)
+    found = objection_to_change(s, change)
     return found is None or not found.caused
 
 
@@ -66,17 +68,17 @@ def reason_not_to_start(s: StatusScope, name: VmName, uuid: str) -> str:
     row = s.replica.ledger.placements.get(s.replica.ledger.names.get(uuid, name))
     if row is None or row.on or row.node != s.me or not row.vm.matches_uuid(uuid) or not s.quorate or not s.replica.open:
         return ""
-    found = objection(s, Rows(placed=(replace(row, on=True),)))
+    found = objection_to_change(s, Rows(placed=(replace(row, on=True),)))
     if found is None or not found.binding:
         return ""
     return f"{found.why}; `{commands.vm_command('start --overcommit', row.vm.name)}` starts it anyway"
 
 
-def _fits(layout: Layout, wanted: int, work: int) -> bool:
+def _survives_losses(layout: Layout, wanted: int, work: int) -> bool:
     return losses.count_survivable_losses(layout, layout.pinned_vms(), wanted, work) == wanted
 
 
-def _settled(s: StatusScope, row: Placed) -> Placed:
+def _with_planned_node(s: StatusScope, row: Placed) -> Placed:
     """Return the row of a VM that is switched on at a lost node, with the node that the master will choose for it."""
     chosen = () if presence.is_present(s, row.node) else inputs.choose_nodes(s, [row]).placements
     return replace(row, node=chosen[0].node) if chosen else row

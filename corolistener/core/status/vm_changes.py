@@ -37,7 +37,7 @@ class Sources(NamedTuple):
     mirrors: list[CopyCondition]
 
 
-def sources_of(s: StatusScope, before: Sources | None) -> Sources:
+def snapshot_sources(s: StatusScope, before: Sources | None) -> Sources:
     """Return the current sources. Comparing them with `before` is cheap."""
     replica, peers = s.replica, {node: s.group.peers[node] for node in s.group.present}
     rows = before.rows if before is not None and before.version == replica.version else dict(replica.ledger.placements)
@@ -58,20 +58,20 @@ def sources_of(s: StatusScope, before: Sources | None) -> Sources:
         rows=rows,
         inventories=inventories,
         members=members,
-        mirrors=mirrors.conditions(s),
+        mirrors=mirrors.change_detection_key(s),
     )
 
 
-def changed(old: Sources, new: Sources) -> set[VmName] | None:
+def changed_vm_names(old: Sources, new: Sources) -> set[VmName] | None:
     """Return the VMs whose rows or reports differ. Return None if the difference may concern other VMs too."""
     if old.members != new.members or old.mirrors != new.mirrors:
         return None
-    rows = [*_only_in(old.rows, new.rows), *_only_in(new.rows, old.rows)]
+    rows = [*_rows_only_in(old.rows, new.rows), *_rows_only_in(new.rows, old.rows)]
     if any(has_placement_rule(row.vm) for row in rows):
         return None
     names = {row.vm.name for row in rows}
     for node, said in new.inventories.items():
-        for name, uuid in _reported(old.inventories[node], said):
+        for name, uuid in _vms_with_changed_reports(old.inventories[node], said):
             if uuid and (name not in new.rows or not new.rows[name].vm.matches_uuid(uuid)):  # perhaps a VM with a new name
                 names.update(row.vm.name for row in new.rows.values() if row.vm.uuid == uuid)
             names.add(name)
@@ -80,11 +80,11 @@ def changed(old: Sources, new: Sources) -> set[VmName] | None:
     return names if len(names) <= MOST else None
 
 
-def _only_in(rows: Mapping[VmName, Placed], others: Mapping[VmName, Placed]) -> list[Placed]:
+def _rows_only_in(rows: Mapping[VmName, Placed], others: Mapping[VmName, Placed]) -> list[Placed]:
     return [] if rows is others else [row for name, row in rows.items() if others.get(name) is not row]
 
 
-def _reported(old: Inventory, new: Inventory) -> Iterator[tuple[VmName, str]]:
+def _vms_with_changed_reports(old: Inventory, new: Inventory) -> Iterator[tuple[VmName, str]]:
     """Yield the names of the VMs about which two inventories differ, each with the UUID if that is reported."""
     for a, b in ((old, new), (new, old)) if old is not new else ():
         yield from ((name, each.vm.uuid) for name, each in a.by_name.items() if b.by_name.get(name) != each)

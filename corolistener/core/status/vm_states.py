@@ -43,9 +43,9 @@ class MemberReports:
     refused: dict[VmName, tuple[Refusal, ...]] | None = None
 
 
-def waiting(s: StatusScope) -> dict[str, list[VmName]]:
+def waiting_vms_by_reason(s: StatusScope) -> dict[str, list[VmName]]:
     """Return the names of the VMs that need attention, grouped by reason (`text.render.OWED`)."""
-    return surveyed(s).waiting
+    return survey_vms(s).waiting
 
 
 @dataclass(slots=True)
@@ -58,25 +58,25 @@ class Survey:
     others: dict[str, list[VmName]] = field(default_factory=dict)
 
 
-def surveyed(s: StatusScope) -> Survey:
+def survey_vms(s: StatusScope) -> Survey:
     rows = s.replica.ledger.placements
-    found = Survey(reports_about(s, set(rows)))
-    plain = _plain(s, found.members)
+    found = Survey(collect_member_reports(s, set(rows)))
+    plain = _plainly_running_vms(s, found.members)
     found.states.update({VmState.RUNNING.value: len(plain)} if plain else {})
     for name in sorted(rows.keys() - plain):
         row = rows[name]
-        state = state_of(s, row, found.members)
+        state = vm_state_of(s, row, found.members)
         found.states[state if state != "none" else "down" if row.on else "off"] += 1
-        if why := why_down(s, row, state, found.members)[0] or _unprotected(row, found.members):
+        if why := why_down(s, row, state, found.members)[0] or _why_unprotected(row, found.members):
             found.waiting.setdefault(why, []).append(name)
-        if why in ("", UNKEPT, BOUND) and (kind := _kind(s, row, state, found.members)):
+        if why in ("", UNKEPT, BOUND) and (kind := _notable_kind_by_state(s, row, state, found.members)):
             found.others.setdefault(kind, []).append(name)
-    if unplaced := _unplaced(s):
+    if unplaced := _unplaced_suspended_vms(s):
         found.waiting[UNPLACED] = unplaced
     return found
 
 
-def _plain(s: StatusScope, members: MemberReports) -> set[VmName]:
+def _plainly_running_vms(s: StatusScope, members: MemberReports) -> set[VmName]:
     """Return VMs that certainly run and are not notable. This shortcut saves most of a survey's time."""
     found, running = set[VmName](), VmState.RUNNING
     shared = {storage for storage, nodes in members.storages.items() if nodes > 1}
@@ -91,19 +91,19 @@ def _plain(s: StatusScope, members: MemberReports) -> set[VmName]:
     return found - members.troubles.keys() - members.others.keys() - members.failed_trials.keys()
 
 
-def _unprotected(row: Placed, members: MemberReports) -> str:
+def _why_unprotected(row: Placed, members: MemberReports) -> str:
     """Return why no other node could start a VM, or ''."""
     if any(report.unkept for node, report in members.reports[row.vm.name].items() if node in row.holders):
         return UNKEPT
-    return BOUND if row.on and bound_by(row, members, lacks_of(row, members)) else ""
+    return BOUND if row.on and need_binding_to_node(row, members, unmet_needs_by_member(row, members)) else ""
 
 
-def kind_of(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
-    """Return the first group in which `surveyed` lists a VM that is not down, or ''."""
-    return _unprotected(row, members) or _kind(s, row, state, members)
+def notable_kind_of(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
+    """Return the first group in which `survey_vms` lists a VM that is not down, or ''."""
+    return _why_unprotected(row, members) or _notable_kind_by_state(s, row, state, members)
 
 
-def _kind(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
+def _notable_kind_by_state(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
     """Return the `Notable.kind` of a VM that is not down, or ''."""
     if outside.has_left(row) and state == "none":
         return "left"
@@ -111,9 +111,9 @@ def _kind(s: StatusScope, row: Placed, state: str, members: MemberReports) -> st
         return state
     if row.on and state == VmState.SUSPENDED.value and not _is_paused_on_purpose(s, row, members):
         return state
-    if _troubled(row, members):
+    if _is_troubled(row, members):
         return "troubled"
-    return "local" if row.on and unshared(s, row, members) else ""
+    return "local" if row.on and unshared_storages(s, row, members) else ""
 
 
 def _is_paused_on_purpose(s: StatusScope, row: Placed, members: MemberReports) -> bool:
@@ -124,13 +124,13 @@ def _is_paused_on_purpose(s: StatusScope, row: Placed, members: MemberReports) -
     return Pause.USER.value in pauses
 
 
-def _troubled(row: Placed, members: MemberReports) -> bool:
+def _is_troubled(row: Placed, members: MemberReports) -> bool:
     name = row.vm.name
     astray = any(node not in row.holders or each.stuck or each.unmanaged for node, each in members.reports[name].items())
     return bool(astray or row.frozen or members.troubles[name] or members.others[name])
 
 
-def _unplaced(s: StatusScope) -> list[VmName]:
+def _unplaced_suspended_vms(s: StatusScope) -> list[VmName]:
     """Return the VMs that are still suspended because a user started them while their node had no lease.
 
     The node resumes such a VM only if the ledger marks the VM as running. These VMs are either not in the ledger yet, or are
@@ -147,7 +147,7 @@ def _unplaced(s: StatusScope) -> list[VmName]:
     return sorted(found)
 
 
-def lacks_of(row: Placed, members: MemberReports) -> list[Lack]:
+def unmet_needs_by_member(row: Placed, members: MemberReports) -> list[Lack]:
     """Return the other members that do not meet the VM's requirements, each with its first unmet requirement."""
     needs = needs_of(row.vm)
     failed = members.failed_trials.get(row.vm.name, {})
@@ -163,18 +163,18 @@ def lacks_of(row: Placed, members: MemberReports) -> list[Lack]:
     return found
 
 
-def bound_by(row: Placed, members: MemberReports, lacks: list[Lack]) -> str:
+def need_binding_to_node(row: Placed, members: MemberReports, lacks: list[Lack]) -> str:
     """Return the first unmet requirement if no other member meets all of the VM's requirements; else return ''."""
     return lacks[0]["need"] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
 
 
-def _add_trials(members: MemberReports, capacity: Capacity) -> None:
+def _add_failed_trials(members: MemberReports, capacity: Capacity) -> None:
     for why, names in capacity.refused:
         for name in names:
             members.failed_trials.setdefault(name, {})[capacity.node] = why
 
 
-def reports_about(s: StatusScope, names: set[VmName]) -> MemberReports:
+def collect_member_reports(s: StatusScope, names: set[VmName]) -> MemberReports:
     members = MemberReports(present=frozenset(s.group.present), held=held_nodes(s))
     for node in sorted(members.present):
         peer = s.group.peers[node]
@@ -194,11 +194,11 @@ def reports_about(s: StatusScope, names: set[VmName]) -> MemberReports:
             members.carriers += 1
             members.lacks[node] = peer.capacity.lacks
             members.storages.update(peer.capacity.storages)
-            _add_trials(members, peer.capacity)
+            _add_failed_trials(members, peer.capacity)
     return members
 
 
-def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
+def vm_state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     """Return the VM's `state`. The first rule that applies decides."""
     present = [node for node in row.holders if node in members.present]
     reports = [members.reports[row.vm.name][node] for node in present if node in members.reports[row.vm.name]]
@@ -234,18 +234,18 @@ def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], 
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
     ended = ended or wishes.goal_of(s, row) is Goal.STOP
-    waits = row.frozen or ended or _given_up(row, members) or ties_of(row.vm, LAST_DISKS) or _without_storage(s, row)
+    waits = row.frozen or ended or _has_node_given_up(row, members) or ties_of(row.vm, LAST_DISKS) or _has_lost_storage(s, row)
     if not row.on or not s.quorate or waits:
         return "none"
     unproven = not presence.is_present(s, row.node) and s.replica.ledger.proof_about(row.node) is None  # the source of a move
     return "lost" if unproven else "starting"
 
 
-def _without_storage(s: StatusScope, row: Placed) -> bool:
+def _has_lost_storage(s: StatusScope, row: Placed) -> bool:
     return not row.to and bool(storage.failures_affecting_vm(s, row.vm, row.node))
 
 
-def _given_up(row: Placed, members: MemberReports) -> bool:
+def _has_node_given_up(row: Placed, members: MemberReports) -> bool:
     trouble = members.troubles[row.vm.name].get(row.node)
     return trouble is not None and trouble.given_up == row.generation
 
@@ -263,32 +263,32 @@ def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) ->
     if outside.mark_of(row.vm):
         return "may-have-left", ()
     if state == "none":
-        return _not_started(s, row, members), ()
-    return _not_relocated(s, row, members)
+        return _why_not_started(s, row, members), ()
+    return _why_not_relocated(s, row, members)
 
 
-def _not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
+def _why_not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
     """Like `why_down`, for the VM of a lost node."""
     if any(s.replica.ledger.proof_about(node) is None for node in row.holders):
         return "no-proof", ()
     if dependence.find_unserved_mirror(s, row.vm):
         return "mirror", ()
     if members.refused is None:
-        members.refused = _refused(s)
+        members.refused = _lost_vms_without_room(s)
     refusals = members.refused.get(row.vm.name)
     return ("no-room", refusals) if refusals is not None else ("manager" if s.config.serving.relocates else "soon", ())
 
 
-def _not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
+def _why_not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
     """Return why a member does not start its VM, or ''."""
     if not s.quorate:
         return "no-quorum"
-    if _without_storage(s, row):
+    if _has_lost_storage(s, row):
         return "mirror" if dependence.find_unserved_mirror(s, row.vm) else "storage"
-    return "disks" if ties_of(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
+    return "disks" if ties_of(row.vm, LAST_DISKS) else "given-up" if _has_node_given_up(row, members) else ""
 
 
-def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
+def _lost_vms_without_room(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     """Return the VMs of lost nodes that fit on no node, with the reasons.
 
     All VMs of lost nodes are planned together, so that they compete for capacity as they do in the master's plan.
@@ -301,7 +301,7 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     return {each.vm.name: each.refusals for each in inputs.choose_nodes(s, rows).owed}
 
 
-def unshared(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
+def unshared_storages(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
     """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
     alone = members.carriers > 1 and row.vm.storages and not storage.failures_affecting_vm(s, row.vm, row.node)
     storages = non_mirror_storages(row.vm)  # a mirror has two hosts, even while one is away

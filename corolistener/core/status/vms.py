@@ -23,20 +23,20 @@ from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
 from corolistener.core.status import mirrors, rules, storages
-from corolistener.core.status.candidates import candidates_of
-from corolistener.core.status.carriers import carriers_of
+from corolistener.core.status.candidates import candidate_nodes_for
+from corolistener.core.status.carriers import describe_vm_hosts
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.vm_states import (
     IN_DOUBT,
     MemberReports,
     Survey,
-    bound_by,
-    kind_of,
-    lacks_of,
-    reports_about,
-    state_of,
-    surveyed,
-    unshared,
+    collect_member_reports,
+    need_binding_to_node,
+    notable_kind_of,
+    survey_vms,
+    unmet_needs_by_member,
+    unshared_storages,
+    vm_state_of,
     why_down,
 )
 from corolistener.core.vms import activation, mirrored
@@ -63,54 +63,56 @@ class Selection:
     explain: bool = False
 
 
-def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
+def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
     """Return the answer to `vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
     rows = s.replica.ledger.placements
     there = rows.keys() if selection.node is None else s.replica.ledger.at.get(selection.node, set())
     found = sorted(there if selection.names is None else selection.names & there)
     chosen = [name for name in found if name > selection.after]
     page = chosen[: selection.most]
-    members = reports_about(s, set(page)) if page else MemberReports()
-    first, broken = selection.names is None and not selection.after, rules.broken(s)
+    members = collect_member_reports(s, set(page)) if page else MemberReports()
+    first, broken = selection.names is None and not selection.after, rules.breaches_by_vm(s)
     known = networks.networks_by_need(s)
     answer: Vms = {
-        "vms": [_described(s, rows[name], members, broken.get(name, ()), known) for name in page],
+        "vms": [_describe_vm(s, rows[name], members, broken.get(name, ()), known) for name in page],
         "more": page[-1] if 0 < len(page) < len(chosen) else None,
         "states": {},
         "owed": {},
         "misplaced": len(broken),
         "unprotected": sum(s.group.peers[node].inventory.unprotected for node in s.group.present),
         "notable": [],
-        "nodes": carriers_of(s) if first else [],
-        "unmanaged": _unmanaged(s, unmanaged) if first else [],
+        "nodes": describe_vm_hosts(s) if first else [],
+        "unmanaged": _describe_unmanaged_vms(s, unmanaged) if first else [],
     }
     if selection.most == 0:
-        survey = surveyed(s)
+        survey = survey_vms(s)
         answer["states"] = dict(survey.states)
         answer["owed"] = {why: len(names) for why, names in survey.waiting.items()}
-        answer["notable"] = _notable(s, survey, broken, known)
+        answer["notable"] = _notable_vm_groups(s, survey, broken, known)
     if selection.explain and len(page) == 1:
-        answer["candidates"] = candidates_of(s, page[0])
+        answer["candidates"] = candidate_nodes_for(s, page[0])
     return answer
 
 
-def _notable(s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]], known: networks.Meanings) -> list[Notable]:
+def _notable_vm_groups(
+    s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]], known: networks.Meanings
+) -> list[Notable]:
     rows, found = s.replica.ledger.placements, list[Notable]()
     for kind, names in (survey.waiting | survey.others).items():
         first = sorted((name for name in names if name in rows), key=lambda name: not survey.members.troubles[name])
-        vms = [_described(s, rows[name], survey.members, broken.get(name, ()), known) for name in first[:NOTABLE_MOST]]
+        vms = [_describe_vm(s, rows[name], survey.members, broken.get(name, ()), known) for name in first[:NOTABLE_MOST]]
         found.append({"kind": kind, "count": len(names), "vms": vms})
     return found
 
 
-def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach], known: networks.Meanings) -> Vm:
-    vm, state, entry = row.vm, state_of(s, row, members), s.nodelist_entry(row.node)
+def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach], known: networks.Meanings) -> Vm:
+    vm, state, entry = row.vm, vm_state_of(s, row, members), s.nodelist_entry(row.node)
     why, refusals = why_down(s, row, state, members)
-    lock, troubles = _troubles(s, row, state, members)
-    reports, lacks = members.reports[vm.name], lacks_of(row, members)
+    lock, troubles = _lock_wait_and_troubles(s, row, state, members)
+    reports, lacks = members.reports[vm.name], unmet_needs_by_member(row, members)
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
-    pause = _first(each.pause for each in held)
-    instances = list(starmap(_instance, sorted(reports.items())))
+    pause = _first_nonempty(each.pause for each in held)
+    instances = list(starmap(_describe_instance, sorted(reports.items())))
     goal = wishes.goal_of(s, row)
     return {
         "name": vm.name,
@@ -134,21 +136,21 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "together": sorted(vm.together),
         "apart": sorted(vm.apart),
         "nodes": None if vm.nodes is None else sorted(vm.nodes),
-        **rules.wishes(row, broken),
+        **rules.describe_preferences(row, broken),
         "definition": vm.definition,
         "live": row.live,
         "tried": list(row.tried),
-        "local": unshared(s, row, members),
-        "unmanaged": _first(each.unmanaged for each in held),
-        "unkept": _first(each.unkept for each in held),
-        "agent_said": _first(agents.last_fence_error(s, node) for node in row.holders) if why == "no-proof" else "",
+        "local": unshared_storages(s, row, members),
+        "unmanaged": _first_nonempty(each.unmanaged for each in held),
+        "unkept": _first_nonempty(each.unkept for each in held),
+        "agent_said": _first_nonempty(agents.last_fence_error(s, node) for node in row.holders) if why == "no-proof" else "",
         "witness": vm_witness.why_agents_wait(s, row.node),
         "volumes": [{"path": path, "active": list(nodes)} for path, nodes in activation.active_nodes_by_volume(s, row)],
         "addresses": list(addresses.addresses_of(vm)),
-        "bound": bound_by(row, members, lacks),
-        "advice": lock or _hindrance(s, row, why, state),
-        "storage_problem": storages.problem_of(s, row),
-        **mirrors.of_vm(s, row, has_instance=bool(held)),
+        "bound": need_binding_to_node(row, members, lacks),
+        "advice": lock or _advice_for_vm(s, row, why, state),
+        "storage_problem": storages.describe_storage_problem(s, row),
+        **mirrors.describe_for_vm(s, row, has_instance=bool(held)),
         "lacks": lacks,
         "networks": networks.networks_of_vm(known, vm),
         "others": [{"node": node, "uuid": uuid} for node, uuid in sorted(members.others[vm.name].items())],
@@ -158,24 +160,26 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "copies": [{**each, "stray": each["rogue"]} for each in instances],
         "owed": bool(why),
         "why": why,
-        "kind": why or kind_of(s, row, state, members),
+        "kind": why or notable_kind_of(s, row, state, members),
         "refusals": refusals_as_answers(refusals),
     }
 
 
-def _first(texts: Iterable[str]) -> str:
+def _first_nonempty(texts: Iterable[str]) -> str:
     return next(filter(None, texts), "")
 
 
-def _instance(node: NodeId, report: Report) -> Instance:
+def _describe_instance(node: NodeId, report: Report) -> Instance:
     state = report.state.value if report.state is not None else IN_DOUBT
     return {"node": node, "state": state, "generation": report.generation, "rogue": report.rogue, "stuck": report.stuck}
 
 
-def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, list[answers.Trouble]]:
+def _lock_wait_and_troubles(
+    s: StatusScope, row: Placed, state: str, members: MemberReports
+) -> tuple[str, list[answers.Trouble]]:
     """Return the lock of a lost node for which the VM waits, and the troubles that this does not explain."""
     troubles = members.troubles[row.vm.name]
-    lock = storages.lock_of(s, row, troubles.get(row.node)) if state == "starting" else ""
+    lock = storages.describe_lock_wait(s, row, troubles.get(row.node)) if state == "starting" else ""
     return lock, [
         {"node": node, "why": each.why, "given_up": each.given_up == row.generation}
         for node, each in sorted(troubles.items())
@@ -183,7 +187,7 @@ def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -
     ]
 
 
-def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
+def _advice_for_outside_mark(row: Placed, mark: outside.Mark, state: str) -> str:
     if state not in (VmState.RUNNING.value, VmState.SUSPENDED.value):
         return holds.advice_for_departed_vm(row.vm, mark if row.on else outside.Mark.LEFT)
     if mark is outside.Mark.LEFT:
@@ -196,22 +200,22 @@ def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
     return f"it may have left the cluster: on its node, {advice}"
 
 
-def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
+def _advice_for_vm(s: StatusScope, row: Placed, why: str, state: str) -> str:
     if (mark := outside.mark_of(row.vm)) is not None:
-        return _outside(row, mark, state)
+        return _advice_for_outside_mark(row, mark, state)
     if state == IN_DOUBT and not row.to and not presence.is_present(s, row.node) and has_keeper_seen_vm_stop(s, row):
         stopped = f"it has stopped or paused on {presence.node_name(s, row.node)}, which has no working daemon"
-        return "; ".join(filter(None, (stopped, _advice(s, row, why))))
-    return _advice(s, row, why) or _blocked(s, row, state) or _disks(s, why, state)
+        return "; ".join(filter(None, (stopped, _advice_about_tied_data(s, row, why))))
+    return _advice_about_tied_data(s, row, why) or _why_start_is_blocked(s, row, state) or _state_disk_problems(s, why, state)
 
 
-def _advice(s: StatusScope, row: Placed, why: str) -> str:
+def _advice_about_tied_data(s: StatusScope, row: Placed, why: str) -> str:
     """Return the advice for a VM that waits for its data, or that would wait at its next start."""
     waits = why == "given-up" or not presence.is_present(s, row.node) or ties_of(row.vm, LAST_DISKS) or ties_of(row.vm, SAVED)
     return holds.advice_for_tied_vm(row.vm, presence.node_name(s, row.node)) if waits else ""
 
 
-def _blocked(s: StatusScope, row: Placed, state: str) -> str:
+def _why_start_is_blocked(s: StatusScope, row: Placed, state: str) -> str:
     """Return which other node keeps a VM from starting by an active volume, or which mirror does; else ''."""
     if state == "starting" and (why := mirrored.why_stalled(s, row)):
         awaited = any(dependence.may_count_after_report(s, each, row.node) for each in knowledge.mirrors_of_vm(s, row.vm))
@@ -219,13 +223,13 @@ def _blocked(s: StatusScope, row: Placed, state: str) -> str:
     return next((f"it waits: {each.why}" for each in activation.blocking_nodes(s, row)), "") if state == "starting" else ""
 
 
-def _disks(s: StatusScope, why: str, state: str) -> str:
+def _state_disk_problems(s: StatusScope, why: str, state: str) -> str:
     """Return the failed state disks, if the VM waits for a commit or for a node that takes it."""
     uncommitted = (bool(why) or state == "starting") and s.replica.committed < s.replica.version.index
     return state_disk.describe_unwritable_members(s) if uncommitted or why == "no-room" else ""
 
 
-def _unmanaged(s: StatusScope, here: Iterable[tuple[str, str]]) -> list[Unmanaged]:
+def _describe_unmanaged_vms(s: StatusScope, here: Iterable[tuple[str, str]]) -> list[Unmanaged]:
     """Return the unmanaged VMs of this node, plus the VMs that members report but that are missing from the ledger."""
     found: list[Unmanaged] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
     for node in s.group.present:

@@ -19,15 +19,15 @@ Votes = dict[NodeId, int]
 
 def check_changeable(roster: Roster) -> None:
     """Raise RequestRefused if votes must not be changed now."""
-    if nodes := roster.having(Presence.DISALLOWED):
-        why = f"votes cannot change while a node is disallowed ({', '.join(map(roster.called, nodes))})"
+    if nodes := roster.nodes_in_state(Presence.DISALLOWED):
+        why = f"votes cannot change while a node is disallowed ({', '.join(map(roster.node_name, nodes))})"
         raise RequestRefused("disallowed", f"{why}: `corolistener status` says what to do")
     if not roster.quorate:
         why = "only a part with quorum may change votes, because the other nodes may be running the VMs"
         raise RequestRefused("no-master", f"{why}: start or reconnect more nodes")
 
 
-def for_expected(roster: Roster, expected: int) -> Votes:
+def votes_for_expected_total(roster: Roster, expected: int) -> Votes:
     """Return the votes that each node must have so that the cluster expects `expected` votes.
 
     To lower the total, take votes from dead nodes, highest id first. To raise the total, give one vote to each node that has no
@@ -43,7 +43,7 @@ def for_expected(roster: Roster, expected: int) -> Votes:
             "unsafe", f"all nodes have {total} votes, so {expected} is too high: see `corolistener votes N --node NODE`"
         )
     surplus = roster.device + sum(votes.values()) - expected
-    for node in reversed(roster.having(Presence.DEAD)):
+    for node in reversed(roster.nodes_in_state(Presence.DEAD)):
         taken = max(0, min(surplus, votes[node]))
         votes[node] -= taken
         surplus -= taken
@@ -51,7 +51,7 @@ def for_expected(roster: Roster, expected: int) -> Votes:
     return votes | dict.fromkeys(voteless[:-surplus], 1)
 
 
-def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, int]]:
+def plan_vote_steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, int]]:
     """Return the steps that lead to the votes in `wanted`: one (node, new votes) pair per configuration transaction.
 
     Raise RequestRefused if quorum could be lost during any step.
@@ -68,12 +68,12 @@ def steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[NodeId, in
         while votes[node] != wanted[node]:
             before = dict(votes)
             votes[node] += 1 if wanted[node] > votes[node] else -1
-            _check_gapless(roster, before, votes)
+            _check_quorum_is_kept(roster, before, votes)
             found.append((node, votes[node]))
     return found
 
 
-def _check_gapless(roster: Roster, *lists: Votes) -> None:
+def _check_quorum_is_kept(roster: Roster, *lists: Votes) -> None:
     """Refuse a step during which quorum could be lost.
 
     During a step, the nodes announce their new votes and expected votes in any order. So check the worst case: the lowest
@@ -91,7 +91,7 @@ def _check_gapless(roster: Roster, *lists: Votes) -> None:
         raise RequestRefused("unsafe", f"{why}: {mend}")
 
 
-def for_removal(roster: Roster) -> Votes:
+def votes_for_own_removal(roster: Roster) -> Votes:
     """Return the vote change that sets this node's votes to 0, so that the other nodes no longer expect its vote.
 
     With `two_node` or a quorum device, every node must keep one vote, so the change is empty.
@@ -101,7 +101,7 @@ def for_removal(roster: Roster) -> Votes:
 
 def check_kill(roster: Roster, node: NodeId, forced: bool) -> None:
     """Raise RequestRefused if this node must not stop corosync on `node`."""
-    seat, name = roster.seats.get(node), roster.called(node)
+    seat, name = roster.seats.get(node), roster.node_name(node)
     if seat is None or seat.presence is Presence.DEAD:
         raise RequestRefused("no-such-node", f"{name} is not in the ring: see `corolistener nodes`")
     if node == roster.me:

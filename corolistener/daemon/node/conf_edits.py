@@ -42,7 +42,7 @@ async def read(node: Node, path: str) -> Cluster:
             return files().own
         if files().own.id == before:
             break
-    if files().accepts(found.id):
+    if files().may_adopt_file(found.id):
         return found
     why = f"{path} was edited by hand: `{commands.config_push_command(path)}` applies the edit on all nodes"
     node.log.say("config-differs", version=found.id.version, agreed=before.version, why=why)

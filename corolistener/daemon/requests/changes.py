@@ -50,7 +50,7 @@ def _first(addresses: str) -> str:
 async def staged(local: Node, text: str, current: ConfigId) -> ConfigId:
     """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
     try:
-        offered = shared.stamped(text, current.version + 1, one_line(local.core.nodes_and_votes().called(local.config.me)))
+        offered = shared.stamped(text, current.version + 1, one_line(local.core.nodes_and_votes().node_name(local.config.me)))
         await detached(partial(local.shared.stage, offered))
     except ConfigError as error:
         raise RequestRefused("refused", f"{error}; nothing was changed") from None

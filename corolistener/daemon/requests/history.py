@@ -53,7 +53,7 @@ class Past:
         before, self._basis = self._basis, self._node.core.vm_change_key(self._basis)
         if before != self._basis:
             self._newest += 1
-            names = vm_changes.changed(before, self._basis) if before is not None else None
+            names = vm_changes.changed_vm_names(before, self._basis) if before is not None else None
             self._changed |= dict.fromkeys(names or (), self._newest)
             if names is None or len(self._changed) > vm_changes.MOST:
                 self._changed, self._known_since = {}, self._newest

@@ -96,7 +96,7 @@ class Newcomers:
         """
         if added and node not in self._added:
             raise RequestRefused(
-                "kept", f"{self._node.core.nodes_and_votes().called(node)} was in the nodelist before, and stays there"
+                "kept", f"{self._node.core.nodes_and_votes().node_name(node)} was in the nodelist before, and stays there"
             )
         await until(self._node.stepped, lambda: not self._in_ring(node), LEFT_S)
         async with self._turn:
@@ -136,7 +136,7 @@ class Newcomers:
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
         if place is not None and self._in_ring(place):
-            name = self._node.core.nodes_and_votes().called(place)
+            name = self._node.core.nodes_and_votes().node_name(place)
             why = f"{name} has an address of this machine, and is running: give this machine an address of its own"
             raise RequestRefused("address-in-use", why)
         if why := misplaced(newcomer, facts, place):

@@ -70,7 +70,7 @@ def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info
     - `ports`: the ports that local programs have bound.
     - `leaving`: True if a shutdown of this node has begun.
     """
-    own, disallowed = roster.seats[roster.me], roster.having(Presence.DISALLOWED)
+    own, disallowed = roster.seats[roster.me], roster.nodes_in_state(Presence.DISALLOWED)
     flags = {
         "two_node": roster.two_node,
         "disallowed": disallowed,

@@ -80,10 +80,10 @@ class Shutdown:
             raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
         if self._node.pump.broken is not None:
             raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
-        wanted = vote_plans.for_removal(self._votes.changeable()) if removed else {}
+        wanted = vote_plans.votes_for_own_removal(self._votes.changeable()) if removed else {}
         if wanted:
             # Validate the new quorum votes first, so that programs do not prepare for a shutdown that is then refused.
-            vote_plans.steps(self._votes.changeable(), wanted)
+            vote_plans.plan_vote_steps(self._votes.changeable(), wanted)
         async with self._turn:
             try:
                 overruled = await self._vote(self._node.settings.control.shutdown_timeout_ms, forced, removed, drain)

@@ -57,13 +57,13 @@ class VoteRequests:
 
         def step(roster: Roster, text: bytes) -> bytes | None:
             # Plan again before each step, because nodes may have been lost meanwhile.
-            for node, votes in vote_plans.steps(roster, wanted)[:1]:
+            for node, votes in vote_plans.plan_vote_steps(roster, wanted)[:1]:
                 progress({"code": "votes", "node": node, "votes": votes})
                 return with_node_edited(text, node, {"quorum_votes": str(votes)})
             return None
 
         answer: Changed = {"version": self.changeable().config.version}
-        for _ in vote_plans.steps(self.changeable(), wanted):
+        for _ in vote_plans.plan_vote_steps(self.changeable(), wanted):
             answer = await self._edit(step, progress)
         roster = self._node.core.nodes_and_votes()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
@@ -112,7 +112,7 @@ class VoteRequests:
     async def _expected(self, request: Request) -> Changed:
         """Set the expected `votes`, by taking votes from absent nodes or restoring them."""
         votes = votes_in(request.args)
-        answer = await self.assign(vote_plans.for_expected(self.changeable(), votes), request.progress)
+        answer = await self.assign(vote_plans.votes_for_expected_total(self.changeable(), votes), request.progress)
 
         def stated(_: Roster, text: bytes) -> bytes | None:
             # quorum.expected_votes overrides the sum of the votes in the nodelist, so this key must be updated too.
@@ -155,7 +155,7 @@ class VoteRequests:
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
         if not await until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
             raise RequestRefused(
-                "timed-out", f"{roster.called(node)} is still in the ring: stop corosync there, or switch it off"
+                "timed-out", f"{roster.node_name(node)} is still in the ring: stop corosync there, or switch it off"
             )
 
 

@@ -49,7 +49,7 @@ def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
     votes = before + step if 0 <= before + step <= VOTES_MOST else before - step
     try:
         vote_plans.check_changeable(roster)
-        vote_plans.steps(roster, {node: votes})
+        vote_plans.plan_vote_steps(roster, {node: votes})
         edited = with_node_edited(text, node, {"quorum_votes": str(votes)})
     except (RequestRefused, ConfigError):
         return False

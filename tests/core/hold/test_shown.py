@@ -10,7 +10,7 @@ from corolistener.cli import status
 from corolistener.cli.notify import texts
 from corolistener.core.fencing import side_text
 from corolistener.core.membership.verdict import Need, NeedsOperator
-from corolistener.core.status.forecast import forecast_of
+from corolistener.core.status.forecast import build_forecast
 from corolistener.core.status.vms import Selection
 from corolistener.diagnosis.problems import counts, problems
 from corolistener.diagnosis.vms import level_of_vm
@@ -72,7 +72,7 @@ def test_the_error_ends_with_the_hold(end):
 @pytest.mark.parametrize(("nodes", "ends"), [(PAIR, True), ("nodes 3", False)])
 def test_the_plan_knows_which_loss_ends_a_hold(nodes, ends):
     state = cluster(nodes, "daemon-kill n2", "advance 60s").w.daemons[1].pump.core.state
-    assert ({"why": "hold-ends", "nodes": [2]} in forecast_of(state, frozenset({1}), False)["gaps"]) == ends
+    assert ({"why": "hold-ends", "nodes": [2]} in build_forecast(state, frozenset({1}), False)["gaps"]) == ends
 
 
 def test_a_verdict_about_no_node_has_no_gap_for_a_name():

@@ -133,7 +133,7 @@ def test_the_wait_for_an_agent_includes_the_timeout_of_xapi():
 def test_plan_foretells_the_verdict(nodes, vms, fault, gap, why):
     teller = cluster(nodes, vms)
     teller.play([fault, "advance 5s"])
-    assert [each["why"] for each in failover.gaps(teller.w.daemons[2].pump.core.state, frozenset({1}))] == [gap]
+    assert [each["why"] for each in failover.gaps_after_loss(teller.w.daemons[2].pump.core.state, frozenset({1}))] == [gap]
     teller.play(["kill n1", "advance 15s"])
     found = status(teller, 2)
     assert (found["verdict"]["state"], found["verdict"]["why"]) == ("needs-operator", why)

@@ -11,7 +11,7 @@ from corolistener.core.placement.inputs import choose_nodes, plan_for_loss_or_dr
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.placement.planner import plan_placements
 from corolistener.core.state import State
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
 from corolistener.wire.later import OF_VM
@@ -32,7 +32,7 @@ def state(teller: Teller, node: NodeId = N1) -> State:
 
 
 def status(teller: Teller):
-    (found,) = vms_of(state(teller), Selection(frozenset({WEB})))["vms"]
+    (found,) = build_vms_answer(state(teller), Selection(frozenset({WEB})))["vms"]
     return found
 
 
@@ -100,7 +100,7 @@ def test_a_vm_that_fits_nowhere_is_known_before_its_node_is_lost() -> None:
     teller = cluster("lacks n1 bridge:a", "lacks n2 bridge:a", "vm create web needs=bridge:a on n3", "settle")
     assert refusals(state(teller), N3) == (Refusal(Obstacle.NEED, 2, "bridge a"),)
     assert status(teller)["bound"] == "bridge a"
-    assert vms_of(state(teller), Selection(most=0))["owed"] == {"bound": 1}
+    assert build_vms_answer(state(teller), Selection(most=0))["owed"] == {"bound": 1}
     teller.play(["kill n3", "advance 20s"])
     assert status(teller)["refusals"] == [{"obstacle": Obstacle.NEED.value, "nodes": 2, "subject": "bridge a"}]
     teller.play(["lacks n2", "advance 20s"])

@@ -6,8 +6,8 @@ import pytest
 
 from corolistener.core.model import needs
 from corolistener.core.placement.obstacles import Obstacle, Refusal
-from corolistener.core.status.forecast import forecast_of
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.forecast import build_forecast
+from corolistener.core.status.vms import Selection, build_vms_answer
 
 from .test_placement_needs import N1, N2, N3, WEB, cluster, refusals, state, status
 
@@ -39,7 +39,7 @@ def test_plan_and_status_give_the_reason():
     teller = refusing(N1, N2)
     assert refusals(state(teller), N3) == (Refusal(Obstacle.TRIAL, 2, WHY),)
     assert status(teller)["bound"] == f"a successful trial start ({WHY})"
-    assert vms_of(state(teller), Selection(most=0))["owed"] == {"bound": 1}
+    assert build_vms_answer(state(teller), Selection(most=0))["owed"] == {"bound": 1}
 
 
 def test_a_running_vm_is_not_stopped_for_a_node_that_refuses():
@@ -60,7 +60,7 @@ def test_a_trial_that_never_ends_delays_no_failover():
     vms = teller.w.daemons[N1].config.vms
     teller.w.configure(N1, vms=replace(vms, tried=needs.checksum_of_definitions(())))
     teller.play(["advance 1s"])
-    assert forecast_of(state(teller), frozenset({N3}), False)["gaps"] == [{"why": "not-known-yet", "nodes": [N1]}]
+    assert build_forecast(state(teller), frozenset({N3}), False)["gaps"] == [{"why": "not-known-yet", "nodes": [N1]}]
     assert after(teller, "kill n3") == (N1, "running")
 
 

@@ -195,19 +195,19 @@ def test_every_gap_has_a_text() -> None:
 )
 def test_the_bearable_losses_are_those_of_trying_every_set(nodes, fencing, before, losses) -> None:
     s = core(cluster(nodes, fencing, *before), 1).state
-    assert failover.bearable(s, 9, failover.gaps).losses == losses == tried(s)
+    assert failover.find_bearable_losses(s, 9, failover.gaps_after_loss).losses == losses == tried(s)
     for node in s.group.present:
         for name, value in (("fences", ()), ("protocol", 3), ("unable", "no hook")):
             peer = s.group.peers[node]
             s.group.peers[node] = replace(peer, **{name: value})
-            assert failover.bearable(s, 9, failover.gaps).losses == tried(s), (node, name)
+            assert failover.find_bearable_losses(s, 9, failover.gaps_after_loss).losses == tried(s), (node, name)
             s.group.peers[node] = peer
         for changed in (replace(s.quorum, unserved=(node,)), replace(s.quorum, votes=s.quorum.votes | {node: 0})):
             s.quorum, usual = changed, s.quorum
-            assert failover.bearable(s, 9, failover.gaps).losses == tried(s), node
+            assert failover.find_bearable_losses(s, 9, failover.gaps_after_loss).losses == tried(s), node
             s.quorum = usual
 
 
 def tried(s) -> int:
     sets = (lost for count in range(1, 9) for lost in combinations(s.group.present, count))
-    return next(len(lost) - 1 for lost in sets if failover.gaps(s, frozenset(lost), any_time=True))
+    return next(len(lost) - 1 for lost in sets if failover.gaps_after_loss(s, frozenset(lost), any_time=True))

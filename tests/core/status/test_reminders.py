@@ -4,8 +4,8 @@ import pytest
 
 from corolistener.core.machine import Core
 from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.core.status.reminders import EVERY_MS, NAMES_MOST, remind
-from corolistener.core.status.vms import Selection, vms_of
+from corolistener.core.status.reminders import EVERY_MS, NAMES_MOST, log_waiting_vms_if_due
+from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.runs.script import Teller
 
@@ -15,7 +15,7 @@ def core(teller: Teller, node: int) -> Core:
 
 
 def told(core: Core, at: int) -> list[Note]:
-    remind(core.state, Instant(at))
+    log_waiting_vms_if_due(core.state, Instant(at))
     return [each for each in core.state.out.take_actions() if isinstance(each, Note) and each.code is NoteCode.VM_WAITS]
 
 
@@ -57,9 +57,9 @@ def test_a_definition_that_cannot_be_kept_is_reported_to_all() -> None:
     start = ["vm create a on n3", "settle", "identity vm-grows n3 a", "advance 3s"]
     teller.play(["nodes 3", "vms boots=never watchdog=off", "boot", "settle", *start])
     for node in (1, 2, 3):
-        (seen,) = vms_of(core(teller, node).state, Selection(frozenset({VmName("a")})))["vms"]
+        (seen,) = build_vms_answer(core(teller, node).state, Selection(frozenset({VmName("a")})))["vms"]
         assert "262144 at most" in seen["unkept"]
-        assert vms_of(core(teller, node).state, Selection(most=0))["owed"] == {"unkept": 1}
+        assert build_vms_answer(core(teller, node).state, Selection(most=0))["owed"] == {"unkept": 1}
         assert seen["definition"], "the previous definition is kept"
 
 
@@ -70,12 +70,14 @@ def test_a_vm_that_is_started_without_a_lease_is_told_until_it_is_adopted(before
     teller.play(["nodes 3", "vms boots=never watchdog=off", "boot", "settle", *before, "kill n1", "kill n3", "advance 10s"])
     starts = "vm start a on n2" if before else "vm create a on n2"
     teller.play(["hang n2 vm-mark-lost", starts, "advance 5s", "power n1", "power n3", "advance 30s"])
-    assert [vms_of(core(teller, node).state, Selection(most=0))["owed"] for node in (1, 2, 3)] == [{"unplaced": 1}] * 3
+    assert [build_vms_answer(core(teller, node).state, Selection(most=0))["owed"] for node in (1, 2, 3)] == [
+        {"unplaced": 1}
+    ] * 3
     one = core(teller, 1)
     assert one.state.remind_at is not None
     (note,) = told(one, one.state.remind_at)
     assert dict(note.fields) == {"why": "unplaced", "vms": "1", "names": "a"}
     teller.play(["works n2 vm-mark-lost", "advance 120s", "settle"])
-    assert vms_of(one.state, Selection(most=0))["owed"] == {}
-    (seen,) = vms_of(one.state, Selection(frozenset({VmName("a")})))["vms"]
+    assert build_vms_answer(one.state, Selection(most=0))["owed"] == {}
+    (seen,) = build_vms_answer(one.state, Selection(frozenset({VmName("a")})))["vms"]
     assert seen["state"] == "running"

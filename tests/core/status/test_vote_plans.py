@@ -30,7 +30,7 @@ def test_no_step_allows_two_majorities() -> None:
         for wanted in ({NodeId(node): to} for node in (1, 4) for to in (0, 2, 5)):
             with contextlib.suppress(RequestRefused):
                 current = now.votes
-                for node, to in vote_plans.steps(now, wanted):
+                for node, to in vote_plans.plan_vote_steps(now, wanted):
                     before, current = Whole.from_votes(current, 0), current | {node: to}
                     after = Whole.from_votes(current, 0)
                     assert not [
@@ -38,7 +38,7 @@ def test_no_step_allows_two_majorities() -> None:
                         for part in parts
                         if before.is_node_majority(part) and after.is_node_majority(now.seats.keys() - part)
                     ]
-                    assert all(whole.is_node_majority(now.having(Presence.MEMBER)) for whole in (before, after))
+                    assert all(whole.is_node_majority(now.nodes_in_state(Presence.MEMBER)) for whole in (before, after))
                     checked += 1
                 assert current == now.votes | wanted
     assert checked > 1000
@@ -57,13 +57,13 @@ def test_no_step_allows_two_majorities() -> None:
 def test_expected_takes_from_the_dead_and_gives_to_members(
     states: str, votes: tuple[int, ...], device: int, expected: int, then: tuple[int, ...]
 ) -> None:
-    assert tuple(vote_plans.for_expected(roster(states, votes, device), expected).values()) == then
+    assert tuple(vote_plans.votes_for_expected_total(roster(states, votes, device), expected).values()) == then
 
 
 def test_refusals() -> None:
     for expected, why in ((2, "too low"), (5, "too high")):
         with pytest.raises(RequestRefused, match=why):
-            vote_plans.for_expected(roster("MMJX", (1, 1, 1, 1)), expected)
+            vote_plans.votes_for_expected_total(roster("MMJX", (1, 1, 1, 1)), expected)
     for now, votes, why in (
         (roster("MMMX", (1, 1, 1, 1)), 0, "2 of 4 votes during this change"),
         (roster("MM", (1, 1)), 0, "give another node more votes"),
@@ -72,4 +72,4 @@ def test_refusals() -> None:
         (roster("MMM", (1, 1, 1)), 10**9, "at most 16"),
     ):
         with pytest.raises(RequestRefused, match=why):
-            vote_plans.steps(now, {NodeId(1): votes})
+            vote_plans.plan_vote_steps(now, {NodeId(1): votes})
