@@ -110,7 +110,7 @@ def dispatch_message(s: State, sender: NodeId, message: Message, now: Instant) -
         case DatabaseReport():
             database.on_member_report(s, sender, message, now)
         case HostReport() | PoolInvalid():
-            xapi.delivered(s, sender, message, now)
+            xapi.on_xapi_message(s, sender, message, now)
         case Hello():
             old_daemons.repeat_hidden_heartbeat(s, message, now)
             s.group.record_hello(sender, message, now)
@@ -148,7 +148,7 @@ def _on_heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) ->
     replication.on_heartbeat_delivered(s, sender, message.stored)
     health.on_master_report(s, sender, message.duties)
     if s.config.xapi is not None:
-        liveset.heard(s, sender, now)
+        liveset.on_heartbeat(s, sender, now)
     if sender == s.me:
         s.lease.on_own_heartbeat(message.count)
     else:

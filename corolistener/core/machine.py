@@ -221,7 +221,7 @@ class Core(Questions):
             ):
                 self._on_local_request(event, now)
             case XapiRecalled() | XapiAsked():
-                xapi.heard(s, event, now)
+                xapi.on_xapi_event(s, event, now)
             case LedgerRecalled() | DefinitionsListed() | HoldSeen():
                 self._on_stored_state_read(event)
             case _ if isinstance(event, HypervisorEvent):

@@ -59,7 +59,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DELEGATION: delegation.on_hook_finished,
     Owner.LOCATIONS: locations.on_hook_finished,
     Owner.REQUESTS: vm_requests.on_policy_edit_finished,
-    Owner.XAPI: xapi.finished,
+    Owner.XAPI: xapi.on_action_finished,
 }
 """The function that handles outcomes for each owner. The function returns False if the owner no longer waits for the ticket."""
 

@@ -162,7 +162,7 @@ class Questions:
         if self.broken is not None and not self.state.watchdog.stopped:
             self.broken.correct_watchdog_status(status, self.state.config.timing.grace_ms, now)
         if self.state.config.xapi is not None:
-            xapi_room.describe(self.state, status)
+            xapi_room.add_status_keys(self.state, status)
         return status
 
     def compare_instances_with_ledger(self) -> Comparison:

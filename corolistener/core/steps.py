@@ -96,7 +96,7 @@ def _track_storage_outages(s: State, now: Instant) -> Deadlines:
 
 def _run_xapi_mode(s: State, now: Instant) -> Deadlines:
     """Run xapi mode. This step runs before membership, which announces whether the others may rely on the watchdog."""
-    return xapi.proceed(s, now)
+    return xapi.run_step(s, now)
 
 
 def _update_arming(s: State, now: Instant) -> Deadlines:
@@ -271,7 +271,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
         rows = rows or database.next_lineage_rows(s) or database_hosts.next_host_list_rows(s)
         rows = (
             rows
-            or xapi_rows.next_rows(s)
+            or xapi_rows.next_host_rows(s)
             or shared_settings.rows_for_accepted_offer(s)
             or drill_orders.clean_up_after_drill(s, now)
         )

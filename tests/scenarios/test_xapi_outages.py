@@ -76,8 +76,8 @@ def test_a_master_whose_stack_is_not_started_waits_too():
 
 
 SABOTAGES = {
-    "the switch": (guard, "wanted_ms", lambda s, pool: 0),
-    "two halves": (guard, "_patience_ms", lambda s: 0),
+    "the switch": (guard, "wanted_watchdog_ms", lambda s, pool: 0),
+    "two halves": (guard, "_xapi_timeout_ms", lambda s: 0),
     "no watchdogs": (schedule, "_xapi_timeout_ends_at", lambda s, node, now: 0),
 }
 

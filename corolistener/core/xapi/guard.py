@@ -26,13 +26,13 @@ USUAL_MS = 60_000
 """xapi's default timeout."""
 
 
-def wanted_ms(s: XapiScope, pool: Pool) -> int:
+def wanted_watchdog_ms(s: XapiScope, pool: Pool) -> int:
     """Return the timeout that this xhad.conf gives the watchdog; 0 with fast timers, or if a restart would not fit into it."""
     timeout_ms = min(pool.heartbeat_watchdog_s * 1000, LONGEST_MS)
     return timeout_ms if s.config.xapi is not None and s.config.xapi.patient and timeout_ms > s.config.timing.restart_ms else 0
 
 
-def _patience_ms(s: XapiScope) -> int:
+def _xapi_timeout_ms(s: XapiScope) -> int:
     """Return xapi's timeout; 0 with fast timers. A master whose stack is not started takes it from the announced watchdogs."""
     if s.config.xapi is None or not s.config.xapi.patient:
         return 0
@@ -41,50 +41,50 @@ def _patience_ms(s: XapiScope) -> int:
     return max((known.watchdog_ms for known in s.replica.ledger.known.values()), default=0) or USUAL_MS
 
 
-def leaving(s: XapiScope) -> bool:
+def is_daemon_leaving(s: XapiScope) -> bool:
     """Return whether the daemon was asked to end. It then disarms, but the host stays live."""
     return s.departure.emptying is not None or s.mode is Mode.LEAVING
 
 
-def spared(s: XapiScope) -> bool:
+def is_needed_for_majority(s: XapiScope) -> bool:
     """Return whether the other hosts are no majority once the cleanly stopped hosts are switched off."""
-    rest = [node for node in s.xapi.pool.nodes if s.xapi.row(node).proof != ProofKind.FAREWELL.value]
+    rest = [node for node in s.xapi.pool.nodes if s.xapi.committed_row(node).proof != ProofKind.FAREWELL.value]
     return not all(whole.is_node_majority(rest) for whole in s.quorum.wholes)
 
 
-def announced(s: XapiScope) -> bool:
+def is_announcement_committed(s: XapiScope) -> bool:
     """Return whether the committed ledger has this node's announcement, and no other is on its way."""
     return not s.out.hello and admission.is_announcement_committed(s, replication.committed_index(s))
 
 
-def settled(s: XapiScope) -> bool:
+def is_binding_settled(s: XapiScope) -> bool:
     """Return whether the host is bound as it should be, and the other hosts know that."""
-    return announced(s) and (not s.guard.mute if s.xapi.wish else not s.xapi.own.bound)
+    return is_announcement_committed(s) and (not s.guard.mute if s.xapi.wish else not s.xapi.own.bound)
 
 
-def proceed(s: XapiScope, joins: bool, now: Instant) -> None:
+def update_binding(s: XapiScope, joins: bool, now: Instant) -> None:
     """Bind or free this host, and tell the lower rooms. `joins`: True if a starting host may enter the liveset."""
     stack, stage = s.xapi, s.xapi.own.stage
-    online = stage is HostStage.ONLINE and not leaving(s)
-    stack.wish = (joins and not leaving(s)) or (online and not spared(s))
-    if stack.wish and s.lease.is_valid(now) and rows.committed(s):
-        stack.change(bound=True)
-    elif not stack.wish and stage is not HostStage.FENCING and _released(s, online):
-        stack.change(bound=False)
-    s.guard.timeout_ms, s.guard.patience_ms = wanted_ms(s, stack.pool) if stack.own.present else 0, _patience_ms(s)
-    _tell(s, online)
-    _tell_of_disk(s)
-    _others(s)
+    online = stage is HostStage.ONLINE and not is_daemon_leaving(s)
+    stack.wish = (joins and not is_daemon_leaving(s)) or (online and not is_needed_for_majority(s))
+    if stack.wish and s.lease.is_valid(now) and rows.is_ledger_committed(s):
+        stack.change_checkpoint(bound=True)
+    elif not stack.wish and stage is not HostStage.FENCING and _may_unbind(s, online):
+        stack.change_checkpoint(bound=False)
+    s.guard.timeout_ms, s.guard.patience_ms = wanted_watchdog_ms(s, stack.pool) if stack.own.present else 0, _xapi_timeout_ms(s)
+    _update_guard_flags(s, online)
+    _update_disk_flags(s)
+    _update_hosts_needing_proof(s)
     if stage is HostStage.FENCING:
-        _doomed(s)
+        _leave_view_and_await_reset(s)
 
 
-def _released(s: XapiScope, online: bool) -> bool:
+def _may_unbind(s: XapiScope, online: bool) -> bool:
     """Return whether no other host relies on this host's watchdog, nor runs an agent against a disarmed host."""
-    return s.guard.mute and announced(s) and (online or not (s.has_row and s.xapi.row(s.me).armed))
+    return s.guard.mute and is_announcement_committed(s) and (online or not (s.has_row and s.xapi.committed_row(s.me).armed))
 
 
-def _tell_of_disk(s: XapiScope) -> None:
+def _update_disk_flags(s: XapiScope) -> None:
     assert s.config.xapi is not None
     guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
     unread = own.stage is HostStage.STARTING and s.xapi.file.good is None  # only the state file says whether it has a disk
@@ -92,7 +92,7 @@ def _tell_of_disk(s: XapiScope) -> None:
     guard.diskless = s.config.xapi.shares_disk and own.diskless
 
 
-def _tell(s: XapiScope, online: bool) -> None:
+def _update_guard_flags(s: XapiScope, online: bool) -> None:
     guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
     guard.bound, guard.doomed = own.bound, own.stage is HostStage.FENCING
     guard.armed, guard.engaged = own.bound or guard.doomed or online, own.bound or own.stage in ENGAGED
@@ -101,9 +101,9 @@ def _tell(s: XapiScope, online: bool) -> None:
     guard.mute = not speaks
 
 
-def _others(s: XapiScope) -> None:
+def _update_hosts_needing_proof(s: XapiScope) -> None:
     """Say which hosts need a proof. A half that has won the disk's vote needs no other proof about a dead host."""
-    hosts = rows.protected(s)
+    hosts = rows.protected_hosts(s)
     s.guard.live = frozenset(node for node, row in hosts.items() if not row.proof)
     s.guard.fenceable = frozenset(node for node, row in hosts.items() if row.armed or row.proof)
     for node in sync.absent_in_sync_nodes(s) if s.arbiter.won and replication.is_quorate_but_cannot_commit(s) else ():
@@ -111,9 +111,9 @@ def _others(s: XapiScope) -> None:
             s.fencing.record_evidence(Proven(node, s.replica.ledger.known[node].boot, ProofKind.FAREWELL, "xapi"))
 
 
-def fence(s: XapiScope, why: str, now: Instant) -> None:
+def fence_own_host(s: XapiScope, why: str, now: Instant) -> None:
     """Fence this host. Setting a timeout also feeds the watchdog, so that happens only if it does not delay the reset."""
-    s.xapi.change(stage=HostStage.FENCING)
+    s.xapi.change_checkpoint(stage=HostStage.FENCING)
     s.out.log(NoteCode.XAPI_FENCING, why=why)
     fed_until = now if s.lease.is_valid(now) else s.lease.ended_at
     if fed_until is not None and now + SHORT_MS < fed_until + s.watchdog.timeout_ms:
@@ -121,7 +121,7 @@ def fence(s: XapiScope, why: str, now: Instant) -> None:
         s.out.emit(ShortenWatchdog(s.xapi.shortening, SHORT_MS))
 
 
-def _doomed(s: XapiScope) -> None:
+def _leave_view_and_await_reset(s: XapiScope) -> None:
     """Leave the view, so that the others seek their proof. The reset is certain when the next process would not feed either."""
     stack = s.xapi
     s.standing.set_out_of_view(True)
@@ -131,6 +131,6 @@ def _doomed(s: XapiScope) -> None:
         s.guard.reset_ms = stack.short_ms or s.watchdog.longest_ms
 
 
-def shortened(s: XapiScope, outcome: Outcome) -> None:
+def on_watchdog_shortened(s: XapiScope, outcome: Outcome) -> None:
     """Record the timeout that the watchdog has accepted."""
     s.xapi.shortening, s.xapi.short_ms = None, int(dict(outcome.facts).get("timeout_ms", 0))

@@ -12,26 +12,26 @@ from corolistener.ids import Instant
 ERROR_MOST = 200
 
 
-def watched(s: XapiScope) -> bool:
+def must_xapi_work(s: XapiScope) -> bool:
     """Return whether xapi must work. On a disarmed host it may be shutting down."""
-    return s.xapi.own.stage is HostStage.ONLINE and not guard.leaving(s)
+    return s.xapi.own.stage is HostStage.ONLINE and not guard.is_daemon_leaving(s)
 
 
-def proceed(s: XapiScope, now: Instant) -> None:
+def start_check_if_due(s: XapiScope, now: Instant) -> None:
     """Begin the next check or restart if it is due."""
     health, pool = s.xapi.health, s.xapi.pool
-    if watched(s) and health.ticket is None and now >= health.at:
+    if must_xapi_work(s) and health.ticket is None and now >= health.at:
         health.ticket, health.began = s.out.new_ticket(Owner.XAPI), now
         within_s = pool.restart_timeout_s if health.restart else pool.check_timeout_s
         s.out.emit(CheckXapi(health.ticket, health.restart, within_s * 1000))
 
 
-def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
+def on_check_finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     """Take in a result. The first check of a process may fail, because xapi may still be starting."""
     health, pool = s.xapi.health, s.xapi.pool
     health.ticket, failed = None, outcome.result in (Result.FAILED, Result.TIMED_OUT)
     if outcome.result is Result.SUPERSEDED:
-        _not_run(s, outcome.why[-ERROR_MOST:])
+        _on_check_not_run(s, outcome.why[-ERROR_MOST:])
         return
     if failed:
         health.error = (outcome.why or outcome.result.value)[-ERROR_MOST:]
@@ -40,7 +40,7 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
         health.not_restarted = ""
         return
     health.latency, health.unchecked = health.latency.with_sample(now - health.began), ""
-    if not (failed and health.checked and watched(s)):
+    if not (failed and health.checked and must_xapi_work(s)):
         health.checked, health.restarts, health.error = True, 0, health.error * failed
         health.not_restarted = ""
         health.at = Instant(health.began + pool.check_interval_s * 1000)
@@ -48,10 +48,10 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
         health.restart, health.restarts = True, health.restarts + 1
         s.out.log(NoteCode.XAPI_UNHEALTHY, why=health.error, tries=health.restarts)
     else:
-        guard.fence(s, f"xapi fails its health check after {health.restarts} restarts: {health.error}", now)
+        guard.fence_own_host(s, f"xapi fails its health check after {health.restarts} restarts: {health.error}", now)
 
 
-def _not_run(s: XapiScope, why: str) -> None:
+def _on_check_not_run(s: XapiScope, why: str) -> None:
     """Begin again with a check after the interval. All hosts may have this problem at once, so it must not lead to a fence."""
     health = s.xapi.health
     if health.restart:

@@ -24,12 +24,12 @@ class HostReportKey(NamedTuple):
     epoch: Epoch
 
 
-def report(s: XapiScope, now: Instant) -> None:
+def send_report_if_changed(s: XapiScope, now: Instant) -> None:
     """Send this host's report in each view, and after each change."""
     stack = s.xapi
     stack.reports = {node: each for node, each in stack.reports.items() if presence.is_present(s, node)}
     heard = s.group.settled and s.me in s.group.peers and s.role.farewell_at is None
-    if heard and stack.stored == stack.own and not _new(s, now, reports=False):
+    if heard and stack.stored == stack.own and not _is_inherited_state_unknown(s, now, reports=False):
         told = _own_report(s, now)
         if stack.reported.update_if_changed(HostReportKey(report=told, epoch=s.group.epoch)):
             s.out.emit(Multicast(told))
@@ -44,22 +44,22 @@ def _own_report(s: XapiScope, now: Instant) -> HostReport:
         generation=stack.pool.generation,
         boot=own.boot,
         session=own.session,
-        stage=HostStage.DISARMED if own.stage is HostStage.ONLINE and guard.leaving(s) else own.stage,
-        ready=starts and stack.wish and guard.settled(s),
-        founding=starts and starting.founding(s),
-        settled=guard.settled(s),
+        stage=HostStage.DISARMED if own.stage is HostStage.ONLINE and guard.is_daemon_leaving(s) else own.stage,
+        ready=starts and stack.wish and guard.is_binding_settled(s),
+        founding=starts and starting.is_ha_being_enabled(s),
+        settled=guard.is_binding_settled(s),
         claim=own.claim,
         dead=tuple(node for node, row in own.rows if row.proof),
-        access=own.present and state_file.works(s),
-        corrupted=own.present and state_file.corrupted(s),
+        access=own.present and state_file.is_accessible(s),
+        corrupted=own.present and state_file.is_corrupted(s),
         hears=s.group.present,
-        reads=state_file.moving(s, now) if own.present else (),
+        reads=state_file.hosts_with_changing_slots(s, now) if own.present else (),
         restarting=bool(stack.health.restarts),
         error=stack.health.error,
     )
 
 
-def delivered(s: XapiScope, sender: NodeId, message: HostReport, now: Instant) -> None:
+def on_host_report(s: XapiScope, sender: NodeId, message: HostReport, now: Instant) -> None:
     s.xapi.reports[sender] = message
     if message.restarting:
         s.xapi.restarting.setdefault(sender, now)
@@ -67,14 +67,14 @@ def delivered(s: XapiScope, sender: NodeId, message: HostReport, now: Instant) -
         s.xapi.restarting.pop(sender, None)
 
 
-def heard(s: XapiScope, sender: NodeId, now: Instant) -> None:
+def on_heartbeat(s: XapiScope, sender: NodeId, now: Instant) -> None:
     """Record a heartbeat."""
     if sender == s.me and sender in s.xapi.heard:
         s.xapi.heartbeat = s.xapi.heartbeat.with_sample(now - s.xapi.heard[sender])
     s.xapi.heard[sender] = now
 
 
-def _new(s: XapiScope, now: Instant, reports: bool) -> bool:
+def _is_inherited_state_unknown(s: XapiScope, now: Instant, reports: bool) -> bool:
     """Return whether this process has inherited a started stack, and does not know its state yet."""
     stack = s.xapi
     if not stack.own.present or stack.own.since >= stack.recalled_at or now >= stack.recalled_at + NEW_MS:
@@ -83,15 +83,15 @@ def _new(s: XapiScope, now: Instant, reports: bool) -> bool:
     return (stack.file.good is None and not stack.file.why) or (reports and unheard)
 
 
-def snapshot(s: XapiScope, now: Instant) -> Liveset | None:
+def build_snapshot(s: XapiScope, now: Instant) -> Liveset | None:
     """Return the answer to xapi's query; None if there is none, or if the former one stays."""
     stack, pool = s.xapi, s.xapi.pool
     if stack.own.stage is HostStage.STARTING:
         return Liveset()
-    if not stack.own.present or _new(s, now, reports=True):
+    if not stack.own.present or _is_inherited_state_unknown(s, now, reports=True):
         return None
-    reports = s.pool_members() | {s.me: _own_report(s, now)}
-    hosts = tuple(_entry(s, node, reports.get(node), now) for node in pool.nodes)
+    reports = s.pool_member_reports() | {s.me: _own_report(s, now)}
+    hosts = tuple(_host_entry(s, node, reports.get(node), now) for node in pool.nodes)
     silent = max((now - stack.heard.get(each.node, now) for each in hosts if each.live), default=0)
     checking = now - stack.health.began if stack.health.ticket is not None else stack.health.latency.last
     late = (
@@ -99,19 +99,19 @@ def snapshot(s: XapiScope, now: Instant) -> Liveset | None:
         (now - stack.file.moved.get(s.me, now) - pool.file_interval_s * 1000, pool.file_timeout_s),
         (checking, pool.check_timeout_s),
     )
-    warnings = (not state_file.works(s), *(ms * WARNS_AT > timeout_s * 1000 for ms, timeout_s in late))
+    warnings = (not state_file.is_accessible(s), *(ms * WARNS_AT > timeout_s * 1000 for ms, timeout_s in late))
     return Liveset(hosts, (stack.file.latency, stack.heartbeat, stack.health.latency), warnings)
 
 
-def _entry(s: XapiScope, node: NodeId, report: HostReport | None, now: Instant) -> HostEntry:
+def _host_entry(s: XapiScope, node: NodeId, report: HostReport | None, now: Instant) -> HostEntry:
     """Return a host's entry. If it is not a member, only its slot shows whether it reaches the state file."""
-    stack, row = s.xapi, s.xapi.row(node)
+    stack, row = s.xapi, s.xapi.committed_row(node)
     slot, told = (stack.file.good or StateFile()).slot_of(node), report or HostReport()
     return HostEntry(
         node,
         live=not row.proof,
         master=bool(row.master) and (node != s.me or row.master == stack.own.claim),
-        access=told.access if report is not None else not row.proof and node in state_file.moving(s, now),
+        access=told.access if report is not None else not row.proof and node in state_file.hosts_with_changing_slots(s, now),
         corrupted=told.corrupted,
         excluded=slot.excluded,
         instants=(stack.file.moved.get(node), stack.heard.get(node), stack.restarting.get(node)),

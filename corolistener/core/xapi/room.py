@@ -18,21 +18,21 @@ REFRESH_MS = 1000
 """The longest time between two snapshots, and between two passes."""
 
 
-def proceed(s: XapiScope, now: Instant) -> list[Instant]:
+def run_step(s: XapiScope, now: Instant) -> list[Instant]:
     """Run the step, and return its deadlines."""
     stack = s.xapi
     if stack.stored is None:
         return []
-    rows.follow(s)
-    guard.proceed(s, starting.joins(s, now), now)
-    calls.advance(s, now)
-    guard.proceed(s, starting.joins(s, now), now)  # for the new stage
-    state_file.proceed(s, now)
-    health.proceed(s, now)
-    calls.answer(s, now)
-    _store(s, now)
+    rows.adopt_committed_rows(s)
+    guard.update_binding(s, starting.may_join_liveset(s, now), now)
+    calls.advance_stage(s, now)
+    guard.update_binding(s, starting.may_join_liveset(s, now), now)  # for the new stage
+    state_file.start_access_if_due(s, now)
+    health.start_check_if_due(s, now)
+    calls.answer_ended_calls(s, now)
+    _store_checkpoint_if_due(s, now)
     s.guard.storing = stack.storing is not None and stack.stored != stack.own
-    liveset.report(s, now)
+    liveset.send_report_if_changed(s, now)
     return [stack.store_at, stack.file.at, stack.health.at, Instant(now + REFRESH_MS)]
 
 
@@ -59,12 +59,12 @@ def _host_facts(host: HostEntry) -> HostFacts:
     )
 
 
-def _store(s: XapiScope, now: Instant) -> None:
+def _store_checkpoint_if_due(s: XapiScope, now: Instant) -> None:
     """Store the checkpoint and the snapshot, if either has changed in more than its measurements, or is old."""
     stack = s.xapi
     if stack.storing is not None:
         return
-    shown = liveset.snapshot(s, now)
+    shown = liveset.build_snapshot(s, now)
     key = SnapshotKey(
         checkpoint=stack.own,
         hosts=[_host_facts(host) for host in shown.hosts] if shown else None,
@@ -75,47 +75,47 @@ def _store(s: XapiScope, now: Instant) -> None:
         s.out.emit(StoreCheckpoint(stack.storing[0], stack.own, shown))
 
 
-def describe(s: XapiScope, status: Status) -> None:
+def add_status_keys(s: XapiScope, status: Status) -> None:
     """Add the keys that the status has only in xapi mode."""
     status["xapi"] = s.xapi.own.stage.value
     if s.guard.diskless and s.xapi.own.present:
         status["xapi_diskless"] = True
-    if health.watched(s) and s.xapi.health.unchecked:
+    if health.must_xapi_work(s) and s.xapi.health.unchecked:
         status["xapi_unchecked"] = s.xapi.health.unchecked
-    if health.watched(s) and s.xapi.health.not_restarted:
+    if health.must_xapi_work(s) and s.xapi.health.not_restarted:
         status["xapi_not_restarted"] = s.xapi.health.not_restarted
 
 
-def heard(s: XapiScope, event: XapiRecalled | XapiAsked, now: Instant) -> None:
+def on_xapi_event(s: XapiScope, event: XapiRecalled | XapiAsked, now: Instant) -> None:
     """Handle the checkpoint of the former process, or a call of xapi."""
     if isinstance(event, XapiAsked):
-        calls.asked(s, event, now)
+        calls.on_xapi_call(s, event, now)
     else:
         s.xapi.own = s.xapi.stored = event.checkpoint
         s.xapi.recalled_at = now
 
 
-def delivered(s: XapiScope, sender: NodeId, message: HostReport | PoolInvalid, now: Instant) -> None:
+def on_xapi_message(s: XapiScope, sender: NodeId, message: HostReport | PoolInvalid, now: Instant) -> None:
     """Handle a member's message. A host that has lost the state file learns in this way that HA is disabled."""
     if isinstance(message, HostReport):
-        liveset.delivered(s, sender, message, now)
+        liveset.on_host_report(s, sender, message, now)
     elif message.generation == s.xapi.pool.generation and s.xapi.own.stage in JOINED:
-        calls.invalidate(s, tell=False)
+        calls.end_invalidated_stack(s, tell=False)
 
 
-def report_again(s: XapiScope, fact: ViewFormed | MessagesLost, now: Instant) -> None:
+def schedule_new_report(s: XapiScope, fact: ViewFormed | MessagesLost, now: Instant) -> None:
     s.xapi.reported.clear()
 
 
-def finished(s: XapiScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+def on_action_finished(s: XapiScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Take in the outcome of an action. Those of an earlier start are dropped."""
     stack = s.xapi
     if ticket == stack.file.ticket:
-        state_file.finished(s, outcome, now)
+        state_file.on_access_finished(s, outcome, now)
     elif ticket == stack.health.ticket:
-        health.finished(s, outcome, now)
+        health.on_check_finished(s, outcome, now)
     elif ticket == stack.shortening:
-        guard.shortened(s, outcome)
+        guard.on_watchdog_shortened(s, outcome)
         return outcome.result is Result.DONE
     elif stack.storing is not None and ticket == stack.storing[0]:
         if outcome.result is Result.DONE:

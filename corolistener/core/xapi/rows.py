@@ -24,73 +24,73 @@ REBOOT = "reboot"
 
 
 @lru_cache(maxsize=256)
-def _parsed(text: str) -> HostRow:
+def _parse_row(text: str) -> HostRow:
     values = json.loads(text)
     return HostRow(**{each.name: values[each.name] for each in fields(HostRow) if each.name in values})
 
 
-def written(s: XapiScope) -> dict[NodeId, HostRow]:
+def ledger_host_rows(s: XapiScope) -> dict[NodeId, HostRow]:
     """Return the rows of all generations in this node's ledger, committed or not."""
-    return {NodeId(int(key)): _parsed(each.text) for (kind, key), each in s.replica.ledger.extras.items() if kind == KIND}
+    return {NodeId(int(key)): _parse_row(each.text) for (kind, key), each in s.replica.ledger.extras.items() if kind == KIND}
 
 
-def committed(s: XapiScope) -> bool:
+def is_ledger_committed(s: XapiScope) -> bool:
     """Return whether all rows of this node's ledger are committed."""
     return replication.committed_index(s) == s.replica.version.index
 
 
-def follow(s: XapiScope) -> None:
+def adopt_committed_rows(s: XapiScope) -> None:
     """Take over the rows of this host's generation when they are committed, and log the changes."""
-    if s.xapi.own.pool is None or not committed(s):
+    if s.xapi.own.pool is None or not is_ledger_committed(s):
         return
-    rows = tuple(sorted((node, row) for node, row in written(s).items() if row.generation == s.xapi.pool.generation))
+    rows = tuple(sorted((node, row) for node, row in ledger_host_rows(s).items() if row.generation == s.xapi.pool.generation))
     for node, row in rows if s.xapi.own.stage in JOINED else ():
-        before = s.xapi.row(node)
+        before = s.xapi.committed_row(node)
         if row.proof and not before.proof:
             s.out.log(NoteCode.XAPI_HOST_DEAD, node=node, proof=row.proof)
         if row.master and not before.master:
             s.out.log(NoteCode.XAPI_MASTER, node=node)
-    s.xapi.change(rows=rows)
+    s.xapi.change_checkpoint(rows=rows)
 
 
-def protected(s: XapiScope) -> dict[NodeId, HostRow]:
+def protected_hosts(s: XapiScope) -> dict[NodeId, HostRow]:
     """Return the row of each node, if a member uses a liveset that was formed. Otherwise HA is off, and no host is fenced."""
-    rows = written(s)
+    rows = ledger_host_rows(s)
     used = {each.generation for each in s.xapi.reports.values() if each.stage in ENGAGED}
     generation = min((row.generation for row in rows.values() if row.generation in used), default="")
     rows = {node: row for node, row in rows.items() if row.generation == generation}
     return {each.id: rows.get(each.id, HostRow(generation, armed=True)) for each in s.in_force.nodes if generation}
 
 
-def next_rows(s: XapiScope) -> Rows:
+def next_host_rows(s: XapiScope) -> Rows:
     """Return the master's change of the rows."""
     if s.config.xapi is None:
         return Rows()
-    old = protected(s) | written(s)
-    reports = {node: each for node, each in sorted(s.xapi.reports.items()) if _current(s, node, each)}
-    new = {node: _ended(s, node, row) for node, row in old.items()}
+    old = protected_hosts(s) | ledger_host_rows(s)
+    reports = {node: each for node, each in sorted(s.xapi.reports.items()) if _is_report_current(s, node, each)}
+    new = {node: _with_proof(s, node, row) for node, row in old.items()}
     for node, report in reports.items():
-        if (row := _reported(s, new.get(node), report, reports)) is not None:
+        if (row := _row_after_report(s, new.get(node), report, reports)) is not None:
             new[node] = row
     for node, report in reports.items():
         if node in new and new[node].session == report.session:
-            new[node] = _locked(new, node, report)
+            new[node] = _with_master_lock(new, node, report)
     changed = sorted((node, row) for node, row in new.items() if row != old.get(node))
     return Rows(extras=tuple(Extra(KIND, str(node), json.dumps(asdict(row))) for node, row in changed))
 
 
-def _current(s: XapiScope, node: NodeId, report: HostReport) -> bool:
+def _is_report_current(s: XapiScope, node: NodeId, report: HostReport) -> bool:
     known = s.replica.ledger.known.get(node)
     return bool(report.generation) and node in s.group.present and known is not None and known.boot == report.boot
 
 
-def _ended(s: XapiScope, node: NodeId, row: HostRow) -> HostRow:
+def _with_proof(s: XapiScope, node: NodeId, row: HostRow) -> HostRow:
     """Return the row with the proof that its host runs nothing, if there is one."""
-    found = row.proof or proof(s, node, row)
+    found = row.proof or why_host_is_dead(s, node, row)
     return replace(row, armed=False, proof=found, master="") if found else row
 
 
-def proof(s: XapiScope, node: NodeId, row: HostRow) -> str:
+def why_host_is_dead(s: XapiScope, node: NodeId, row: HostRow) -> str:
     """Return why the host of this row runs nothing, or ''."""
     known, proven = s.replica.ledger.known.get(node), s.replica.ledger.proof_about(node)
     if known is not None and row.boot not in ("", known.boot):
@@ -99,7 +99,9 @@ def proof(s: XapiScope, node: NodeId, row: HostRow) -> str:
     return str(proven.kind.value) if proven is not None and counts else ""
 
 
-def _reported(s: XapiScope, row: HostRow | None, report: HostReport, reports: dict[NodeId, HostReport]) -> HostRow | None:
+def _row_after_report(
+    s: XapiScope, row: HostRow | None, report: HostReport, reports: dict[NodeId, HostReport]
+) -> HostRow | None:
     """Return a member's row after its report. A new liveset gets all its rows in one change."""
     if row is None or row.session != report.session:
         ready = {node for node, each in reports.items() if each.ready and each.generation == report.generation}
@@ -112,12 +114,12 @@ def _reported(s: XapiScope, row: HostRow | None, report: HostReport, reports: di
     return replace(row, armed=report.stage not in (HostStage.DISARMED, HostStage.OFFLINE))
 
 
-def _locked(rows: dict[NodeId, HostRow], node: NodeId, report: HostReport) -> HostRow:
+def _with_master_lock(rows: dict[NodeId, HostRow], node: NodeId, report: HostReport) -> HostRow:
     """Return a member's row with the master lock if it claims the lock, and no other host has it."""
     row = rows[node]
-    return replace(row, master="" if row.proof or held(rows, node) else report.claim)
+    return replace(row, master="" if row.proof or is_lock_held_by_other(rows, node) else report.claim)
 
 
-def held(rows: dict[NodeId, HostRow], node: NodeId) -> bool:
+def is_lock_held_by_other(rows: dict[NodeId, HostRow], node: NodeId) -> bool:
     """Return whether another host of this node's generation has the master lock."""
     return any(row.master and row.generation == rows[node].generation for other, row in rows.items() if other != node)

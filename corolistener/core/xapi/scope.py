@@ -93,7 +93,7 @@ class Stack:
     file: FileAccess = field(default_factory=FileAccess)
     health: XapiHealth = field(default_factory=XapiHealth)
 
-    def change(self, **fields: Any) -> None:
+    def change_checkpoint(self, **fields: Any) -> None:
         """Change the checkpoint."""
         self.own = replace(self.own, **fields)
 
@@ -102,7 +102,7 @@ class Stack:
         """The pool of the last start. Before the first, it has no generation and no hosts."""
         return self.own.pool or Pool("", ())
 
-    def row(self, node: NodeId) -> HostRow:
+    def committed_row(self, node: NodeId) -> HostRow:
         """Return the committed row of a host. A host without a row is live, and has no session."""
         return next((row for each, row in self.own.rows if each == node), HostRow(""))
 
@@ -116,9 +116,9 @@ class XapiScope(RecoveryScope):
     @property
     def has_row(self) -> bool:
         """Return whether the committed ledger has the row of this host's current start."""
-        return bool(self.xapi.own.session) and self.xapi.row(self.me).session == self.xapi.own.session
+        return bool(self.xapi.own.session) and self.xapi.committed_row(self.me).session == self.xapi.own.session
 
-    def pool_members(self) -> dict[NodeId, HostReport]:
+    def pool_member_reports(self) -> dict[NodeId, HostReport]:
         """Return the reports of the members that are in this host's generation."""
         generation = self.xapi.pool.generation
         return {node: each for node, each in self.xapi.reports.items() if generation and each.generation == generation}

@@ -15,14 +15,14 @@ ARBITER_MS = 10_000
 """How long a start waits until the heartbeat disk could decide between two halves."""
 
 
-def unfit(s: XapiScope, pool: Pool) -> Refusal | None:
+def why_host_unfit(s: XapiScope, pool: Pool) -> Refusal | None:
     """Return why this host cannot keep the promises of this xhad.conf, or None."""
     assert s.config.xapi is not None
     lease_ms, watchdog_ms = s.config.timing.lease_ms, s.watchdog.timeout_ms
     if lease_ms >= pool.heartbeat_timeout_s * 1000:
         lease = f"the lease of {lease_ms} ms (corosync's token + consensus + delivery)"
         return ExitCode.INVALID_CONFIG, f"HeartbeatTimeout {pool.heartbeat_timeout_s} s must be longer than {lease}"
-    if watchdog_ms > pool.heartbeat_watchdog_s * 1000 and guard.wanted_ms(s, pool) in (0, s.watchdog.asked_ms):
+    if watchdog_ms > pool.heartbeat_watchdog_s * 1000 and guard.wanted_watchdog_ms(s, pool) in (0, s.watchdog.asked_ms):
         limit = f"HeartbeatWatchdogTimeout {pool.heartbeat_watchdog_s} s"
         return ExitCode.INVALID_CONFIG, f"{limit} is shorter than the watchdog's timeout of {watchdog_ms} ms"
     if s.config.xapi.needs_watchdog and not watchdog_ms:
@@ -30,74 +30,74 @@ def unfit(s: XapiScope, pool: Pool) -> Refusal | None:
     return None
 
 
-def founding(s: XapiScope) -> bool:
+def is_ha_being_enabled(s: XapiScope) -> bool:
     """Return whether HA is being enabled."""
     return s.xapi.file.good is not None and s.xapi.file.good.state is PoolState.INIT
 
 
 def liveset_exists(s: XapiScope) -> bool:
-    return any(each.stage in JOINED for node, each in s.pool_members().items() if node != s.me)
+    return any(each.stage in JOINED for node, each in s.pool_member_reports().items() if node != s.me)
 
 
-def barred(s: XapiScope) -> bool:
+def is_barred_by_exclusion(s: XapiScope) -> bool:
     """Return whether this host is excluded, and a host that is not may have newer data of xapi."""
     file = s.xapi.file.good
     excluded = [node for node in s.xapi.pool.nodes if file is not None and file.slot_of(node).excluded]
     return s.me in excluded and len(excluded) < len(s.xapi.pool.nodes)
 
 
-def joins(s: XapiScope, now: Instant) -> bool:
+def may_join_liveset(s: XapiScope, now: Instant) -> bool:
     """Return whether this starting host may enter the liveset."""
     own, pool = s.xapi.own, s.xapi.pool
     if own.stage is not HostStage.STARTING:
         return False
-    if s.has_row or not state_file.works(s):
+    if s.has_row or not state_file.is_accessible(s):
         return s.has_row
-    seen = {node for node, each in s.pool_members().items() if each.stage in ENGAGED}.issuperset(pool.nodes)
-    if founding(s):
+    seen = {node for node, each in s.pool_member_reports().items() if each.stage in ENGAGED}.issuperset(pool.nodes)
+    if is_ha_being_enabled(s):
         return seen
-    return liveset_exists(s) or (not barred(s) and (seen or now >= own.since + pool.boot_join_s * 1000))
+    return liveset_exists(s) or (not is_barred_by_exclusion(s) and (seen or now >= own.since + pool.boot_join_s * 1000))
 
 
-def done(s: XapiScope, now: Instant) -> bool:
+def check_online(s: XapiScope, now: Instant) -> bool:
     """Return whether the host is online: its row is committed, its fencing armed, and every member shows it as live."""
     stack = s.xapi
-    if not s.has_row or stack.row(s.me).proof:
+    if not s.has_row or stack.committed_row(s.me).proof:
         return False
     stack.joined_at = now if stack.joined_at is None else stack.joined_at
     ties = tie_break.is_arbiter_wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.why_not_ready_for_split(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
-    armed = stack.own.bound and guard.settled(s) and not retiming.needs_new_timeout(s)
-    return stack.file.written and armed and s.lease.is_valid(now) and shown(s, True)
+    armed = stack.own.bound and guard.is_binding_settled(s) and not retiming.needs_new_timeout(s)
+    return stack.file.written and armed and s.lease.is_valid(now) and is_shown_by_all_as(s, True)
 
 
-def shown(s: XapiScope, live: bool) -> bool:
+def is_shown_by_all_as(s: XapiScope, live: bool) -> bool:
     """Return whether all other members of the pool show this host as live, or as dead, and have adapted their fencing."""
-    others = [each for node, each in s.pool_members().items() if node != s.me and each.stage in ENGAGED]
+    others = [each for node, each in s.pool_member_reports().items() if node != s.me and each.stage in ENGAGED]
     heard = all(node in s.xapi.reports for node in s.group.present)
     return heard and all(each.settled and (s.me not in each.dead) == live for each in others)
 
 
-def failure(s: XapiScope, now: Instant) -> Refusal | None:
+def why_start_failed(s: XapiScope, now: Instant) -> Refusal | None:
     """Return why the start has failed, or None."""
-    file, mine = s.xapi.file, rows.written(s).get(s.me)
+    file, mine = s.xapi.file, rows.ledger_host_rows(s).get(s.me)
     if file.why:
         other = file.found is not None and file.found.state is not None
         return ExitCode.OTHER_GENERATION if other else ExitCode.NO_STATE_FILE, f"{s.xapi.pool.state_file}: {file.why}"
-    if founding(s) and liveset_exists(s) and (mine is None or mine.session != s.xapi.own.session):
+    if is_ha_being_enabled(s) and liveset_exists(s) and (mine is None or mine.session != s.xapi.own.session):
         return ExitCode.INVALID_POOL_STATE, "the pool state is INIT, but a liveset exists"
-    return (unfit(s, s.xapi.pool) if s.xapi.own.bound else None) or _timeout(s, now)
+    return (why_host_unfit(s, s.xapi.pool) if s.xapi.own.bound else None) or _timeout_failure(s, now)
 
 
-def _timeout(s: XapiScope, now: Instant) -> Refusal | None:
+def _timeout_failure(s: XapiScope, now: Instant) -> Refusal | None:
     own, pool = s.xapi.own, s.xapi.pool
-    under_way = own.bound or (s.xapi.file.good is None) or (s.quorate and joins(s, now))
-    if now < own.since + (pool.enable_join_s if founding(s) else pool.boot_join_s) * 1000 + LATE_MS * under_way:
+    under_way = own.bound or (s.xapi.file.good is None) or (s.quorate and may_join_liveset(s, now))
+    if now < own.since + (pool.enable_join_s if is_ha_being_enabled(s) else pool.boot_join_s) * 1000 + LATE_MS * under_way:
         return None
-    if founding(s):
-        missing = ", ".join(uuid for node, uuid in pool.hosts if node not in s.pool_members())
+    if is_ha_being_enabled(s):
+        missing = ", ".join(uuid for node, uuid in pool.hosts if node not in s.pool_member_reports())
         return ExitCode.ENABLE_TIMEOUT, f"no liveset within EnableJoinTimeout; hosts that have not started: {missing or 'none'}"
-    if barred(s) and not liveset_exists(s):
+    if is_barred_by_exclusion(s) and not liveset_exists(s):
         return ExitCode.EXCLUDED, "this host is excluded: start a host that is not, or run ha_clear_excluded"
     return ExitCode.CANNOT_JOIN, "no liveset with a quorum within BootJoinTimeout; `corolistener status` says what is missing"

@@ -13,7 +13,7 @@ LATE_INTERVALS = 3
 """An access that takes this number of intervals has failed."""
 
 
-def proceed(s: XapiScope, now: Instant) -> None:
+def start_access_if_due(s: XapiScope, now: Instant) -> None:
     """Begin the next access if it is due. A host writes only when it has joined, so until then its exclusion stays."""
     stack, file, pool = s.xapi, s.xapi.file, s.xapi.pool
     attached = stack.stored is not None and stack.stored.session == stack.own.session
@@ -23,18 +23,20 @@ def proceed(s: XapiScope, now: Instant) -> None:
     file.ticket, file.began = s.out.new_ticket(Owner.XAPI), now
     file.at, file.writing = Instant(now + (STARTING_MS if starting else pool.file_interval_s * 1000)), None
     if file.good is not None and s.has_row:
-        formed, master = starting or file.good.state is PoolState.ACTIVE, bool(stack.row(s.me).master)
+        formed, master = starting or file.good.state is PoolState.ACTIVE, bool(stack.committed_row(s.me).master)
         sequence = file.good.slot_of(s.me).sequence + 1
-        file.writing = HostSlot(s.me, sequence, formed, stack.own.excluding, master, s.group.present, moving(s, now))
+        file.writing = HostSlot(
+            s.me, sequence, formed, stack.own.excluding, master, s.group.present, hosts_with_changing_slots(s, now)
+        )
     within_s = min(LATE_INTERVALS * pool.file_interval_s, pool.file_timeout_s)
     s.out.emit(AccessStateFile(file.ticket, pool, file.writing, within_s * 1000))
 
 
-def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
+def on_access_finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     """Take in the result of an access."""
     file, found = s.xapi.file, outcome.state_file
     file.ticket, file.found = None, found
-    before, file.why = file.why, _flaw(s, outcome)
+    before, file.why = file.why, _why_access_failed(s, outcome)
     if file.why and not before:
         s.out.log(NoteCode.XAPI_STATE_FILE_LOST, why=file.why)
     elif before and not file.why:
@@ -46,10 +48,10 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
             file.moved[slot.node] = now
     file.good, file.latency = found, file.latency.with_sample(now - file.began)
     file.written = file.written or file.writing is not None
-    s.xapi.change(diskless=found.diskless)
+    s.xapi.change_checkpoint(diskless=found.diskless)
 
 
-def _flaw(s: XapiScope, outcome: Outcome) -> str:
+def _why_access_failed(s: XapiScope, outcome: Outcome) -> str:
     found = outcome.state_file
     if outcome.result is not Result.DONE or found is None:
         return outcome.why or outcome.result.value
@@ -58,16 +60,16 @@ def _flaw(s: XapiScope, outcome: Outcome) -> str:
     return f"it has the generation {found.generation}" if found.generation != s.xapi.pool.generation else ""
 
 
-def works(s: XapiScope) -> bool:
+def is_accessible(s: XapiScope) -> bool:
     """Return whether the last access has succeeded."""
     return s.xapi.file.good is not None and not s.xapi.file.why
 
 
-def corrupted(s: XapiScope) -> bool:
+def is_corrupted(s: XapiScope) -> bool:
     """Return whether the state file can be read, but is not that of this generation."""
     return s.xapi.file.found is not None and bool(s.xapi.file.why)
 
 
-def moving(s: XapiScope, now: Instant) -> tuple[NodeId, ...]:
+def hosts_with_changing_slots(s: XapiScope, now: Instant) -> tuple[NodeId, ...]:
     """Return the hosts whose slots have changed within StateFileTimeout."""
     return tuple(sorted(node for node, at in s.xapi.file.moved.items() if now < at + s.xapi.pool.file_timeout_s * 1000))
