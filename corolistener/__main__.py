@@ -21,7 +21,7 @@ if sys.flags.no_site:
 if "run" in sys.argv or "let-go" in sys.argv or "keeper" in sys.argv:
     from corolistener.cli import restart_priority
 
-    restart_priority.hurry(sys.argv[1:])
+    restart_priority.boost_if_restarting(sys.argv[1:])
 
 from corolistener.cli import main  # noqa: E402
 

@@ -48,7 +48,7 @@ def default(section, key):
 
 def of_corolistener():
     answers = {"vms": vm_stories.URI, "shared_storage": "/srv/vms"}
-    by_init = init_options._vms(SimpleNamespace(), lambda name, *_: answers[name])
+    by_init = init_options._ask_vm_settings(SimpleNamespace(), lambda name, *_: answers[name])
     timing = stories.FENCING["fencing"] | stories.PATIENT | vm_stories.QUICK
     tables = texts.settings(**vm_stories.settings([1], timing, disk=disk.QUICK))
     in_lab = {(section, key): value for section, table in tables.items() for key, value in table.items()}

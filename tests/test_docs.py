@@ -103,13 +103,13 @@ def test_commands_are_understood(page: Path) -> None:
     for line in whole + re.findall(r"`corolistener\s+([a-z][^`]*)`", text):
         verb, *words = shlex.split(line.replace("$(date +%s)", "1798761600"), comments=True)
         assert verb in verbs.VERBS, line
-        verb, words = verbs.resolved(verb, words)
+        verb, words = verbs.resolve_fence_agent_verb(verb, words)
         parser = Parser(verb)
-        verbs.module_of(verb).arguments(parser)
-        watch.offer(parser, verb)
+        verbs.module_of(verb).add_arguments(parser)
+        watch.add_option(parser, verb)
         if line in whole:
             parser.parse_all(words)
-        assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", line.partition(" # ")[0])) <= set(parser.options()), line
+        assert set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", line.partition(" # ")[0])) <= set(parser.option_strings()), line
 
 
 @each_page

@@ -14,7 +14,7 @@ TRIES = 10
 """The daemon holds the lock for a moment when it looks for the keeper."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """This verb has no arguments."""
 
 

@@ -10,7 +10,7 @@ from corolistener.effects.service.held import Held, left
 from corolistener.errors import ConfigError
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments [--after-stop] and [--overdue DEADLINE]."""
     parser.add_argument(
         "--after-stop", action="store_true", help="for ExecStopPost=: do nothing if a new daemon process will take over"
@@ -23,17 +23,17 @@ def run(args: argparse.Namespace) -> int:
 
     Return 1 if something could not be released, else 0.
     """
-    if args.after_stop and (held := _left(args.config)) is not None and restart_job.followed(held.invocation):
+    if args.after_stop and (held := _read_held_record(args.config)) is not None and restart_job.followed(held.invocation):
         return 0
     from corolistener.daemon import let_go  # slow, so a restart must not import it
 
     return let_go.run(args.config) if args.overdue is None else let_go.overdue(args.overdue)
 
 
-def _left(config: str | None) -> Held | None:
+def _read_held_record(config: str | None) -> Held | None:
     """Return what the last daemon process has left. Load the settings only if the quick search finds nothing."""
     with contextlib.suppress(ConfigError, ValueError):
-        if (held := left(run_directory.run_directory(config))) is not None:
+        if (held := left(run_directory.read_from_settings(config))) is not None:
             return held
     from corolistener.settings import last_good
 

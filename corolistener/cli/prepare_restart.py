@@ -7,7 +7,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """This verb has no arguments."""
 
 

@@ -15,7 +15,7 @@ HELD = "held.json"
 cluster."""
 
 
-def restarting(words: list[str]) -> bool:
+def is_restart(words: list[str]) -> bool:
     """Return whether this command line is one of VERBS, and an earlier daemon process has not left the cluster."""
     config, verbs, rest = None, [], iter(words)
     for word in rest:
@@ -33,15 +33,15 @@ def restarting(words: list[str]) -> bool:
 def likely_run_directory(config: str | None) -> str:
     """Return the run directory, or the usual one if the settings are invalid."""
     try:
-        directory = run_directory.run_directory(config)
+        directory = run_directory.read_from_settings(config)
     except ConfigError:
         return run_directory.RUN_DIRECTORY
     return run_directory.RUN_DIRECTORY if "\0" in directory else directory
 
 
-def hurry(words: list[str]) -> None:
+def boost_if_restarting(words: list[str]) -> None:
     """Take real-time priority if the other nodes are waiting for this program. Hooks and other children do not inherit it."""
-    if restarting(words):
+    if is_restart(words):
         from corolistener.host import realtime
 
         try:

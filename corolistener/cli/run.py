@@ -11,28 +11,28 @@ from corolistener.cli.restart_priority import likely_run_directory
 from corolistener.errors import ConfigError, CorolistenerError
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """This command has no arguments: the daemon reads everything from the settings."""
 
 
 def run(args: argparse.Namespace) -> int:
     """Run the daemon and return its exit status. Raises ConfigError."""
     try:
-        return _run(args)
+        return _run_daemon(args)
     except Exception as error:  # a bad update can raise anything
         with contextlib.suppress(OSError):
-            _note(error, likely_run_directory(args.config))
+            _write_failure_file(error, likely_run_directory(args.config))
         raise
 
 
-def _note(error: Exception, directory: str) -> None:
+def _write_failure_file(error: Exception, directory: str) -> None:
     """Leave the error for the commands that find no daemon (client/link). The next daemon that works removes it."""
     why = str(error) if isinstance(error, CorolistenerError) else f"{type(error).__name__}: {error}"
     with open(os.open(f"{directory}/failure", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
         file.write(" ".join(why.split()).encode(errors="replace"))
 
 
-def _run(args: argparse.Namespace) -> int:
+def _run_daemon(args: argparse.Namespace) -> int:
     with contextlib.suppress(OSError):
         # Set the process name that ps, top and the kernel log show instead of "python3".
         Path("/proc/self/comm").write_text("corolistener", "ascii")
@@ -46,7 +46,7 @@ def _run(args: argparse.Namespace) -> int:
     if Path("/etc/libvirt/hooks").is_dir():
         from corolistener.cli.hooks import hooks
 
-        hooks.renew(args.config)
+        hooks.update_outdated_hook(args.config)
     gc.freeze()
     gc.enable()
     return main.run(args.config)

@@ -18,11 +18,11 @@ DONE = {
 }
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands pause, resume and clear."""
     doing = parser.add_subparsers(dest="doing", metavar="pause|resume|clear", required=True)
-    waiting.arguments(doing.add_parser("pause", help="do not repair the service and its database"))
-    waiting.arguments(doing.add_parser("resume", help="repair them again; start them if they are down"))
+    waiting.add_wait_options(doing.add_parser("pause", help="do not repair the service and its database"))
+    waiting.add_wait_options(doing.add_parser("resume", help="repair them again; start them if they are down"))
     doing.add_parser("clear", help="forget all failures, so that a node that gave up can be master again")
 
 
@@ -35,10 +35,10 @@ def run(args: argparse.Namespace) -> int:
     paused = args.doing == "pause"
     session.request(args.config, "service-pause", {"on": paused})
 
-    def look(daemon: Client) -> Seen:
+    def poll_pause(daemon: Client) -> Seen:
         status = daemon.status()
         done = bool(status["health"]["paused_by"]) == paused and status["ledger"]["committed"]
         what = "the service is" if status["database"] is None else "service and database are"
         return Seen(DONE[args.doing].format(what), 0) if done else Seen(f"{args.doing} is pending")
 
-    return waiting.wait(args, look, "`corolistener status` shows details")
+    return waiting.poll_daemon_until_done(args, poll_pause, "`corolistener status` shows details")

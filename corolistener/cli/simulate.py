@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from itertools import groupby
 
 from corolistener.cli.common.outputs import Simulated
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude, redaction, seconds
+from corolistener.cli.common.parser import EX_USAGE, Parser, add_redact_options, complain, forbid_combination, parse_seconds
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.log_codes import Note
 from corolistener.errors import ConfigError
@@ -53,23 +53,28 @@ WORDS = {
 """The description of each action type in the timeline. Log entries need no description: they are printed as in the log."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments: a scenario FILE or --seed (with --nodes, --vms and --hours), and --redact, --no-redact and --json."""
     file = parser.add_argument(
         "file", metavar="FILE", nargs="?", help="scenario file: description, commands and expected output"
     )
-    parser.add_argument("--seed", type=_whole, metavar="N", help="generate a random cluster and its faults from this number")
+    parser.add_argument(
+        "--seed", type=_parse_whole_number, metavar="N", help="generate a random cluster and its faults from this number"
+    )
     nodes = parser.add_argument(
-        "--nodes", type=_nodes, metavar="N", help=f"with --seed: number of nodes, {NODES_LEAST} to {NODES_MOST}"
+        "--nodes", type=_parse_node_count, metavar="N", help=f"with --seed: number of nodes, {NODES_LEAST} to {NODES_MOST}"
     )
     vms = parser.add_argument(
-        "--vms", type=_vms, metavar="N", help=f"with --seed: maximum number of VMs, 1 to {VMS_MOST} (default: no VMs)"
+        "--vms",
+        type=_parse_vm_count,
+        metavar="N",
+        help=f"with --seed: maximum number of VMs, 1 to {VMS_MOST} (default: no VMs)",
     )
     hours = parser.add_argument(
-        "--hours", type=_hours, metavar="H", help="with --seed: how long the faults last; one minute by default"
+        "--hours", type=_parse_hours, metavar="H", help="with --seed: how long the faults last; one minute by default"
     )
-    exclude(parser, file, nodes, vms, hours)
-    redaction(parser)
+    forbid_combination(parser, file, nodes, vms, hours)
+    add_redact_options(parser)
     parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")
 
 
@@ -81,31 +86,31 @@ def run(args: argparse.Namespace) -> int:
         return EX_USAGE
     teller = (_Json if args.json else _Text)(redact.text if args.redact else str)
     if args.file is not None:
-        return _story(args.file, teller)
+        return _play_scenario(args.file, teller)
     nodes = (args.nodes, args.nodes) if args.nodes else (seeds.NODES_LEAST, 5)
-    return _seed(args.seed, nodes, round((args.hours or 1 / 60) * 3_600_000), args.vms or 0, teller)
+    return _play_seed(args.seed, nodes, round((args.hours or 1 / 60) * 3_600_000), args.vms or 0, teller)
 
 
-def _whole(text: str) -> int:
+def _parse_whole_number(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"expected a whole number, found {text!r}")
     return int(text)
 
 
-def _nodes(text: str) -> int:
-    if not NODES_LEAST <= _whole(text) <= NODES_MOST:
+def _parse_node_count(text: str) -> int:
+    if not NODES_LEAST <= _parse_whole_number(text) <= NODES_MOST:
         raise argparse.ArgumentTypeError(f"expected {NODES_LEAST} to {NODES_MOST} nodes, found {text}")
     return int(text)
 
 
-def _vms(text: str) -> int:
-    if not 1 <= _whole(text) <= VMS_MOST:
+def _parse_vm_count(text: str) -> int:
+    if not 1 <= _parse_whole_number(text) <= VMS_MOST:
         raise argparse.ArgumentTypeError(f"expected 1 to {VMS_MOST} VMs, found {text}")
     return int(text)
 
 
-def _hours(text: str) -> float:
-    hours = seconds(text, "h")
+def _parse_hours(text: str) -> float:
+    hours = parse_seconds(text, "h")
     if not 0 < hours <= HOURS_MOST:
         raise argparse.ArgumentTypeError(f"expected hours, more than 0 and at most {HOURS_MOST:g}, found {text!r}")
     return hours
@@ -117,38 +122,38 @@ class _Text:
     def __init__(self, shown: Callable[[str], str]) -> None:
         self.shown = shown
 
-    def say(self, line: str) -> None:
+    def print_line(self, line: str) -> None:
         print(self.shown(line))
 
-    def did(self, now: int, node: int, what: Note | Answer | TicketedAction | str) -> None:
-        if (text := worded(what)) is not None:
+    def print_entry(self, now: int, node: int, what: Note | Answer | TicketedAction | str) -> None:
+        if (text := describe_entry(what)) is not None:
             print(f"{now / 1000:10.3f}  {f'n{node}' if node else '':4} {self.shown(text)}")
 
-    def fault(self, now: int, text: str) -> None:
+    def print_fault(self, now: int, text: str) -> None:
         print(f"{now / 1000:10.3f}  ***  {self.shown(text)}")
 
-    def verdict(self, holds: bool, text: str) -> None:
+    def print_verdict(self, holds: bool, text: str) -> None:
         print(("holds: " if holds else "DOES NOT HOLD: ") + self.shown(text))
 
 
 class _Json(_Text):
     """Prints the timeline as JSON, one object per line."""
 
-    def say(self, line: str) -> None:
+    def print_line(self, line: str) -> None:
         print(json.dumps(Simulated(told=self.shown(line))))
 
-    def did(self, now: int, node: int, what: Note | Answer | TicketedAction | str) -> None:
+    def print_entry(self, now: int, node: int, what: Note | Answer | TicketedAction | str) -> None:
         if (text := shown(what)) is not None:
             print(json.dumps(Simulated(now_ms=now, node=node, what=self.shown(text))))
 
-    def fault(self, now: int, text: str) -> None:
+    def print_fault(self, now: int, text: str) -> None:
         print(json.dumps(Simulated(now_ms=now, fault=self.shown(text))))
 
-    def verdict(self, holds: bool, text: str) -> None:
+    def print_verdict(self, holds: bool, text: str) -> None:
         print(json.dumps(Simulated(holds=holds, why=self.shown(text))))
 
 
-def worded(what: Note | Answer | TicketedAction | str) -> str | None:
+def describe_entry(what: Note | Answer | TicketedAction | str) -> str | None:
     """Format a log entry, answer or action as one human-readable line. Return None if the timeline omits the item."""
     text = shown(what)
     name = type(what).__name__
@@ -161,7 +166,7 @@ def worded(what: Note | Answer | TicketedAction | str) -> str | None:
     return f"{WORDS[name]}{lock}{version}{why}"
 
 
-def _read(path: str) -> str:
+def _read_scenario(path: str) -> str:
     """Return the text of a scenario without trailing blanks. Raises ConfigError."""
     lines = text_files.decode(text_files.read(path, BYTES_MOST, "a scenario"), path).splitlines()
     if len(lines) > LINES_MOST:
@@ -172,25 +177,25 @@ def _read(path: str) -> str:
     return "\n".join(line.rstrip() for line in lines)
 
 
-def _story(path: str, teller: _Text) -> int:
-    story, player, failed = parse(_read(path), path), Teller(path), 0
+def _play_scenario(path: str, teller: _Text) -> int:
+    story, player, failed = parse(_read_scenario(path), path), Teller(path), 0
     seen = _Seen(teller)
     for line in story.reason:
-        teller.say(line.removeprefix("#").strip())
+        teller.print_line(line.removeprefix("#").strip())
     for block in story.blocks:
         for command in block.commands:
-            teller.say(f"> {command}")
-        failed += not _block(path, player, block, seen)
+            teller.print_line(f"> {command}")
+        failed += not _play_block(path, player, block, seen)
     if failed:
-        teller.verdict(False, f"{failed} of {len(story.blocks)} blocks")
+        teller.print_verdict(False, f"{failed} of {len(story.blocks)} blocks")
     elif any(block.expects for block in story.blocks):
-        teller.verdict(True, f"the output matches {path}")
+        teller.print_verdict(True, f"the output matches {path}")
     else:
-        teller.verdict(True, "the scenario has no expected output; no invariant was violated")
+        teller.print_verdict(True, "the scenario has no expected output; no invariant was violated")
     return 1 if failed else 0
 
 
-def _block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
+def _play_block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
     """Run one block of the scenario and print what happens. Return whether the output is as expected."""
     broken, lines, teller = "", block.output, seen.teller
     try:
@@ -198,43 +203,43 @@ def _block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
     except AssertionError as error:
         broken = str(error)
     if player.world is not None:
-        seen.show(player.world)
+        seen.print_new_entries(player.world)
     for line in player.extra:
-        teller.say(f"  {line}")
+        teller.print_line(f"  {line}")
     if broken:
-        teller.verdict(False, f"{path}:{block.line}: {broken}")
-    elif block.expects and _comparable(lines) != _comparable(block.output):
-        teller.verdict(False, f"{path}:{block.line}: the output differs from the scenario")
-        for line in _differences(former.present_output(block.output), lines):
-            teller.say(line)
+        teller.print_verdict(False, f"{path}:{block.line}: {broken}")
+    elif block.expects and _normalize_output(lines) != _normalize_output(block.output):
+        teller.print_verdict(False, f"{path}:{block.line}: the output differs from the scenario")
+        for line in _diff_lines(former.present_output(block.output), lines):
+            teller.print_line(line)
         return False
     return not broken
 
 
-def _comparable(lines: list[str]) -> list[str]:
+def _normalize_output(lines: list[str]) -> list[str]:
     """Return the lines with the present names. Adjacent placements are sorted, because chance decides their order."""
     runs = groupby(former.present_output(lines), lambda line: " vm-placed " in line)
     return [line for placed, run in runs for line in (sorted(run) if placed else run)]
 
 
-def _differences(written: list[str], now: list[str]) -> Iterator[str]:
+def _diff_lines(written: list[str], now: list[str]) -> Iterator[str]:
     yield from (f"  - {line}" for line in written if line not in now)
     yield from (f"  + {line}" for line in now if line not in written)
     if sorted(written) == sorted(now):
         yield "  the same lines in another order"
 
 
-def _seed(seed: int, nodes: tuple[int, int], faults_ms: int, vms: int, teller: _Text) -> int:
+def _play_seed(seed: int, nodes: tuple[int, int], faults_ms: int, vms: int, teller: _Text) -> int:
     plan = seeds.draw(seed, nodes, faults_ms, vms)
     for line in plan.head():
-        teller.say(line)
+        teller.print_line(line)
     collect_seldom()
     played = seeds.play(plan)
-    _Seen(teller).show(played.world)
+    _Seen(teller).print_new_entries(played.world)
     if played.violation is not None:
-        teller.verdict(False, played.violation)
+        teller.print_verdict(False, played.violation)
         return 1
-    teller.verdict(True, f"no invariant was violated, and the cluster settled by {played.world.heap.now / 1000:.1f} s")
+    teller.print_verdict(True, f"no invariant was violated, and the cluster settled by {played.world.heap.now / 1000:.1f} s")
     return 0
 
 
@@ -246,15 +251,15 @@ class _Seen:
         self.world: World | None = None
         self.told = self.struck = 0
 
-    def show(self, world: World) -> None:
+    def print_new_entries(self, world: World) -> None:
         """Print the log entries, actions and faults that occurred since the last call, in chronological order."""
         if world is not self.world:
             self.world, self.told, self.struck = world, 0, 0
         faults = deque(world.struck[self.struck :])
         for now, node, what in world.told[self.told :]:
             while faults and faults[0][0] <= now:
-                self.teller.fault(*faults.popleft())
-            self.teller.did(now, node, what)
+                self.teller.print_fault(*faults.popleft())
+            self.teller.print_entry(now, node, what)
         for fault in faults:
-            self.teller.fault(*fault)
+            self.teller.print_fault(*fault)
         self.told, self.struck = len(world.told), len(world.struck)

@@ -8,7 +8,7 @@ from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.losses import Tolerance
 from corolistener.answers.status import Address, Ledger, Status
 from corolistener.cli.common import session
-from corolistener.cli.common.colour import RED, YELLOW, coloured
+from corolistener.cli.common.colour import RED, YELLOW, colourize
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import format_loss_of
@@ -21,55 +21,55 @@ LABEL = vm_text.LABEL
 COLOURS = {"error": RED, "warning": YELLOW, "note": 0}
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the argument --json."""
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:
     """Print the status and return 0. Raises ClientError if the daemon cannot be reached."""
-    with session.reader(args.config) as daemon:
+    with session.open_reader(args.config) as daemon:
         status = diagnosed(daemon.request)
     if args.json:
-        session.tell_state(status, True)
+        session.warn_of_state(status, True)
         print(json.dumps(status, indent=2))
     else:
-        print_lines(lines(status))
+        print_lines(status_lines(status))
     return 0
 
 
-def lines(status: Diagnosed) -> Iterator[str]:
+def status_lines(status: Diagnosed) -> Iterator[str]:
     """Yield the human-readable status: the problems, labelled lines about this node, and a table of all nodes."""
     if status["panic"]:
         yield from (render.panic(status["panic"]), "")
     for group in folded(status["problems"]):
         first, *rest = map(one_line, group.lines())
-        yield coloured(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
+        yield colourize(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
         yield from (" " * LABEL + line for line in rest)
     if status["problems"]:
         yield ""
     if not status["quorate"]:
         yield render.NO_QUORUM
-    yield from vm_text.lines(facts(status))
+    yield from vm_text.lines(labelled_facts(status))
     yield ""
-    yield from nodes(status)
+    yield from node_table_lines(status)
 
 
-def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
+def labelled_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for each status line about this node."""
     node, lease, names = status["node"], status["lease"], vm_text.names_of(status["nodes"])
-    yield "version", _version(status)
+    yield "version", _describe_version(status)
     yield "node", f"{node['name'] or 'no name'}, id {node['id']}, {node['address']}"
     if reset := status.get("last_reset"):
         yield "last reset", hold_text.reset(reset["at"], reset["why"])
     yield "cluster", f"{status['cluster']}, " + ("quorate" if status["quorate"] else "NOT quorate")
-    yield from _membership(status)
+    yield from _membership_facts(status)
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
-    yield from _disk(status)
-    yield from _arbiter(status, names)
+    yield from _disk_facts(status)
+    yield from _arbiter_facts(status, names)
     if "xapi" in status:
         yield "xapi", render.word(render.XAPI, status["xapi"])
-    yield "role", _role(status, names)
+    yield "role", _describe_role(status, names)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
     if "watchdog" in status:
         yield "watchdog", watchdog_text.line(status["watchdog"])
@@ -77,32 +77,32 @@ def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
         yield "hold", render.word(hold_text.OWN, status["hold"])
     if doing := render.word(render.PHASE, status["phase"]):
         yield "doing", doing
-    yield "cloud IP", _cloud_ip(status["address"])
-    yield "service", _service(status)
+    yield "cloud IP", _describe_cloud_ip(status["address"])
+    yield "service", _describe_service(status)
     yield from (("health", f"{topic} {text}") for topic, text in well_duties(status))
     yield from (("database", line) for line in database_text.lines(status, warnings=False))
-    yield "config", _config(status)
-    yield "ledger", _ledger(status["ledger"], names)
-    yield from _vms(status)
+    yield "config", _describe_config(status)
+    yield "ledger", _describe_ledger(status["ledger"], names)
+    yield from _vm_facts(status)
     if "mirrors" in status:
         yield "mirrors", mirror_text.summary(status["mirrors"])
-    yield from _drills(status, names)
+    yield from _drill_facts(status, names)
 
 
-def _drills(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+def _drill_facts(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     for node, name in names.items():
         if passed := [each for each in status["drills"] if each["node"] == node and each["passed"]]:
             means = ", ".join(each["means"] for each in passed)
             yield "drill", f"{name} has passed on {min(each['at'] for each in passed)[:10]}: {means}"
 
 
-def _disk(status: Status) -> Iterator[tuple[str, str]]:
+def _disk_facts(status: Status) -> Iterator[tuple[str, str]]:
     if beats := [each["disk"] for each in status["nodes"] if "disk" in each]:
         moving = sum(each in ("moves", "runs-vms", "released") for each in beats)
         yield "disk", f"the heartbeats of {moving} of {len(beats)} nodes move"
 
 
-def _arbiter(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+def _arbiter_facts(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     """Yield the state of the arbiter, and who has its vote."""
     if "arbiter" not in status:
         return
@@ -113,13 +113,13 @@ def _arbiter(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]
         yield "arbiter", f"held by {holders}, without {without}"
 
 
-def _cloud_ip(address: Address | None) -> str:
+def _describe_cloud_ip(address: Address | None) -> str:
     if address is None:
         return "none is configured"
     return f"{address['ip']}/{address['prefix']} on {address['device']}, {render.word(render.STATE, address['state'])}"
 
 
-def _service(status: Status) -> str:
+def _describe_service(status: Status) -> str:
     """Return the state of the service and its lock files."""
     if status["service"]["state"] == "none":
         return "none is configured"
@@ -127,12 +127,12 @@ def _service(status: Status) -> str:
     return f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
 
 
-def _version(status: Status) -> str:
+def _describe_version(status: Status) -> str:
     level = f", protocol level {status['level']}" if status["level"] else ""
     return f"{status['version']}{level}, running for {render.duration(status['uptime_ms'])}"
 
 
-def _membership(status: Diagnosed) -> Iterator[tuple[str, str]]:
+def _membership_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
@@ -148,14 +148,14 @@ def _membership(status: Diagnosed) -> Iterator[tuple[str, str]]:
             yield label, " ".join(map(str, values))
 
 
-def _role(status: Status, names: dict[int, str]) -> str:
+def _describe_role(status: Status, names: dict[int, str]) -> str:
     master = "no master" if status["master"] is None else f"the master is {vm_text.called(names, status['master'])}"
     if status["role"] == "master":
         return "master" + ("" if status["acting"] else ", not acting yet")
     return f"{status['role']}, {master}" if status["role"] != "none" else master
 
 
-def _config(status: Status) -> str:
+def _describe_config(status: Status) -> str:
     config, file = status["config"], status["file"]
     text = f"version {render.version(config)} is in force"
     if file["sha256"] != config["sha256"]:
@@ -164,7 +164,7 @@ def _config(status: Status) -> str:
     return text + (f"; {rewriting}" if rewriting else "")
 
 
-def _ledger(ledger: Ledger, names: dict[int, str]) -> str:
+def _describe_ledger(ledger: Ledger, names: dict[int, str]) -> str:
     """Show the ledger's version, the number of VMs in it, and whether a majority has stored it."""
     text = f"version {ledger['version']}, {vm_text.count(ledger['placements'])} placed"
     if ledger["without"]:
@@ -176,19 +176,19 @@ def _ledger(ledger: Ledger, names: dict[int, str]) -> str:
     return text if ledger["committed"] else f"{text}; not yet on the disks of a majority"
 
 
-def _vms(status: Diagnosed) -> Iterator[tuple[str, str]]:
+def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the numbers of VMs by state, and the losses that they survive."""
     if "vms" in status and (states := status["vms"]["states"]):
         yield "VMs", ", ".join(f"{number} {state}" for state, number in sorted(states.items()))
     if "vms" in status and (count := status["vms"]["unprotected"]):
         yield "not protected", f"{vm_text.count(count)}, running but unmanaged; `corolistener vm list` on its node says why"
     if (found := status.get("tolerance")) is not None:
-        yield "tolerates", tolerated(found)
+        yield "tolerates", describe_tolerance(found)
         if found["load_percent"] is not None:
             yield "load", f"{found['load_percent']} % of the memory without the biggest node"
 
 
-def tolerated(found: Tolerance) -> str:
+def describe_tolerance(found: Tolerance) -> str:
     """Return the losses that the cluster survives."""
     if not found["any"]:
         return "perhaps not even the loss of one node; see `corolistener plan --any 1`"
@@ -199,7 +199,7 @@ def tolerated(found: Tolerance) -> str:
     return f"{format_loss_of(found['any'])}, except for {vm_text.count(len(found['pinned']))} that cannot fail over"
 
 
-def nodes(status: Status) -> Iterator[str]:
+def node_table_lines(status: Status) -> Iterator[str]:
     """Yield a table of the nodes. The last column gives the reasons why a node cannot be master."""
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:

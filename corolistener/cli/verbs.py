@@ -16,8 +16,17 @@ from types import ModuleType
 
 import corolistener
 from corolistener.cli.common import listing, modules, watch
-from corolistener.cli.common.parser import EX_CONFIG, EX_USAGE, PROGRAM, Parser, _complaints, complain, interruptible, nearest
-from corolistener.cli.common.printing import filtered
+from corolistener.cli.common.parser import (
+    EX_CONFIG,
+    EX_USAGE,
+    PROGRAM,
+    Parser,
+    _complaints,
+    complain,
+    did_you_mean,
+    interruptible,
+)
+from corolistener.cli.common.printing import filtered_output
 from corolistener.errors import ConfigError, CorolistenerError
 
 ABOUT = """\
@@ -93,7 +102,7 @@ HIDDEN = ("run", "keeper", "let-go", "hold-lock")
 VERBS = (*LISTED, *HIDDEN)
 """The subcommands (verbs). Each is a module of this package or of one of its folders (see `module_of`).
 
-The module defines `arguments(parser)`, and `run(args)`, which returns the exit status.
+The module defines `add_arguments(parser)`, and `run(args)`, which returns the exit status.
 """
 FOLDERS = {
     "setup": ("init", "join", "import", "leave", "config", "node", "disk", "convert"),
@@ -123,12 +132,12 @@ def run(words: Sequence[str]) -> int:
     _complaints.clear()
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # escape characters that the terminal's encoding lacks
-    return guarded(lambda: _understood(parser().parse_all(words)))
+    return run_and_report_errors(lambda: _dispatch_command(parser().parse_all(words)))
 
 
-def _understood(args: argparse.Namespace) -> int:
+def _dispatch_command(args: argparse.Namespace) -> int:
     if args.list:
-        return _list(args)
+        return _run_listing(args)
     if args.json or args.watch:
         complain(f"{'--json' if args.json else '--watch'} must be used with -l or after a verb")
         return EX_USAGE
@@ -136,17 +145,17 @@ def _understood(args: argparse.Namespace) -> int:
         complain(f"a verb is missing: {OVERVIEW}")
         return EX_USAGE
     if args.verb not in VERBS:
-        complain(f"unknown verb {args.verb!r}" + (nearest(args.verb, LISTED) or f"; {OVERVIEW}"))
+        complain(f"unknown verb {args.verb!r}" + (did_you_mean(args.verb, LISTED) or f"; {OVERVIEW}"))
         return EX_USAGE
     if args.verb == "status":
-        return _status(args)
-    return _verb(args.verb, args.rest, args.config)
+        return _run_status_with_fallback(args)
+    return _run_verb(args.verb, args.rest, args.config)
 
 
-def _status(args: argparse.Namespace) -> int:
+def _run_status_with_fallback(args: argparse.Namespace) -> int:
     """Run `status`. If that fails, also say what is known without a daemon."""
     try:
-        return _verb(args.verb, args.rest, args.config)
+        return _run_verb(args.verb, args.rest, args.config)
     except OSError:
         raise  # the output has failed, not the daemon
     except Exception as error:  # a bad update can raise anything
@@ -155,60 +164,60 @@ def _status(args: argparse.Namespace) -> int:
         with contextlib.suppress(Exception):  # the first error is the one to repair
             from corolistener.cli.common import daemonless
 
-            _, config = listing.wanted(args.rest) or (False, None)  # the verb's own parser may be broken
-            for line in daemonless.lines(config or args.config):
+            _, config = listing.parse_options(args.rest) or (False, None)  # the verb's own parser may be broken
+            for line in daemonless.status_lines(config or args.config):
                 complain(line)
         raise
 
 
-def _list(args: argparse.Namespace) -> int:
+def _run_listing(args: argparse.Namespace) -> int:
     if args.verb is not None:
         complain(f"-l takes no verb: {args.verb!r}")
         return EX_USAGE
-    return _run(lambda: listing.run(args.json, args.config), args)
+    return _run_once_or_watch(lambda: listing.run(args.json, args.config), args)
 
 
-def _verb(verb: str, words: Sequence[str], config: str | None) -> int:
-    verb, words = resolved(verb, words)
+def _run_verb(verb: str, words: Sequence[str], config: str | None) -> int:
+    verb, words = resolve_fence_agent_verb(verb, words)
     module = module_of(verb)
     own = parser_of(verb)
     own.set_defaults(config=config)
     args = own.parse_all(words)
     if verb == "run":  # the daemon's log does its own quoting
-        return _run(lambda: module.run(args), args)
-    with filtered():
-        return _run(lambda: module.run(args), args)
+        return _run_once_or_watch(lambda: module.run(args), args)
+    with filtered_output():
+        return _run_once_or_watch(lambda: module.run(args), args)
 
 
 def parser_of(verb: str) -> Parser:
     """Return the parser of a verb's arguments."""
     module = module_of(verb)
     own = Parser(f"{PROGRAM} {verb}", description=str(module.__doc__).partition("\n\n")[0])
-    module.arguments(own)
-    watch.offer(own, verb)
+    module.add_arguments(own)
+    watch.add_option(own, verb)
     return own
 
 
-def resolved(verb: str, words: Sequence[str]) -> tuple[str, Sequence[str]]:
+def resolve_fence_agent_verb(verb: str, words: Sequence[str]) -> tuple[str, Sequence[str]]:
     """Return AGENT and its arguments for `fence agent ...`, else the arguments. In `fence agent` alone, agent names a node."""
     actions = {"-h", "--help", "add", "list", "remove", "programs", "options"}
     asks = len(words) > 1 and (not words[1].startswith("-") or not actions.isdisjoint(words))
     return (AGENT, words[1:]) if verb == "fence" and asks and words[0] == "agent" else (verb, words)
 
 
-def _run(command: Callable[[], int], args: argparse.Namespace) -> int:
-    def again() -> int:
+def _run_once_or_watch(command: Callable[[], int], args: argparse.Namespace) -> int:
+    def rerun_command() -> int:
         _complaints.clear()
         return command()
 
     with interruptible():
         try:
-            return watch.repeat(again, args.json) if getattr(args, "watch", False) else command()
+            return watch.repeat_listing(rerun_command, args.json) if getattr(args, "watch", False) else command()
         except CorolistenerError as error:
             from corolistener.cli.checks import first_step
             from corolistener.client import ClientError
 
-            if not isinstance(error, ClientError) or not first_step.is_due(args.config):
+            if not isinstance(error, ClientError) or not first_step.needs_setup(args.config):
                 raise
             complain(first_step.INIT)
             return 1
@@ -240,14 +249,14 @@ def parser() -> Parser:
     own.set_defaults(config=None)
     own.add_argument("-l", "--list", action="store_true", help="list the nodes, the master and the priorities")
     own.add_argument("--json", action="store_true", help="with -l: print JSON, with additional details")
-    watch.offer(own, "-l")
+    watch.add_option(own, "-l")
     own.add_argument("--version", action="version", version=f"{PROGRAM} {corolistener.__version__}")
     own.add_argument("verb", nargs="?", metavar="VERB", help=argparse.SUPPRESS)
     own.add_argument("rest", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
     return own
 
 
-def guarded(verb: Callable[[], int]) -> int:
+def run_and_report_errors(verb: Callable[[], int]) -> int:
     """Run `verb` and return its exit status. A CorolistenerError is printed as a one-line message."""
     try:
         try:
@@ -261,7 +270,7 @@ def guarded(verb: Callable[[], int]) -> int:
         complain(error)
         return 1
     except ModuleNotFoundError as error:
-        complain(modules.missing(error))
+        complain(modules.describe_missing(error))
         return 1
     except BrokenPipeError:  # the process that reads our output has closed the pipe
         listing.discard_output()

@@ -20,32 +20,45 @@ PORT = 5410
 LIBRARIES = ("jinja2", "markupsafe", "prometheus_client", "tornado")
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments --listen, --port, --host, --certificate, --key, --token-file and --run-directory."""
     add = parser.add_argument
-    add("--listen", metavar="ADDRESS", type=_address, default="127.0.0.1", help="IP address to listen on (default: 127.0.0.1)")
-    add("--port", metavar="PORT", type=_port, default=PORT, help=f"TCP port (default: {PORT}; 0: any free port)")
-    add("--host", metavar="NAME", type=_name, action="append", default=[], help="a further name of this server; repeatable")
+    add(
+        "--listen",
+        metavar="ADDRESS",
+        type=_parse_address,
+        default="127.0.0.1",
+        help="IP address to listen on (default: 127.0.0.1)",
+    )
+    add("--port", metavar="PORT", type=_parse_port, default=PORT, help=f"TCP port (default: {PORT}; 0: any free port)")
+    add(
+        "--host",
+        metavar="NAME",
+        type=_parse_host_name,
+        action="append",
+        default=[],
+        help="a further name of this server; repeatable",
+    )
     add("--certificate", metavar="FILE", help="TLS certificate with its chain, in PEM format")
     add("--key", metavar="FILE", help="key of the certificate (default: it is in the certificate's file)")
     add("--token-file", metavar="FILE", help="file with the token that readers must give")
     add("--run-directory", metavar="DIR", help="[paths] run, for a user who cannot read the settings")
 
 
-def _address(text: str) -> str:
+def _parse_address(text: str) -> str:
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:
         raise argparse.ArgumentTypeError(f"expected an IP address without a port, such as 0.0.0.0, found {text!r}") from None
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not re.fullmatch("[0-9]{1,5}", text) or int(text) > 65535:
         raise argparse.ArgumentTypeError(f"expected 0 to 65535, found {text!r}")
     return int(text)
 
 
-def _name(text: str) -> str:
+def _parse_host_name(text: str) -> str:
     with contextlib.suppress(ValueError):
         return str(ipaddress.ip_address(text))
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}", text):
@@ -76,14 +89,14 @@ def run(args: argparse.Namespace) -> int:
         access.read_tls(args.certificate, args.key or args.certificate) if args.certificate is not None else None,
         access.read_token(args.token_file) if args.token_file is not None else b"",
     )
-    directory = args.run_directory or _directory(args.config)
+    directory = args.run_directory or _find_run_directory(args.config)
     logging.basicConfig(format="corolistener: %(message)s")
     asyncio.run(server.serve(allowed, directory, lambda address: print(f"serving {address}", flush=True)))
     return 0
 
 
-def _directory(config: str | None) -> str:
+def _find_run_directory(config: str | None) -> str:
     """Return the directory of the daemon's sockets. Usually only root can read the settings, because they have passwords."""
     if config is None and not os.access(run_directory.PATH, os.R_OK):
         return run_directory.RUN_DIRECTORY
-    return run_directory.run_directory(config)
+    return run_directory.read_from_settings(config)

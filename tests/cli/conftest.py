@@ -30,7 +30,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(patience, "IDLE_S", 60)
     monkeypatch.setattr(patience, "MOST_S", 60)
     monkeypatch.setattr(patience, "REMOTE_SHARE", 1 / 60)
-    patience.local_s.cache_clear()
+    patience.local_timeout_s.cache_clear()
     monkeypatch.setattr("corolistener.effects.config.corosync_check.LIMIT_S", 60)
 
 

@@ -32,7 +32,7 @@ BY_ID = re.compile(r"\bnodes? \d|`corolistener [^`]* \d[ ,`]")
 )
 def test_the_word_for_a_node_selects_that_node(names: dict[int, str], words: list[str]) -> None:
     assert [node_argument(node, names) for node in names] == words
-    assert [session.meant(*shlex.split(word), list(names.items())) for word in words] == list(names)
+    assert [session.match_node(*shlex.split(word), list(names.items())) for word in words] == list(names)
 
 
 @pytest.fixture

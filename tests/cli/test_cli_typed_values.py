@@ -9,7 +9,7 @@ import pytest
 
 from corolistener.cli import verbs
 from corolistener.cli.common import printing, session
-from corolistener.cli.common.colour import RED, coloured
+from corolistener.cli.common.colour import RED, colourize
 from corolistener.cli.common.parser import Parser, _complaints
 from corolistener.settings import schema, showing
 from corolistener.wire import redact
@@ -27,7 +27,7 @@ SECRETS = (
 
 def parser_of(verb: str) -> Parser:
     parser = Parser(verb)
-    verbs.module_of(verb).arguments(parser)
+    verbs.module_of(verb).add_arguments(parser)
     return parser
 
 
@@ -59,7 +59,11 @@ def test_lists_and_durations():
     assert parsed("node", "add", "--address", "10.0.0.1 10.1.0.1").address == "10.0.0.1,10.1.0.1"
     assert [parsed("drain", "n1", "--timeout", each).timeout for each in ("90", "1m 30s", "1.5min")] == [90] * 3
     nodes = [(1, "a"), (2, "b"), (4, "a b c")]
-    assert [session._split(each, nodes) for each in ("a b", "node 4", "a b c")] == [["a", "b"], ["node 4"], ["a b c"]]
+    assert [session._split_node_argument(each, nodes) for each in ("a b", "node 4", "a b c")] == [
+        ["a", "b"],
+        ["node 4"],
+        ["a b c"],
+    ]
     with pytest.raises(SystemExit):
         parsed("vm", "set", "a", "--together", "none,x")
 
@@ -79,7 +83,7 @@ def test_no_setting_echoes_a_secret():
     for secret in SECRETS:
         for form in ('{} = "{}"', '{} = ["{}"]', '{} = {{ a = "{}" }}'):
             for table in schema.TABLES:
-                text = "\n".join(form.format(key, secret) for key in showing.keys() if key.startswith(f"{table}."))  # noqa: SIM118
+                text = "\n".join(form.format(key, secret) for key in showing.keys() if key.startswith(f"{table}."))
                 problems = schema.read_alone(text.encode(), "x").problems
                 assert "hunter" not in str(problems).lower()
 
@@ -100,9 +104,9 @@ def test_only_our_own_escape_codes_reach_the_terminal(capsys, monkeypatch):
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.delenv("NO_COLOR", raising=False)
-    with printing.filtered():
+    with printing.filtered_output():
         print("\033[31m\u202e\x9b\rä qemu+ssh://root:hunter2@host/system")
-        printing.print_lines([coloured("a\nb", RED), "c"])
+        printing.print_lines([colourize("a\nb", RED), "c"])
     assert capsys.readouterr().out == "?[31m???ä qemu+ssh://root:***@host/system\n\033[31ma?b\033[0m\nc\n"
 
 

@@ -25,11 +25,11 @@ def config(tmp_path: Path) -> str:
 
 def test_only_a_restart_is_urgent(config: str) -> None:
     assert restart_priority.HELD == held.NAME
-    assert restart_priority.restarting(["--config", config, "run"])
-    assert restart_priority.restarting(["let-go", "--after-stop", f"--config={config}"])
-    assert not restart_priority.restarting(["vm", "start", "run", "--config", config])
+    assert restart_priority.is_restart(["--config", config, "run"])
+    assert restart_priority.is_restart(["let-go", "--after-stop", f"--config={config}"])
+    assert not restart_priority.is_restart(["vm", "start", "run", "--config", config])
     Path(config).with_name(held.NAME).unlink()
-    assert not restart_priority.restarting(["--config", config, "run"])
+    assert not restart_priority.is_restart(["--config", config, "run"])
 
 
 def test_between_two_daemons_let_go_loads_neither_the_core_nor_the_settings(config: str) -> None:

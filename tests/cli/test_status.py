@@ -49,7 +49,7 @@ def changed(**changes: Any) -> dict[str, str]:
     told = copy.deepcopy(STATUS)
     told.update(changes)
     found = problems(complete("status", told))
-    return dict(status.facts(told | {"problems": found})) | {each["code"]: each["text"] for each in found}
+    return dict(status.labelled_facts(told | {"problems": found})) | {each["code"]: each["text"] for each in found}
 
 
 def test_what_is_not_as_it_should_be_is_said() -> None:

@@ -137,7 +137,7 @@ def test_ctrl_c_while_a_class_is_created_is_quiet() -> None:
         def __set_name__(self, owner, name):
             raise KeyboardInterrupt
 
-    assert verbs.guarded(lambda: type("Record", (), {"at": Field()})) == 130
+    assert verbs.run_and_report_errors(lambda: type("Record", (), {"at": Field()})) == 130
 
 
 def test_ctrl_c_in_a_destructor_ends_the_program() -> None:

@@ -48,8 +48,8 @@ class Refused(Exception):
 @functools.cache
 def parser_of(verb: str) -> argparse.ArgumentParser:
     parser = Parser(verb)
-    verbs.module_of(verb).arguments(parser)
-    watch.offer(parser, verb)
+    verbs.module_of(verb).add_arguments(parser)
+    watch.add_option(parser, verb)
     return parser
 
 
@@ -63,7 +63,7 @@ def objection(command: str) -> str:
             return "" if command.startswith((FILLED, "-l", "--help")) else "unknown verb"
         if words[-1:] == ["--help"]:
             return ""
-        verb, words = verbs.resolved(verb, words)
+        verb, words = verbs.resolve_fence_agent_verb(verb, words)
         try:
             parser_of(verb).parse_all(words)
         except Refused as refused:

@@ -68,6 +68,6 @@ def test_a_storage_that_no_member_reaches_is_shown_first_where_vms_use_it():
 
 def test_top_gives_a_coming_reset_a_row_of_its_own():
     given = answers("node-cut-off", "reset-coming")
-    _, reset, _ = sections._problems(given | {"problems": problems(given)})
+    _, reset, _ = sections._problem_rows(given | {"problems": problems(given)})
     assert "will be reset" in reset.text
     assert reset.level == "error"

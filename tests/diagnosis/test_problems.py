@@ -115,9 +115,11 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
     watcher.snapshot = Snapshot(given, taken=time.monotonic() + 3600, error="", **parts)
     page = html.unescape(re.sub("<[^>]*>", "", asyncio.run(watcher.pages.render("/", {}))))
     views = {
-        "status": "\n".join(status.lines(diagnosed)),
-        "top": "\n".join(f"{row.level} {row.cells} {row.text}" for it in sections.of(watcher.snapshot) for row in it.rows),
-        "check": "\n".join(map(str, daemon.look(Found(Settings(""), None, None, None, diagnosed)))),
+        "status": "\n".join(status.status_lines(diagnosed)),
+        "top": "\n".join(
+            f"{row.level} {row.cells} {row.text}" for it in sections.from_snapshot(watcher.snapshot) for row in it.rows
+        ),
+        "check": "\n".join(map(str, daemon.check_status(Found(Settings(""), None, None, None, diagnosed)))),
         "notification": "\n".join(texts.listed(diagnosed["problems"])),
     }
     if is_folded:
@@ -143,8 +145,8 @@ def test_each_code_has_its_remedy_in_the_manual():
 
 def test_no_loss_is_tolerated_if_no_vm_can_fail_over():
     given = answers("vms-pinned")["tolerance"]
-    assert status.tolerated(given) == "the loss of any node, except for 1 VM that cannot fail over"
-    assert status.tolerated(given | {"covered": 0}).startswith("no loss")
+    assert status.describe_tolerance(given) == "the loss of any node, except for 1 VM that cannot fail over"
+    assert status.describe_tolerance(given | {"covered": 0}).startswith("no loss")
 
 
 @pytest.mark.parametrize("code", [code for code, example in EXAMPLES.items() if "vms.notable" in example])

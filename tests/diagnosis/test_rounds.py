@@ -42,7 +42,7 @@ def test_every_error_is_reported_and_of_the_warnings_those_with_a_code():
         Finding("warning", "locks", "they are local", code=findings.LOCKS),
         Finding("error", "daemon", "PANIC", code="panic", local=False),
     ]
-    assert [(each.code, each.blocks) for each in report.of(found, None).findings] == [
+    assert [(each.code, each.blocks) for each in report.from_findings(found, None).findings] == [
         ("check-failed", False),
         ("locks-unsafe", True),
     ]
@@ -50,6 +50,6 @@ def test_every_error_is_reported_and_of_the_warnings_those_with_a_code():
 
 def test_the_findings_of_3000_vms_are_summed_up_and_still_block_each():
     found = [Finding("error", "vms", "ü" * 2000, code=findings.DISK_UNUSABLE, vm=f"vm{n}") for n in range(3000)]
-    *single, rest = report.of(found, None).findings
+    *single, rest = report.from_findings(found, None).findings
     assert max(len(each.text.encode()) for each in single) <= findings.TEXT_MOST
     assert (len(single), rest.text, rest.vm, rest.blocks) == (20, "2980 more of this kind", "", True)

@@ -69,7 +69,7 @@ def test_the_run_directory_is_asked_of_any_file(tmp_path: Path) -> None:
     path = tmp_path / "corolistener.toml"
     path.write_text(f'x = {DIGITS}\n[paths]\nrun = """/run/x"""\n')
     with pytest.raises(ConfigError, match="not TOML"):
-        run_directory.run_directory(str(path))
+        run_directory.read_from_settings(str(path))
 
 
 @pytest.mark.parametrize("text", [DIGITS, f"[{DIGITS}]", '{"!": "Quorum", "votes": ' + DIGITS + "}", "NaN", "[" * 100_000, "²"])
@@ -104,9 +104,9 @@ def test_systemds_numbers(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, numbe
 
 
 def test_a_node_called_by_thousands_of_digits_is_looked_for_by_name() -> None:
-    assert session.meant(DIGITS, [(7, DIGITS), (9, "n9")]) == 7
+    assert session.match_node(DIGITS, [(7, DIGITS), (9, "n9")]) == 7
     with pytest.raises(RequestRefused, match="there is no node"):
-        session.meant(DIGITS, [(7, "n7"), (9, "n9")])
+        session.match_node(DIGITS, [(7, "n7"), (9, "n9")])
 
 
 class Answered:

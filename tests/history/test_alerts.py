@@ -65,7 +65,7 @@ class Notified(Chronicled):
         """Return the last message, as it is written if neither the daemon nor a store answers."""
         _, node, job = self.sent[-1]
         scribe, member = next(each for each in self.members.items() if each[1].me == node)
-        return texts.message(briefed(job, member.lasting, scribe.findings, {}, member.daemon.now()), "/nonexistent")
+        return texts.build_message(briefed(job, member.lasting, scribe.findings, {}, member.daemon.now()), "/nonexistent")
 
     def _tick(self):
         for scribe in self.scribes:

@@ -75,4 +75,4 @@ def test_a_vendors_fix_counts_only_in_the_changelog_of_the_running_kernel(tmp_pa
 @pytest.mark.parametrize(("group", "levels"), [("vg0", [WARNING]), (None, [])])
 def test_check_warns_only_on_a_host_of_mirrors(group: str | None, levels: list[str]) -> None:
     found = SimpleNamespace(settings=Settings(vms=Vms(uri="qemu:///system", mirrors=True, mirror_group=group)))
-    assert [each.level for each in mirrors._bad_sectors(found)] == levels
+    assert [each.level for each in mirrors._check_read_error_risk(found)] == levels

@@ -158,7 +158,7 @@ def test_an_open_file_that_cannot_be_borrowed_is_not_called_dead(on_host, tmp_pa
 
 def test_check_says_if_open_files_cannot_be_borrowed(on_host, request):
     found = Found(Settings(vms=Vms(uri="qemu:///system")), None, None)
-    levels = [each.level for each in on_host(lambda: list(vms._open_files(found)))]
+    levels = [each.level for each in on_host(lambda: list(vms._check_open_file_access(found)))]
     assert levels == ([] if request.node.callspec.id == "new" else ["warning"])
 
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from corolistener.cli.verbs import guarded
+from corolistener.cli import verbs
 from corolistener.core.machine import Core
 from corolistener.core.protocol.events import Delivered, Event
 from corolistener.core.protocol.messages import Alarm
@@ -40,4 +40,6 @@ if __name__ == "__main__":
     weak_watchdog.virtual = lambda: Path(VIRTUAL).exists()
     Core._take_in = poison(Core._take_in)  # type: ignore[method-assign]
     heap.trace_if_ordered()
-    sys.exit(guarded(lambda: run(sys.argv[sys.argv.index("--config") + 1], DogLine())))
+    # Releases up to 0.7.0 call this function `guarded`.
+    run_and_report_errors = getattr(verbs, "guarded", None) or verbs.run_and_report_errors
+    sys.exit(run_and_report_errors(lambda: run(sys.argv[sys.argv.index("--config") + 1], DogLine())))

@@ -71,9 +71,11 @@ def commands() -> Iterator[str]:
     for verb in verbs.VERBS:
         parser = verbs.Parser(verb)
         own = verbs.module_of(verb) if hasattr(verbs, "module_of") else module(f"cli.{verb.replace('-', '_')}")
-        own.arguments(parser)
+        add_arguments = own.add_arguments if hasattr(own, "add_arguments") else own.arguments
+        add_arguments(parser)
         if hasattr(verbs, "watch"):
-            verbs.watch.offer(parser, verb)
+            add_watch = verbs.watch.add_option if hasattr(verbs.watch, "add_option") else verbs.watch.offer
+            add_watch(parser, verb)
         yield from _parser(f"command {verb}", parser)
     for each in pkgutil.walk_packages([str(PACKAGE / "cli")], "corolistener.cli."):
         names = vars(importlib.import_module(each.name))

@@ -73,7 +73,7 @@ def test_no_further_argument_is_required(released: set[str], today: set[str]) ->
 
 def test_node_add_takes_the_address_in_both_forms(tmp_path: Path) -> None:
     files(tmp_path)
-    node.arguments(parser := verbs.Parser("node"))
+    node.add_arguments(parser := verbs.Parser("node"))
     assert parser.parse_all(["add", "--address", "10.0.0.9", "--name", "n9"]).address == "10.0.0.9"
     assert typed(tmp_path, "node add") == (2, "", "corolistener: the following arguments are required: ADDRESS\n")
     assert typed(tmp_path, "node add 10.0.0.9 --address 10.0.0.9") == (2, "", "corolistener: 10.0.0.9 is given twice\n")
@@ -108,8 +108,8 @@ def test_the_log_has_former_codes_and_fields(tmp_path: Path) -> None:
 
 
 def test_events_takes_every_code_of_a_release(released: set[str]) -> None:
-    assert all(events.code(line.split()[1]) for line in released if line.startswith("log "))
-    assert [events.code(each) for each in ("vm-stray", "node-excused")] == ["vm-rogue", "node-maintenance"]
+    assert all(events.parse_log_code(line.split()[1]) for line in released if line.startswith("log "))
+    assert [events.parse_log_code(each) for each in ("vm-stray", "node-excused")] == ["vm-rogue", "node-maintenance"]
 
 
 def test_a_story_with_former_words_and_codes_holds(tmp_path: Path) -> None:

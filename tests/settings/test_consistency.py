@@ -51,5 +51,5 @@ def test_the_network_can_be_shared(tmp_path):
 def test_a_typed_address_names_its_network_but_a_file_must_have_the_form_that_0_6_0_reads(tmp_path):
     (fault,) = examined(tmp_path, "", 'mirror_network = "10.0.0.1/24"').problems
     assert 'write "10.0.0.0/24"' in str(fault)
-    assert mirroring.network("10.0.0.1/24") == "10.0.0.0/24"
+    assert mirroring.parse_network("10.0.0.1/24") == "10.0.0.0/24"
     assert meant("mirror_network", NETWORK, "10.0.0.1/24") == "10.0.0.0/24"

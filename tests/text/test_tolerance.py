@@ -56,8 +56,8 @@ def test_no_view_promises_a_failover_that_no_node_could_serve(typed: Type, scene
 def test_the_plan_asks_again_while_the_answer_is_not_known_yet(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(plan, "AGAIN_S", 0)
     unknown, known = {"gaps": [{"why": "not-known-yet"}]}, {"gaps": []}
-    assert plan._known(iter([unknown, unknown, known]).__next__) == known
-    assert plan._known(lambda: unknown) == unknown
+    assert plan._retry_until_known(iter([unknown, unknown, known]).__next__) == known
+    assert plan._retry_until_known(lambda: unknown) == unknown
 
 
 def test_a_search_that_is_too_large_says_so(typed: Type, scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

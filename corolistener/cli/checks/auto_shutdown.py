@@ -11,7 +11,7 @@ SETTINGS = ("auto_shutdown_try_save", "auto_shutdown_try_shutdown", "auto_shutdo
 """They act on logind's announcement, before systemd stops the daemon. The end of a VM then looks like its user's wish."""
 
 
-def check(found: Found) -> Iterator[Finding]:
+def check_settings(found: Found) -> Iterator[Finding]:
     """Warn of each such setting that is on. A managed VM can be persistent or transient, so every scope counts."""
     if kind_of(found.settings.vms.uri) is not QEMU:
         return

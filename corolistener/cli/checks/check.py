@@ -37,8 +37,8 @@ from corolistener.cli.checks import (
     xapi,
 )
 from corolistener.cli.checks import ring as check_ring
-from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found, Ring, run_all, within
-from corolistener.cli.checks.patience import awaited, local_s, remote_s, silent
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found, Ring, run_all, run_with_timeout
+from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s, timeout_text, wait_for_result
 from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
@@ -67,7 +67,7 @@ FUTURE_S = 60
 """A file timestamp more than this many seconds in the future indicates a wrong clock."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add --json, and the arguments of the self-check (daemon/programs/self_check)."""
     parser.add_argument("--no-agents", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--for-daemon", action="store_true", help=argparse.SUPPRESS)
@@ -78,12 +78,12 @@ def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there is an error, else 0."""
     if args.for_daemon:
         os.nice(NICE)
-        found = list(findings(args.config, agents=not args.no_agents, noisy=False))
-        print(msgspec.json.encode(report.of(found, args.config)).decode())
+        found = list(run_checks(args.config, agents=not args.no_agents, noisy=False))
+        print(msgspec.json.encode(report.from_findings(found, args.config)).decode())
         return 0
-    found = list(findings(args.config))
-    if report.send(found, args.config):
-        found = _diagnosed_again(found, args.config)
+    found = list(run_checks(args.config))
+    if report.send_to_daemon(found, args.config):
+        found = _refresh_cluster_problems(found, args.config)
     # Report a loss of quorum first, because it is the cause of most other findings.
     found.sort(key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
     if args.json:
@@ -97,22 +97,24 @@ def run(args: argparse.Namespace) -> int:
     return int(any(finding.level == ERROR for finding in found))
 
 
-def _diagnosed_again(found: list[Finding], config: str | None) -> list[Finding]:
+def _refresh_cluster_problems(found: list[Finding], config: str | None) -> list[Finding]:
     """Replace the problems of the cluster, because they follow from this node's findings too."""
-    status, silence = _daemon(started(lambda: _ask_daemon(last_good.run_directory(config))), time.monotonic())
+    status, silence = _await_diagnosis(started(lambda: _fetch_diagnosis(last_good.run_directory(config))), time.monotonic())
     local = [each for each in found if each.local]
     place = next((at for at, each in enumerate(found) if not each.local), len(found))
-    local[place:place] = daemon.problems(status) if status is not None else silence
+    local[place:place] = daemon.problem_findings(status) if status is not None else silence
     return local
 
 
-def findings(config: str | None, agents: bool = True, noisy: bool = True) -> Iterator[Finding]:
+def run_checks(config: str | None, agents: bool = True, noisy: bool = True) -> Iterator[Finding]:
     """Yield all findings, in the order in which they should be corrected. The flags select optional checks."""
-    local_s()
+    local_timeout_s()
     try:
-        examined = within("the settings", lambda: settings_module.examine(config))
+        examined = run_with_timeout("the settings", lambda: settings_module.examine(config))
     except TimeoutError:
-        yield Finding(ERROR, "settings", f"a disk: {silent()}, and nothing else is checked", config or settings_module.PATH)
+        yield Finding(
+            ERROR, "settings", f"a disk: {timeout_text()}, and nothing else is checked", config or settings_module.PATH
+        )
         return
     for problem in examined.problems:
         yield Finding(ERROR, "settings", problem.why, problem.path, problem.line)
@@ -120,59 +122,70 @@ def findings(config: str | None, agents: bool = True, noisy: bool = True) -> Ite
         yield Finding(WARNING, "settings", warning.text, warning.path, warning.line)
     if examined.settings is None:
         yield Finding(WARNING, "settings", "all other checks are skipped until the settings can be read")
-        yield from _last_good(config)
+        yield from _check_last_good_settings(config)
         return
     settings = examined.settings
     yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
-    began, asked, answers = time.monotonic(), started(check_ring.ask), started(partial(_ask_daemon, settings.paths.run))
+    began, asked, answers = (
+        time.monotonic(),
+        started(check_ring.query_corosync),
+        started(partial(_fetch_diagnosis, settings.paths.run)),
+    )
     try:
-        if within("corosync.conf", lambda: first_step.is_due(config)):
+        if run_with_timeout("corosync.conf", lambda: first_step.needs_setup(config)):
             yield Finding(ERROR, "corosync.conf", first_step.INIT, settings.cluster.corosync_conf)
             return
-        document, facts, of_file = _corosync_conf(settings.cluster.corosync_conf)
+        document, facts, of_file = _read_corosync_conf(settings.cluster.corosync_conf)
     except TimeoutError:
         document = facts = None
-        of_file = [Finding(ERROR, "corosync.conf", f"a disk: {silent()}", settings.cluster.corosync_conf)]
-    ring, of_corosync = _corosync(asked, began)
-    status, of_daemon = _daemon(answers, began)
+        of_file = [Finding(ERROR, "corosync.conf", f"a disk: {timeout_text()}", settings.cluster.corosync_conf)]
+    ring, of_corosync = _await_corosync_state(asked, began)
+    status, of_daemon = _await_diagnosis(answers, began)
     yield from (*of_file, *of_corosync, *of_daemon)
     found = Found(settings, document, facts, ring, status)
-    checks = [*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found), *mirrors.checks(found)]
+    checks = [
+        *CHECKS,
+        *_free_space_checks(found),
+        *vms.build_checks(found),
+        *managed.build_checks(found),
+        *mirrors.build_checks(found),
+    ]
     if agents:
-        checks.append(fencing.answering(found))
+        checks.append(fencing.power_query_check(found))
     yield from run_all([each for each in checks if noisy or not each.noisy], found)
 
 
-def _ask_daemon(run: str) -> Diagnosed:
-    with connect_to_read(run, 2 * local_s()) as session:  # so a daemon that hangs is not taken for a daemon that does not run
+def _fetch_diagnosis(run: str) -> Diagnosed:
+    # so a daemon that hangs is not taken for a daemon that does not run
+    with connect_to_read(run, 2 * local_timeout_s()) as session:
         return diagnosed(session.request)
 
 
-def _daemon(answers: Future[Diagnosed], began: float) -> tuple[Diagnosed | None, list[Finding]]:
+def _await_diagnosis(answers: Future[Diagnosed], began: float) -> tuple[Diagnosed | None, list[Finding]]:
     """Return the daemon's answers, or else a finding that says why there are none."""
     try:
-        return awaited(answers, "the daemon", began), []
+        return wait_for_result(answers, "the daemon", began), []
     except TimeoutError:
-        return None, [Finding(ERROR, "daemon", f"the daemon: {silent()}")]
+        return None, [Finding(ERROR, "daemon", f"the daemon: {timeout_text()}")]
     except ClientError as error:
         return None, [Finding(WARNING, "daemon", str(error))]
     except RequestRefused as error:
         return None, [Finding(ERROR, "daemon", str(error))]
 
 
-def _places(found: Found) -> list[Check]:
+def _free_space_checks(found: Found) -> list[Check]:
     """Return a separate check for each directory that the daemon writes to, because the directories may be on different
     disks."""
     return [
-        Check("room", partial(host.room, what, path), f"the disk of {path}", grave=True)
-        for what, path in host.places(found).items()
+        Check("room", partial(host.check_free_space, what, path), f"the disk of {path}", grave=True)
+        for what, path in host.writable_directories(found).items()
     ]
 
 
-def _last_good(config: str | None) -> Iterator[Finding]:
+def _check_last_good_settings(config: str | None) -> Iterator[Finding]:
     """Report which settings a running daemon uses while the settings file is invalid."""
     try:
-        with connect_to_read(last_good.run_directory(config), local_s()) as session:
+        with connect_to_read(last_good.run_directory(config), local_timeout_s()) as session:
             unusable = session.status()["unusable"]
     except ClientError:
         return
@@ -184,18 +197,19 @@ def _last_good(config: str | None) -> Iterator[Finding]:
     yield Finding(WARNING, "daemon", f"it {how}")
 
 
-def _corosync_conf(path: str) -> tuple[Document | None, Facts | None, list[Finding]]:
+def _read_corosync_conf(path: str) -> tuple[Document | None, Facts | None, list[Finding]]:
     """Read corosync.conf, and return (parsed document, extracted values, findings).
 
     The document and the values may be None after an error. Raises TimeoutError.
     """
     topic = "corosync.conf"
     try:
-        document = parse(within("corosync.conf", Versions(path).read), path)
+        document = parse(run_with_timeout("corosync.conf", Versions(path).read), path)
     except ConfigError as error:
         quoted = f": {error.text.strip()!r}" if error.text.strip() else ""
         return None, None, [Finding(ERROR, topic, error.why + quoted, error.path, error.line)]
-    listed = [each for each in problems(document) if (each.code, each.severity) != ("crypto", Severity.INFO)]  # see `_safety`
+    # see `_check_permissions`
+    listed = [each for each in problems(document) if (each.code, each.severity) != ("crypto", Severity.INFO)]
     told = [Finding(LEVELS[each.severity], topic, each.text, path, each.line) for each in listed]
     try:
         facts = read_facts(document)
@@ -205,15 +219,15 @@ def _corosync_conf(path: str) -> tuple[Document | None, Facts | None, list[Findi
     return document, facts, [*told, Finding(OK, topic, text)]
 
 
-def _corosync(asked: Future[Ring], began: float) -> tuple[Ring | None, list[Finding]]:
+def _await_corosync_state(asked: Future[Ring], began: float) -> tuple[Ring | None, list[Finding]]:
     """Wait until the pending corosync query (`asked`) finishes.
 
     Return corosync's state (None on failure), and a finding that reports whether corosync responds.
     """
     try:
-        ring = awaited(asked, "corosync", began)
+        ring = wait_for_result(asked, "corosync", began)
     except TimeoutError:
-        return None, [Finding(ERROR, "corosync", silent())]
+        return None, [Finding(ERROR, "corosync", timeout_text())]
     except LibraryUnavailable:
         return None, [Finding(ERROR, "corosync", "it does not run, or is not reachable from this process")]
     except CsError as error:
@@ -221,7 +235,7 @@ def _corosync(asked: Future[Ring], began: float) -> tuple[Ring | None, list[Find
     return ring, [Finding(OK, "corosync", "running and responding")]
 
 
-def _node(found: Found) -> Iterator[Finding]:
+def _check_node_identity(found: Found) -> Iterator[Finding]:
     """Find this machine in the nodelist, and check that corosync runs with the node id of that entry."""
     if found.facts is None:
         return
@@ -233,27 +247,27 @@ def _node(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "node", text, found.settings.cluster.corosync_conf)
         return
     yield Finding(
-        OK, "node", f"this is {found.called(entry.nodeid)}, id {entry.nodeid}, {entry.addresses[0]}, priority {entry.prio}"
+        OK, "node", f"this is {found.node_name(entry.nodeid)}, id {entry.nodeid}, {entry.addresses[0]}, priority {entry.prio}"
     )
-    name = found.said("totem.cluster_name")
+    name = found.cmap_value("totem.cluster_name")
     if name is not None and name != found.facts.cluster_name:
         text = f"corosync runs cluster {name}, the file says {found.facts.cluster_name or 'none'}"
         yield Finding(ERROR, "node", f"{text}: systemctl restart corosync")
-    local = found.said("runtime.votequorum.this_node_id")
+    local = found.cmap_value("runtime.votequorum.this_node_id")
     if isinstance(local, int) and local != entry.nodeid:
         yield Finding(ERROR, "node", f"corosync runs as node {local}, but the addresses are those of node {entry.nodeid}")
 
 
-def _startable(found: Found) -> Iterator[Finding]:
+def _check_corosync_accepts_file(found: Found) -> Iterator[Finding]:
     """Check that the corosync program on this machine accepts corosync.conf."""
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
         return  # other checks report an invalid file, or a machine that is not in the nodelist
     # A longer wait is for a dead name server, about which another check warns.
-    if why := objection(found.document.to_bytes(), remote_s()):
+    if why := objection(found.document.to_bytes(), remote_timeout_s()):
         yield Finding(ERROR, "corosync.conf", f"corosync would not start with this file: {why}", found.document.path)
 
 
-def _address(found: Found) -> Iterator[Finding]:
+def _check_cloud_ip_device(found: Found) -> Iterator[Finding]:
     """Check that the device of the cloud IP exists here."""
     address = found.settings.address
     if address is None:
@@ -265,7 +279,7 @@ def _address(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "cloud IP", f"{where}: there is no such device on this node")
 
 
-def _service(found: Found) -> Iterator[Finding]:
+def _check_service_hooks(found: Found) -> Iterator[Finding]:
     """Check that the service's hooks are executable.
 
     The main hook is checked even if the service is a systemd unit, because the hook controls the unit.
@@ -282,7 +296,7 @@ def _service(found: Found) -> Iterator[Finding]:
             yield Finding(ERROR, "service", f"{name}: no program exists at this path, or it is not executable", program)
 
 
-def _agents(found: Found) -> Iterator[Finding]:
+def _check_agent_settings(found: Found) -> Iterator[Finding]:
     """Check the fence agents: the programs can be executed, the nodes exist, and other users cannot read the passwords."""
     settings, known = found.settings, set[int | str]()
     for node in found.facts.nodes if found.facts is not None else ():
@@ -298,13 +312,13 @@ def _agents(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "fence agent", "other users can read the agents' options: chmod 0600", settings.path)
 
 
-def _safety(found: Found) -> Iterator[Finding]:
+def _check_permissions(found: Found) -> Iterator[Finding]:
     """Check whether users other than root could gain control of this node."""
-    for level, topic, text, path in permissions.look(found.settings, found.document):
+    for level, topic, text, path in permissions.check_security(found.settings, found.document):
         yield Finding(level, topic, text, path)
 
 
-def _locks(found: Found) -> Iterator[Finding]:
+def _check_lock_directory(found: Found) -> Iterator[Finding]:
     """Check that only root can remove lock files. Root must own the lock directory. If other users can write to the
     directory, it must have the sticky bit."""
     path = found.settings.locks.directory
@@ -323,7 +337,7 @@ def _locks(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "locks", f"{path} is safe")
 
 
-def _key(found: Found) -> Iterator[Finding]:
+def _check_shared_key(found: Found) -> Iterator[Finding]:
     paths = (Path(found.settings.cluster.key_file), AUTHKEY)
     try:
         load_keys(paths)
@@ -333,7 +347,7 @@ def _key(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "key", f"{next(path for path in paths if path.exists())}")
 
 
-def _drop_in(found: Found) -> Iterator[Finding]:
+def _check_corosync_drop_in(found: Found) -> Iterator[Finding]:
     """Check that corosync.service fetches the newest corosync.conf before it starts."""
     for directory in UNIT_DIRECTORIES:
         for path in sorted(Path(directory, "corosync.service.d").glob("*.conf")):
@@ -344,7 +358,7 @@ def _drop_in(found: Found) -> Iterator[Finding]:
     yield Finding(WARNING, "drop-in", f"{text}, or a node that missed a change will be unable to rejoin")
 
 
-def _clock(found: Found) -> Iterator[Finding]:
+def _check_file_times(found: Found) -> Iterator[Finding]:
     """Report files whose timestamp is in the future. Either this node's clock is wrong now, or it was wrong when the files
     were written."""
     settings, now = found.settings, time.time()
@@ -357,7 +371,7 @@ def _clock(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "clock", f"none of {len(ahead)} files has a timestamp in the future")
 
 
-def _writable(found: Found) -> Iterator[Finding]:
+def _check_writable_directories(found: Found) -> Iterator[Finding]:
     """Check that this node can create files in the directories that a master writes to. This check runs only as root."""
     if os.geteuid() == 0:
         for why in problems_here(Needs(directories(found.settings.locks.directory, found.settings.paths.state))):
@@ -365,41 +379,41 @@ def _writable(found: Found) -> Iterator[Finding]:
 
 
 CHECKS = (
-    Check("quorum", check_ring.quorum),
-    Check("node", _node, "the resolver"),
-    Check("versions", check_ring.versions),
-    Check("versions", check_ring.others, "the other nodes"),
-    Check("ports", ports.look, "the other nodes", noisy=True),
-    Check("lease", check_ring.times),
-    Check("daemon", daemon.look),
-    Check("corosync.conf", daemon.edited),
-    Check("corosync.conf", daemon.idle_token),
-    Check("cloud IP", daemon.astray, "the kernel"),
-    Check("corosync version", check_ring.program, "the program"),
-    Check("names", check_ring.names, "the resolver"),
-    Check("corosync.conf", _startable, "the resolver"),
-    Check("cloud IP", _address),
-    Check("service", _service),
-    Check("database", database.here, "systemd"),
-    Check("database", database.requirements, "PostgreSQL"),
-    Check("database", database.replication),
-    Check("fence agent", _agents),
-    Check("fence agent", fencing.levels),
-    Check("fence agent", fencing.coverage),
-    Check(disk.TOPIC, disk.look, "the heartbeat disk"),
-    Check("failover", fencing.failover),
-    Check(notify.TOPIC, notify.look),
-    Check("safety", _safety),
-    Check("locks", _locks),
-    Check(vmmanager.TOPIC, vmmanager.look, "the daemon"),
-    Check(xapi.TOPIC, xapi.look),
-    Check("places", _writable, grave=True),
-    Check("room", host.run_room),
-    Check("room", host.replaceable),
-    Check(shared_settings.TOPIC, shared_settings.look, "the daemon"),
-    Check("key", _key),
-    Check("drop-in", _drop_in),
-    Check("systemd", host.units, "systemd"),
-    Check("machine", host.machine),
-    Check("clock", _clock),
+    Check("quorum", check_ring.check_quorum),
+    Check("node", _check_node_identity, "the resolver"),
+    Check("versions", check_ring.check_config_versions),
+    Check("versions", check_ring.check_other_nodes, "the other nodes"),
+    Check("ports", ports.check_reachability, "the other nodes", noisy=True),
+    Check("lease", check_ring.check_lease_times),
+    Check("daemon", daemon.check_status),
+    Check("corosync.conf", daemon.check_unapplied_edit),
+    Check("corosync.conf", daemon.check_idle_token),
+    Check("cloud IP", daemon.check_stray_cloud_ip, "the kernel"),
+    Check("corosync version", check_ring.check_corosync_version, "the program"),
+    Check("names", check_ring.check_name_resolution, "the resolver"),
+    Check("corosync.conf", _check_corosync_accepts_file, "the resolver"),
+    Check("cloud IP", _check_cloud_ip_device),
+    Check("service", _check_service_hooks),
+    Check("database", database.check_local_setup, "systemd"),
+    Check("database", database.check_requirements, "PostgreSQL"),
+    Check("database", database.check_replication),
+    Check("fence agent", _check_agent_settings),
+    Check("fence agent", fencing.check_agent_levels),
+    Check("fence agent", fencing.check_agent_coverage),
+    Check(disk.TOPIC, disk.check_slots, "the heartbeat disk"),
+    Check("failover", fencing.check_survivable_losses),
+    Check(notify.TOPIC, notify.check_channels),
+    Check("safety", _check_permissions),
+    Check("locks", _check_lock_directory),
+    Check(vmmanager.TOPIC, vmmanager.check_integration, "the daemon"),
+    Check(xapi.TOPIC, xapi.check_config_files),
+    Check("places", _check_writable_directories, grave=True),
+    Check("room", host.check_run_space),
+    Check("room", host.check_conf_replaceable),
+    Check(shared_settings.TOPIC, shared_settings.check_versions_and_overrides, "the daemon"),
+    Check("key", _check_shared_key),
+    Check("drop-in", _check_corosync_drop_in),
+    Check("systemd", host.check_units, "systemd"),
+    Check("machine", host.check_virtual_machine),
+    Check("clock", _check_file_times),
 )

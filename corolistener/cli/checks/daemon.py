@@ -34,40 +34,40 @@ TOPICS = {
 """The topics under which earlier releases report these problems. Any other problem has the first word of its code."""
 
 
-def _topic(problem: Problem) -> str:
+def _topic_of_problem(problem: Problem) -> str:
     if problem["code"].startswith("duty-"):
         return problem["subject"]
     return next((topic for topic, codes in TOPICS.items() if problem["code"] in codes), problem["code"].partition("-")[0])
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_status(found: Found) -> Iterator[Finding]:
     """Yield the problems of the cluster, and what works."""
     if (status := found.status) is None:
         return
-    yield from problems(status)
-    yield from _working(status)
-    yield from (*disk.beat(found, status), *xapi.stage(status))
+    yield from problem_findings(status)
+    yield from _ok_findings(status)
+    yield from (*disk.check_ballot_time(found, status), *xapi.host_stage_findings(status))
 
 
-def problems(status: Diagnosed) -> Iterator[Finding]:
+def problem_findings(status: Diagnosed) -> Iterator[Finding]:
     for each in status["problems"]:
         if each["code"] in self_checks.KINDS and each["node"] == status["node"]["id"] and os.geteuid() == 0:
             continue  # the other checks have newer results
-        yield Finding(each["level"], _topic(each), sentence(each), code=each["code"], local=False)
+        yield Finding(each["level"], _topic_of_problem(each), sentence(each), code=each["code"], local=False)
 
 
-def _working(status: Diagnosed) -> Iterator[Finding]:
+def _ok_findings(status: Diagnosed) -> Iterator[Finding]:
     if status["mode"] != "broken":
         yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
     yield from (Finding(OK, topic, text) for topic, text in well_duties(status))
-    yield from disk.arbiter(status)
+    yield from disk.arbiter_findings(status)
     members = sum(node["member"] for node in status["nodes"])
     if not status["differences"] and members > 1:
         text = f"all {members} daemons run version {status['version']}, and their cluster-wide settings match"
         yield Finding(OK, "versions", text)
 
 
-def astray(found: Found) -> Iterator[Finding]:
+def check_stray_cloud_ip(found: Found) -> Iterator[Finding]:
     """Report each network device that has the cloud IP although the daemon does not hold the address there."""
     address, told = found.settings.address, found.status["address"] if found.status else None
     if address is None:
@@ -78,26 +78,26 @@ def astray(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(devices)}, and {what}: `ip addr del`")
 
 
-def idle_token(found: Found) -> Iterator[Finding]:
+def check_idle_token(found: Found) -> Iterator[Finding]:
     """Name the line of the example that lets corosync rest. It is untried with short tokens."""
     if found.document is None or found.facts is None or found.document.get(IDLE_ROUNDS) is not None:
         return
-    if found.facts.effective_token_ms >= ORDINARY_TOKEN_MS and _is_in_force(found):
+    if found.facts.effective_token_ms >= ORDINARY_TOKEN_MS and _is_local_conf_in_force(found):
         text = "corosync's token circles 30 times after each heartbeat, which takes processor time"
         yield Finding(NOTE, "corosync.conf", f"{text}; this lets it rest, without a restart: `{REST}`")
 
 
-def _is_in_force(found: Found) -> bool:
+def _is_local_conf_in_force(found: Found) -> bool:
     if found.status is None or found.document is None:
         return False
     return hashlib.sha256(found.document.to_bytes()).hexdigest() == found.status["file"]["sha256"]
 
 
-def edited(found: Found) -> Iterator[Finding]:
+def check_unapplied_edit(found: Found) -> Iterator[Finding]:
     """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
     path = found.settings.cluster.corosync_conf
     if found.status is None or found.document is None:
         return  # other checks report that
-    if not _is_in_force(found):
+    if not _is_local_conf_in_force(found):
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
         yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.config_push_command(path)}` applies it to all nodes", path)

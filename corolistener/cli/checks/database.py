@@ -8,14 +8,14 @@ from pathlib import Path
 
 from corolistener.cli.checks import host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.systemd import systemd
 from corolistener.settings.schema import shipped_hook
 from corolistener.text import database_text, vm_text
 
 
-def here(found: Found) -> Iterator[Finding]:
+def check_local_setup(found: Found) -> Iterator[Finding]:
     """Check the setup of the service's PostgreSQL server.
 
     systemd must not start the server at boot, because the server could come up as a second primary.
@@ -30,12 +30,12 @@ def here(found: Found) -> Iterator[Finding]:
     start = Path("/etc/postgresql", *Path("/", database.directory).parts[-2:], "start.conf")
     if not systemd() and start.is_file() and "auto" in start.read_text(errors="replace").splitlines():
         yield Finding(ERROR, "database", "the server starts with the machine: write `manual` instead of `auto`", str(start))
-    for unit, mend in _starters(database.directory, database.unit).items():
-        if host.enabled(unit):
+    for unit, mend in _boot_units_with_remedies(database.directory, database.unit).items():
+        if host.is_unit_enabled(unit):
             yield Finding(ERROR, "database", f"{unit} starts with the machine: {mend}")
 
 
-def _starters(directory: str, unit: str | None) -> dict[str, str]:
+def _boot_units_with_remedies(directory: str, unit: str | None) -> dict[str, str]:
     """Return the systemd units that could start PostgreSQL at boot, each with instructions on how to prevent this.
 
     Debian's own unit starts the server unless start.conf contains `manual`.
@@ -46,7 +46,7 @@ def _starters(directory: str, unit: str | None) -> dict[str, str]:
     return {**own, f"postgresql@{version}-{name}": f"write `manual` into {file}, then `systemctl daemon-reload`"}
 
 
-def requirements(found: Found) -> Iterator[Finding]:
+def check_requirements(found: Found) -> Iterator[Finding]:
     """Let the shipped hook check the server's settings and the role. It must act as the owner of the data, which needs root."""
     database = found.settings.database
     if database.directory is None or database.hook != shipped_hook("database") or os.geteuid() != 0:
@@ -60,14 +60,14 @@ def requirements(found: Found) -> Iterator[Finding]:
         facts |= {"address": status["node"]["address"], "primary": address and (found.settings.facts()["cloud_ip"] or address)}
     environment = ENVIRONMENT | {f"COROLISTENER_{name.upper()}": value for name, value in facts.items()}
     words = (database.hook, "check")
-    done = subprocess.run(words, env=environment, capture_output=True, errors="replace", timeout=local_s(), check=False)
+    done = subprocess.run(words, env=environment, capture_output=True, errors="replace", timeout=local_timeout_s(), check=False)
     if done.returncode:
         yield Finding(ERROR, "database", done.stderr.strip().rpartition("\n")[2] or f"the hook ended with {done.returncode}")
         return
     yield from (Finding(level, "database", text) for level, text in json.loads(done.stdout))
 
 
-def replication(found: Found) -> Iterator[Finding]:
+def check_replication(found: Found) -> Iterator[Finding]:
     """Report the state and the lag of each server."""
     status = found.status
     if status is None or (database := status["database"]) is None:

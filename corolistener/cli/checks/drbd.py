@@ -22,13 +22,13 @@ TEXT = (
 )
 
 
-def findings(path: str) -> Iterator[Finding]:
+def check_shared_storage(path: str) -> Iterator[Finding]:
     """Warn about a device, a directory of devices or a file system on DRBD."""
-    if path.startswith("/dev/drbd") or any(_is_on_drbd(Path(os.path.realpath(each)).name) for each in _devices(path)):
+    if path.startswith("/dev/drbd") or any(_is_on_drbd(Path(os.path.realpath(each)).name) for each in _devices_behind(path)):
         yield Finding(WARNING, "vms", TEXT, path)
 
 
-def bypasses(disks: Iterable[tuple[str, str]], mirrors: Iterable[MirroredDisk], group: str) -> Iterator[Finding]:
+def check_mirror_bypasses(disks: Iterable[tuple[str, str]], mirrors: Iterable[MirroredDisk], group: str) -> Iterator[Finding]:
     """Warn about each of these disks, as (VM, path), that is a part of a mirror under another name."""
     parts = {}
     for mirror in mirrors:
@@ -42,7 +42,7 @@ def bypasses(disks: Iterable[tuple[str, str]], mirrors: Iterable[MirroredDisk], 
             yield Finding(WARNING, "mirrors", text, path)
 
 
-def _devices(path: str) -> list[Path]:
+def _devices_behind(path: str) -> list[Path]:
     if storage_probe.names_devices(path):
         return [Path(path), *Path(path).glob("*")]
     source = storage_probe.mount_of(path).source

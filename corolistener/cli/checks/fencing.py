@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from corolistener.answers.status import Node
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
 from corolistener.core.placement.obstacles import format_loss_of
@@ -22,16 +22,16 @@ from corolistener.text import vm_text
 TOPIC = "fence agent"
 
 
-def listed(settings: Settings) -> list[Node]:
+def fetch_nodes(settings: Settings) -> list[Node]:
     """Return the nodes in the daemon's status; [] if the daemon does not answer."""
     try:
-        with connect_to_read(settings.paths.run, local_s()) as daemon:
+        with connect_to_read(settings.paths.run, local_timeout_s()) as daemon:
             return daemon.status()["nodes"]
     except ClientError:
         return []
 
 
-def failover(found: Found) -> Iterator[Finding]:
+def check_survivable_losses(found: Found) -> Iterator[Finding]:
     """Report the losses that the cluster survives. The diagnosis reports the others."""
     if (status := found.status) is None:
         return
@@ -45,13 +45,13 @@ def failover(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "failover", f"all VMs that can fail over survive {format_loss_of(wanted)} ([vms] tolerate)")
 
 
-def _fencers(rows: Sequence[Node], node: int) -> tuple[list[int], list[int]]:
+def _nodes_with_and_without_agent(rows: Sequence[Node], node: int) -> tuple[list[int], list[int]]:
     """Return the other nodes that report an agent for `node`, and those that report none. The rest have not reported."""
     told = {row["id"]: fences for row in rows if row["id"] != node and (fences := row["fences"]) is not None}
     return [other for other in told if node in told[other]], [other for other in told if node not in told[other]]
 
 
-def levels(found: Found) -> Iterator[Finding]:
+def check_agent_levels(found: Found) -> Iterator[Finding]:
     """Check that the success of each agent or group in this node's settings would prove something."""
     settings, nodes = found.settings, found.facts.nodes if found.facts is not None else ()
     flaws = (fence.flaw(level) for node in nodes for level in fence.levels(settings.agents, node.nodeid, node.name))
@@ -63,7 +63,7 @@ def levels(found: Found) -> Iterator[Finding]:
             yield Finding(WARNING, TOPIC, f"{text}: remove the option", settings.path)
 
 
-def coverage(found: Found) -> Iterator[Finding]:
+def check_agent_coverage(found: Found) -> Iterator[Finding]:
     """Check that every node can be fenced by every other node, because each of them may be master."""
     if found.facts is None or len(found.facts.nodes) < 2:
         return
@@ -74,22 +74,23 @@ def coverage(found: Found) -> Iterator[Finding]:
             if _needs_no_agent(found, rows, node.nodeid):
                 continue
             own = node.nodeid == me and bool(fence.levels(agents, node.nodeid, node.name))
-            yield from _covered(rows, node.nodeid, names, node.nodeid == me, own)
+            yield from _coverage_findings(rows, node.nodeid, names, node.nodeid == me, own)
 
 
 def _needs_no_agent(found: Found, rows: Sequence[Node], node: int) -> bool:
     """Return whether a node has no VMs, and the daemon foresees no obstacle after its loss although nobody can fence it."""
-    able, _ = _fencers(rows, node)
+    able, _ = _nodes_with_and_without_agent(rows, node)
     if able or not found.is_without_vms(node):
         return False
     losses = found.status["failover"]["losses"] if found.status is not None and "failover" in found.status else []
     return any(loss["lose"] == [node] and not loss["gaps"] for loss in losses)
 
 
-def _covered(rows: Sequence[Node], node: int, names: dict[int, str], here: bool, own: bool) -> Iterator[Finding]:
-    """`here`: True if `node` is this node. `own`: True if it also has an agent for itself, which it never uses."""
-    able, unable = _fencers(rows, node)
-    mend, name = _mend(rows, unable), names[node] or f"node {node}"
+def _coverage_findings(rows: Sequence[Node], node: int, names: dict[int, str], here: bool, own: bool) -> Iterator[Finding]:
+    """Yield a finding unless every other member can fence `node`. `here`: True if `node` is this node. `own`: True if it also
+    has an agent for itself, which it never uses."""
+    able, unable = _nodes_with_and_without_agent(rows, node)
+    mend, name = _missing_agent_advice(rows, unable), names[node] or f"node {node}"
     if able and unable:
         yield Finding(WARNING, TOPIC, f"not every master can fence {name}: {mend}")
     elif unable:
@@ -101,19 +102,20 @@ def _covered(rows: Sequence[Node], node: int, names: dict[int, str], here: bool,
         yield Finding(WARNING, TOPIC, f"it is unknown whether another node can fence {name}: run `{test}` on the others")
 
 
-def _mend(rows: Sequence[Node], unable: Sequence[int]) -> str:
+def _missing_agent_advice(rows: Sequence[Node], unable: Sequence[int]) -> str:
     lacking = vm_text.enumerated([vm_text.called(vm_text.names_of(rows), node) for node in unable])
     return f"no agent for it is on {lacking}; `corolistener fence agent add NODE PROGRAM` adds one everywhere"
 
 
-def answering(found: Found) -> Check:
+def power_query_check(found: Found) -> Check:
     """Return the check that asks the agents. They get their own timeouts, because slow is not broken."""
     more_s = sum((each.timeout_s + fence.METADATA_S + fence.END_S) * len(each.nodes) for each in found.settings.agents)
-    return Check(TOPIC, _answers, "the fence agents", more_s=more_s)
+    return Check(TOPIC, _check_power_states, "the fence agents", more_s=more_s)
 
 
-def _answers(found: Found) -> Iterator[Finding]:
-    """Ask only about members. A question about a lost node could hold up its fence."""
+def _check_power_states(found: Found) -> Iterator[Finding]:
+    """Ask the fence agents for the power state of the other nodes. Ask only about members. A question about a lost node could
+    hold up its fence."""
     status = found.status
     if status is None or os.geteuid() != 0 or any(each["proof"] is None for each in status["owed"]):
         return
@@ -124,14 +126,14 @@ def _answers(found: Found) -> Iterator[Finding]:
         programs = [agent.program for level in fence.levels(agents, node, name) for agent in level]
         if script := next(filter(agent_facts.ignores_action, programs), ""):
             why = f"{script} does not name `action`, so a question might switch the node off"
-            yield Finding(NOTE, TOPIC, f"the power of {found.called(node)} is not read: {why}")
+            yield Finding(NOTE, TOPIC, f"the power of {found.node_name(node)} is not read: {why}")
         elif programs:
             nodes.append(node)
     for node, answers in asyncio.run(trial.power_states(agents, names, nodes)).items():
-        yield from (_answer(each, node, found.called(node)) for each in answers)
+        yield from (_power_state_finding(each, node, found.node_name(node)) for each in answers)
 
 
-def _answer(asked: fence.Asked, node: int, name: str) -> Finding:
+def _power_state_finding(asked: fence.Asked, node: int, name: str) -> Finding:
     if not asked.ok:
         text = f"the power of {name} cannot be read: {asked.words}"
     elif asked.words == "off":
@@ -141,19 +143,19 @@ def _answer(asked: fence.Asked, node: int, name: str) -> Finding:
     return Finding(WARNING, TOPIC, text, code=codes.AGENT, fenced=node)
 
 
-def tested(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:
+def fence_test_findings(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:
     """Judge the answers of `fence --test`. `here`: True if `node` is this node. `off`: True if an agent reported "off"."""
-    (able, unable), name = _fencers(rows, node), vm_text.called(vm_text.names_of(rows), node)
+    (able, unable), name = _nodes_with_and_without_agent(rows, node), vm_text.called(vm_text.names_of(rows), node)
     if off and (here or any(row["id"] == node and row["status"] == "joined" for row in rows)):
         yield Finding(ERROR, TOPIC, f"{name} runs, but an agent reports it as off: correct the plug or address")
     if here and not able:
-        mend = _mend(rows, unable) if unable else "run this test on the other nodes"
+        mend = _missing_agent_advice(rows, unable) if unable else "run this test on the other nodes"
         yield Finding(ERROR, TOPIC, f"{name} never fences itself, and no other member reports an agent for it: {mend}")
     elif unable:
-        yield Finding(WARNING, TOPIC, f"not every master can fence {name}: {_mend(rows, unable)}")
+        yield Finding(WARNING, TOPIC, f"not every master can fence {name}: {_missing_agent_advice(rows, unable)}")
 
 
-def watchdog(found: Found) -> Iterator[Finding]:
+def check_watchdog(found: Found) -> Iterator[Finding]:
     """Check this node's watchdog. With a watchdog, the VMs of a lost node can be restarted elsewhere without an operator."""
     fencing = found.settings.fencing
     device = preferred(fencing.watchdog_device, fencing.watchdog_module)
@@ -164,12 +166,12 @@ def watchdog(found: Found) -> Iterator[Finding]:
     if not os.path.exists(device):
         text = "a watchdog is required but missing, so this node gets no VMs" if required else f"no watchdog: {unproven}"
         yield Finding(ERROR if required else WARNING, "vms", text, device)
-    elif why := objection(device) or _unused(found):
+    elif why := objection(device) or _why_watchdog_unused(found):
         text = f"the watchdog is not used: {why}; {'this node gets no VMs' if required else unproven}"
         yield Finding(ERROR if required else WARNING, "vms", text, device)
     else:
         yield Finding(OK, "vms", "the watchdog device exists", device)
-        yield from _holder(found)
+        yield from _check_watchdog_holder(found)
         if weak := weakness(identity(device)):
             level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
             if fencing.weak_watchdogs:
@@ -177,16 +179,18 @@ def watchdog(found: Found) -> Iterator[Finding]:
             yield Finding(level, "vms", f"{weak}, {so}", device)
 
 
-def _holder(found: Found) -> Iterator[Finding]:
-    """The daemon removes the holder's socket when it disarms. So a socket that is left shows a holder that has died."""
+def _check_watchdog_holder(found: Found) -> Iterator[Finding]:
+    """Warn if the watchdog's holder has died. The daemon removes the holder's socket when it disarms. So a socket that is left
+    shows a holder that has died."""
     path = os.path.join(found.settings.paths.run, holder_program.NAME)
     if not holder_program.listens(path) and os.path.exists(path):
         text = f"{holder_program.NAME} has ended, so stopping a daemon that does not work could let a VM run twice"
         yield Finding(WARNING, "vms", f"{text}: run `systemctl restart corolistener`")
 
 
-def _unused(found: Found) -> str:
-    """Ask the daemon, because some faults show only when the device is opened, and opening arms it."""
+def _why_watchdog_unused(found: Found) -> str:
+    """Return why the daemon does not use the watchdog, or ''. Ask the daemon, because some faults show only when the device is
+    opened, and opening arms it."""
     me = node_here(found.facts.nodes) if found.facts is not None else None
     refused = any(row["id"] == me and row.get("watchdog_ms") == 0 for row in (found.status["nodes"] if found.status else ()))
     return "the daemon has not armed it, see `watchdog` in its log" if refused else ""

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from corolistener.answers.diagnosis import Diagnosed
-from corolistener.cli.checks.patience import awaited, silent
+from corolistener.cli.checks.patience import timeout_text, wait_for_result
 from corolistener.cli.common import modules
 from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document
@@ -72,7 +72,7 @@ class Found:
     ring: Ring | None = None
     status: Diagnosed | None = None
 
-    def called(self, node: int) -> str:
+    def node_name(self, node: int) -> str:
         """Return the name of a node in corosync.conf."""
         entry = self.facts.node(node) if self.facts is not None else None
         return entry.name if entry is not None and entry.name else f"node {node}"
@@ -82,7 +82,7 @@ class Found:
         carriers = self.status["vms"]["nodes"] if self.status is not None and "vms" in self.status else []
         return any(each["id"] == node and each.get("hypervisor") is False and not each["vms"] for each in carriers)
 
-    def said(self, key: str) -> object:
+    def cmap_value(self, key: str) -> object:
         """Return the value of a cmap key, or None if corosync does not respond or the key does not exist."""
         return None if self.ring is None else self.ring.values.get(key)
 
@@ -106,9 +106,9 @@ class Check(NamedTuple):
     noisy: bool = False
 
 
-def within(what: str, function: Callable[[], T]) -> T:
+def run_with_timeout(what: str, function: Callable[[], T]) -> T:
     """Run a function that may hang, and return its result. Raises its exception, or TimeoutError."""
-    return awaited(started(function), what, time.monotonic())
+    return wait_for_result(started(function), what, time.monotonic())
 
 
 def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
@@ -117,19 +117,19 @@ def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
     The checks that get no answer share one last finding, unless their silence is an error.
     """
     began, unchecked = time.monotonic(), list[str]()
-    for check, result in [(check, started(partial(_looked, check, found))) for check in checks]:
+    for check, result in [(check, started(partial(_run_check, check, found))) for check in checks]:
         try:
-            yield from awaited(result, check.asks, began + check.more_s)
+            yield from wait_for_result(result, check.asks, began + check.more_s)
         except (TimeoutError, subprocess.TimeoutExpired):
             if check.grave:
-                yield Finding(ERROR, check.topic, f"{check.asks}: {silent()}")
+                yield Finding(ERROR, check.topic, f"{check.asks}: {timeout_text()}")
             else:
                 unchecked.append(f"{check.topic} ({check.asks})")
     if unchecked:
-        yield Finding(WARNING, UNCHECKED, f"could not be checked, with {silent()}: {', '.join(dict.fromkeys(unchecked))}")
+        yield Finding(WARNING, UNCHECKED, f"could not be checked, with {timeout_text()}: {', '.join(dict.fromkeys(unchecked))}")
 
 
-def _looked(check: Check, found: Found) -> list[Finding]:
+def _run_check(check: Check, found: Found) -> list[Finding]:
     """Run one check and return its findings. If the check raises an exception, that is reported as a finding too."""
     findings: list[Finding] = []
     try:
@@ -137,7 +137,7 @@ def _looked(check: Check, found: Found) -> list[Finding]:
     except TimeoutError:
         raise
     except ModuleNotFoundError as error:
-        findings.append(Finding(ERROR, check.topic, modules.missing(error)))
+        findings.append(Finding(ERROR, check.topic, modules.describe_missing(error)))
     except (OSError, CorolistenerError, CsError) as error:
         findings.append(Finding(ERROR, check.topic, str(error)))
     return findings

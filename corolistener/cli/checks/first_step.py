@@ -14,7 +14,7 @@ from corolistener.wire.control.frames import CLIENT
 INIT = "this machine is in no cluster yet: `corolistener init` makes one, `corolistener join ADDRESS` joins one"
 
 
-def is_due(config: str | None) -> bool:
+def needs_setup(config: str | None) -> bool:
     """Return whether this machine has no daemon, no shared key, and no corosync.conf other than the distribution's. Blocks."""
     try:
         settings = schema.load(config)

@@ -15,13 +15,13 @@ from corolistener.effects.isolation import reconnection
 from corolistener.settings.schema import Fencing
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_weak_proofs(found: Found) -> Iterator[Finding]:
     """Yield one warning for each such setting."""
     fencing = found.settings.fencing
     if ProofKind.SUSPEND in fencing.proofs:
         text = "with the proof `suspend`, a VM runs twice if a lost node fails to suspend it"
         yield Finding(WARNING, "vms", f"{text}: set up a watchdog or fence agents, and remove it from fencing.proofs")
-    if _uses_ipmi(fencing) and not bmc.can_be_asked():
+    if _uses_ipmi_watchdog(fencing) and not bmc.can_be_asked():
         text = "the BMC cannot be asked whether its watchdog is armed, so a VM could run twice"
         yield Finding(WARNING, "vms", f"{text}: run `modprobe ipmi_devintf`, and list that module in /etc/modules-load.d")
     if reconnection.LockRecovery(found.settings.paths.run).is_foreign():
@@ -29,7 +29,7 @@ def look(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "locks", text, str(reconnection.RECOVER))
 
 
-def _uses_ipmi(fencing: Fencing) -> bool:
+def _uses_ipmi_watchdog(fencing: Fencing) -> bool:
     """ipmi_watchdog works only as /dev/watchdog, and has no identity in sysfs."""
     device = preferred(fencing.watchdog_device, fencing.watchdog_module)
     if fencing.watchdog == "off" or not bmc.PARAMETERS.exists() or not os.path.exists(device):

@@ -14,7 +14,7 @@ from shlex import quote
 
 import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.host.mounts import tables
 from corolistener.host.weak_watchdog import virtual
@@ -37,7 +37,7 @@ GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
 """The constants FS_IOC_GETFLAGS, FS_IMMUTABLE_FL and FS_APPEND_FL from linux/fs.h."""
 
 
-def places(found: Found) -> dict[str, str]:
+def writable_directories(found: Found) -> dict[str, str]:
     """Return the directories that the daemon writes to, keyed by their purpose."""
     settings = found.settings
     return {
@@ -48,13 +48,13 @@ def places(found: Found) -> dict[str, str]:
     }
 
 
-def room(what: str, path: str, found: Found) -> Iterator[Finding]:
+def check_free_space(what: str, path: str, found: Found) -> Iterator[Finding]:
     """Check that a directory has enough free space. When run as root, also try to write a file there."""
     if not os.path.isdir(path):  # a missing directory is created by the daemon, or reported by another check
         return
     look = os.statvfs(path)
     free = look.f_bavail * look.f_frsize
-    why = _unwritable(path) if os.geteuid() == 0 else ""
+    why = _probe_write(path) if os.geteuid() == 0 else ""
     if why:
         yield Finding(ERROR, "room", f"{what} cannot be written: {why}", path)
     elif free < LITTLE:
@@ -63,17 +63,18 @@ def room(what: str, path: str, found: Found) -> Iterator[Finding]:
         yield Finding(OK, "room", f"{what} can be written", path)
 
 
-def run_room(found: Found) -> Iterator[Finding]:
+def check_run_space(found: Found) -> Iterator[Finding]:
     """Check the blocks and inodes of /run, and of the daemon's run directory if that is elsewhere. Nothing is written."""
     places: dict[int, str] = {}
     for path in filter(os.path.isdir, (RUN, found.settings.paths.run)):
         places.setdefault(os.stat(path).st_dev, path)
     for path in places.values():
-        yield _run_finding(path, os.statvfs(path))
+        yield _run_space_finding(path, os.statvfs(path))
 
 
-def _run_finding(path: str, look: os.statvfs_result) -> Finding:
-    """A file system without a limit reports a total of 0."""
+def _run_space_finding(path: str, look: os.statvfs_result) -> Finding:
+    """Return whether a run directory has enough free blocks and inodes, as a finding. A file system without a limit reports a
+    total of 0."""
     free = look.f_bavail * look.f_frsize
     few_bytes = free < RUN_BYTES and look.f_bavail < RUN_SHARE * look.f_blocks
     few_inodes = look.f_favail < min(RUN_INODES, RUN_SHARE * look.f_files)
@@ -93,7 +94,7 @@ def _run_finding(path: str, look: os.statvfs_result) -> Finding:
     return Finding(WARNING, "room", f"only {left}: {mend}", path, code=codes.RUN_FULL)
 
 
-def _unwritable(path: str) -> str:
+def _probe_write(path: str) -> str:
     """Try to write a test file of NEEDED bytes. Return the reason if that fails, else ""."""
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-check-") as file:
@@ -105,7 +106,7 @@ def _unwritable(path: str) -> str:
     return ""
 
 
-def replaceable(found: Found) -> Iterator[Finding]:
+def check_conf_replaceable(found: Found) -> Iterator[Finding]:
     """Check that corosync.conf can be replaced by a new file, because every configuration change replaces the file."""
     path = os.path.realpath(found.settings.cluster.corosync_conf)
     with contextlib.suppress(OSError):
@@ -118,7 +119,7 @@ def replaceable(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "room", f"this file is protected against changes: chattr -ia {quote(path)}", path)
 
 
-def machine(found: Found) -> Iterator[Finding]:
+def check_virtual_machine(found: Found) -> Iterator[Finding]:
     """Yield a note if this node is a virtual machine. Nodes that run VMs are skipped, because the watchdog check covers
     them."""
     if found.settings.vms.uri is None and virtual():
@@ -126,34 +127,36 @@ def machine(found: Found) -> Iterator[Finding]:
         yield Finding(NOTE, "machine", text)
 
 
-def units(found: Found) -> Iterator[Finding]:
+def check_units(found: Found) -> Iterator[Finding]:
     """Check that the systemd units are enabled, and that their loaded dependencies match the shipped unit file."""
     program = shutil.which("systemctl")
     if program is None or not SYSTEMD.is_dir():
         return
     words = [program, "show", "--property=Id,LoadState,UnitFileState,NeedDaemonReload,After,Before,Wants", UNIT, COROSYNC]
-    said = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
+    said = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=False).stdout
     wanted = Path(shipped("conf/corolistener.service"))
-    yield from judged(said, wanted.read_text() if wanted.is_file() else "", _main_name)
+    yield from unit_findings(said, wanted.read_text() if wanted.is_file() else "", _canonical_unit_name)
 
 
-def _main_name(unit: str) -> str:
+def _canonical_unit_name(unit: str) -> str:
     """Return the name under which systemd lists a unit. On Debian, iscsi.service is an alias of open-iscsi.service."""
     words = ["systemctl", "show", "--property=Id", unit]
-    said = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
+    said = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=False).stdout
     return said.strip().removeprefix("Id=")
 
 
-def enabled(unit: str) -> bool:
+def is_unit_enabled(unit: str) -> bool:
     """Return whether systemd starts this unit at boot. The state `enabled-runtime` (set by systemd generators) counts too."""
     try:
-        done = subprocess.run(["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=local_s(), check=False)
+        done = subprocess.run(
+            ["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=local_timeout_s(), check=False
+        )
     except FileNotFoundError:
         return False
     return done.stdout.startswith("enabled")
 
 
-def judged(said: str, shipped_unit: str, main_name: Callable[[str], str] = str) -> Iterator[Finding]:
+def unit_findings(said: str, shipped_unit: str, main_name: Callable[[str], str] = str) -> Iterator[Finding]:
     """Check the systemd units and yield the findings.
 
     `said` is the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file.

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterator
 
 from corolistener.cli.checks.findings import NOTE, OK, WARNING, Finding
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
@@ -28,7 +28,7 @@ print("free" if struct.unpack_from("h", answer)[0] == fcntl.F_UNLCK else "locked
 the image's owner, because the server may squash root."""
 
 
-def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
+def check_nfs_mount(kind: Kind, path: str) -> Iterator[Finding]:
     """Judge the options of a directory on NFS, and report the server's lease."""
     mount = mount_of(path)
     if mount.kind not in ("nfs", "nfs4"):
@@ -47,10 +47,10 @@ def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
         yield Finding(OK, TOPIC, f"NFSv4 keeps the locks of a dead node for its lock timeout of {seconds(lock_ms)}", path)
 
 
-def tried(storage: str, image: str, node: str) -> Finding:
+def probe_image_lock(storage: str, image: str, node: str) -> Finding:
     """Try the lock on the image of a VM that runs on another node."""
     words = [sys.executable, "-I", "-S", "-c", ASK, image]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False)
+    done = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=False)
     if done.returncode:
         return Finding(NOTE, TOPIC, f"its lock cannot be tried: {(done.stderr.splitlines() or ['no answer'])[-1]}", image)
     if done.stdout.strip() == "locked":

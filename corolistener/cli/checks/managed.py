@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from corolistener.answers.vms import Layout, Vm, Vms
 from corolistener.cli.checks import drbd, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import modules, session
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
@@ -32,60 +32,62 @@ NAMES_MOST = 5
 NO_PROGRAM = "no program exists at this path, or it is not executable"
 
 
-def checks(found: Found) -> list[Check]:
+def build_checks(found: Found) -> list[Check]:
     """Return the checks that the settings call for. A node without a hypervisor is a witness too."""
     vms = found.settings.vms
     return [
-        *[Check("vms", _definitions, "libvirt or the shared storage")] * (vms.uri is not None),
-        *[Check("vms", _disks, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
-        *[Check("locks", _locks, "libvirt or the shared storage")] * (vms.uri is not None and kind_of(vms.uri).own_files),
-        Check("vms", _drbd, "libvirt"),
-        Check("networks", _networks, "the daemon"),
-        *[Check("volumes", _volumes, "the daemon")] * bool(vms.volume_groups()),
-        *[Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
+        *[Check("vms", _check_definitions, "libvirt or the shared storage")] * (vms.uri is not None),
+        *[Check("vms", _check_disk_access, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
+        *[Check("locks", _check_image_locks, "libvirt or the shared storage")]
+        * (vms.uri is not None and kind_of(vms.uri).own_files),
+        Check("vms", _check_storages_for_drbd, "libvirt"),
+        Check("networks", _check_local_networks, "the daemon"),
+        *[Check("volumes", _check_volumes, "the daemon")] * bool(vms.volume_groups()),
+        *[Check("witness", _check_vm_witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
     ]
 
 
-def _ask(found: Found) -> Vms | None:
+def _fetch_vms(found: Found) -> Vms | None:
     """Return all managed VMs. Return None without a daemon, which another check reports."""
     if found.status is None:
         return None
-    with contextlib.suppress(ClientError), connect_to_read(found.settings.paths.run, local_s()) as daemon:
-        return session.vms(daemon)
+    with contextlib.suppress(ClientError), connect_to_read(found.settings.paths.run, local_timeout_s()) as daemon:
+        return session.fetch_vms(daemon)
     return None
 
 
-def _some(names: Sequence[str]) -> str:
+def _format_vm_sample(names: Sequence[str]) -> str:
     return f"{vm_text.count(len(names))} ({', '.join(names[:NAMES_MOST])}{', ...' * (len(names) > NAMES_MOST)})"
 
 
-def _definitions(found: Found) -> Iterator[Finding]:
+def _check_definitions(found: Found) -> Iterator[Finding]:
     """Compare this node with the stored definitions, which only root can read. The daemon checks bridges, networks and CPUs."""
-    if not has_libvirt() or (told := _ask(found)) is None:
+    if not has_libvirt() or (told := _fetch_vms(found)) is None:
         return
     from corolistener.effects.vm.audit import audited
     from corolistener.effects.vm.connections import Fault
 
     settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
-    vms, texts = {vm["name"]: vm for vm in told["vms"]}, _texts(found, told["vms"])
+    vms, texts = {vm["name"]: vm for vm in told["vms"]}, _read_definitions(found, told["vms"])
     try:
         mirrored = [mirrors.DIRECTORY] if settings.vms.has_mirrors() else []
         audits = audited(str(settings.vms.uri), texts, [*settings.vms.volume_groups(), *mirrored]) if texts else {}
     except Fault:  # another check reports that libvirt does not answer
         return
     for name, audit in audits.items():
-        yield from _of_one(vms[name], me, audit.differs, audit.missing)
+        yield from _definition_findings(vms[name], me, audit.differs, audit.missing)
     if copying := [name for name, audit in audits.items() if audit.host_cpu]:
-        text = f"host-passthrough in {_some(copying)}: a live migration needs equal CPUs, and nothing compares them"
+        text = f"host-passthrough in {_format_vm_sample(copying)}: a live migration needs equal CPUs, and nothing compares them"
         yield Finding(NOTE, "vms", f"{text}; with host-model, only a suitable node is chosen")
     if fragile := [name for name, audit in audits.items() if audit.fragile]:
-        text = f"lazy refcounts or checkpoints in a qcow2 without a lock, in {_some(fragile)}"
+        text = f"lazy refcounts or checkpoints in a qcow2 without a lock, in {_format_vm_sample(fragile)}"
         yield Finding(NOTE, "vms", f"{text}: `vm migrate` and `drain` pause the guest longer, and `virsh migrate` is refused")
-    yield from _risky_disks(audits)
+    yield from _risky_disk_findings(audits)
 
 
-def _risky_disks(audits: dict[str, "Audit"]) -> Iterator[Finding]:
-    """These VMs do fail over. So the warnings have no code, and cause no mail, and no `no` of `plan`."""
+def _risky_disk_findings(audits: dict[str, "Audit"]) -> Iterator[Finding]:
+    """Warn of disk settings with which a failover can lose or damage data. These VMs do fail over. So the warnings have no
+    code, and cause no mail, and no `no` of `plan`."""
     from corolistener.effects.vm.audit import Risk
 
     late = "a killed QEMU's write can land after a failover"
@@ -95,11 +97,11 @@ def _risky_disks(audits: dict[str, "Audit"]) -> Iterator[Finding]:
         (Risk.NO_FLUSH, "cache='unsafe'", "a host that dies loses confirmed writes", "set cache='none'"),
     ):
         if names := [name for name, audit in audits.items() if risk in audit.risks]:
-            text = f"with {setting} in {_some(names)}, {harm}"
+            text = f"with {setting} in {_format_vm_sample(names)}, {harm}"
             yield Finding(WARNING, "vms", f"{text}: {mend} in `virsh edit`, then stop and start the VM")
 
 
-def _texts(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
+def _read_definitions(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
     stored, texts = Definitions(Path(found.settings.paths.state, "definitions")), {}
     for vm in vms:
         with contextlib.suppress(EffectError):
@@ -107,7 +109,7 @@ def _texts(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
     return texts
 
 
-def _disks(found: Found) -> Iterator[Finding]:
+def _check_disk_access(found: Found) -> Iterator[Finding]:
     """Check that QEMU can open the disks of every VM that may start here. If libvirt leaves the owners alone, as
     earlier releases have set it up, that includes unmanaged VMs."""
     if not has_libvirt() or os.geteuid() != 0:
@@ -115,50 +117,53 @@ def _disks(found: Found) -> Iterator[Finding]:
     from corolistener.effects.vm.audit import uses
     from corolistener.effects.vm.connections import Fault
 
-    told, me = _ask(found), node_here(found.facts.nodes) if found.facts is not None else None
+    told, me = _fetch_vms(found), node_here(found.facts.nodes) if found.facts is not None else None
     coming = [vm for vm in told["vms"] if vm["nodes"] is None or me in vm["nodes"]] if told else []
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
-        texts = _texts(found, coming)
+        texts = _read_definitions(found, coming)
         disks = uses(str(found.settings.vms.uri), texts.values())
-        yield from ownership.disks(disks if ownership.is_off() else [each for each in disks if each.vm in texts])
+        yield from ownership.check_disk_access(
+            disks if ownership.is_dynamic_ownership_off() else [each for each in disks if each.vm in texts]
+        )
 
 
-def _locks(found: Found) -> Iterator[Finding]:
+def _check_image_locks(found: Found) -> Iterator[Finding]:
     """Try one lock on each shared file system. A VM that runs on another node holds it, so nothing is written or locked."""
     settings = found.settings.vms
     if settings.release_locks and not os.access(settings.storage_hook, os.X_OK):
         yield Finding(ERROR, "locks", NO_PROGRAM, settings.storage_hook, code=codes.LOCKS)
-    if not has_libvirt() or found.facts is None or (told := _ask(found)) is None:
+    if not has_libvirt() or found.facts is None or (told := _fetch_vms(found)) is None:
         return
-    me, pools = node_here(found.facts.nodes), _pools(found)
-    tried = list(_tried(found, _running_elsewhere(told, me), pools))
-    if any(each.level == WARNING for each in tried) and (told := _ask(found)) is not None:
-        tried = list(_tried(found, _running_elsewhere(told, me), pools))  # a stop or a revert may have ended that instance
+    me, pools = node_here(found.facts.nodes), _fetch_pool_paths(found)
+    tried = list(_probe_image_locks(found, _running_elsewhere(told, me), pools))
+    if any(each.level == WARNING for each in tried) and (told := _fetch_vms(found)) is not None:
+        # a stop or a revert may have ended that instance
+        tried = list(_probe_image_locks(found, _running_elsewhere(told, me), pools))
     yield from tried
     for path in pools.values():  # cli/checks/vms has the directories
-        yield from locks.of_mount(kind_of(settings.uri), path)
+        yield from locks.check_nfs_mount(kind_of(settings.uri), path)
 
 
 def _running_elsewhere(told: Vms, me: int | None) -> dict[str, Vm]:
     return {vm["name"]: vm for vm in told["vms"] if vm["state"] == "running" and vm["node"] != me and vm["to"] is None}
 
 
-def _tried(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[Finding]:
+def _probe_image_locks(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[Finding]:
     done: set[str] = set()
-    for name, text in _texts(found, list(vms.values())).items():
+    for name, text in _read_definitions(found, list(vms.values())).items():
         for image in written_disks(text, pools):
             storage = storage_of(Disk("", "file", image), found.settings.vms.shared_storage, pools)
             if storage is not None and storage not in done and os.path.isfile(image):
                 done.add(storage)
-                yield locks.tried(storage, image, vms[name]["node_name"] or f"node {vms[name]['node']}")
+                yield locks.probe_image_lock(storage, image, vms[name]["node_name"] or f"node {vms[name]['node']}")
 
 
-def _networks(found: Found) -> Iterator[Finding]:
+def _check_local_networks(found: Found) -> Iterator[Finding]:
     """Name the networks that end at the host. The findings have no code, so they cause no mail, and no `no` of `plan`."""
     if found.status is None:
         return
     try:
-        with connect_to_read(found.settings.paths.run, local_s()) as daemon:
+        with connect_to_read(found.settings.paths.run, local_timeout_s()) as daemon:
             layout: Layout = daemon.request("layout", {})
     except (ClientError, RequestRefused):  # other checks report a missing daemon or quorum
         return
@@ -167,15 +172,15 @@ def _networks(found: Found) -> Iterator[Finding]:
         yield Finding(NOTE if each["together"] else WARNING, "networks", vm_text.local_network(each, names))
 
 
-def _drbd(found: Found) -> Iterator[Finding]:
+def _check_storages_for_drbd(found: Found) -> Iterator[Finding]:
     vms = found.settings.vms
-    pools = _pools(found) if vms.uri is not None and has_libvirt() else {}
+    pools = _fetch_pool_paths(found) if vms.uri is not None and has_libvirt() else {}
     for path in (*vms.shared_storage, *pools.values()):
         if path.startswith("/") and not vms.is_mirrors(path):
-            yield from drbd.findings(path)
+            yield from drbd.check_shared_storage(path)
 
 
-def _pools(found: Found) -> dict[str, str]:
+def _fetch_pool_paths(found: Found) -> dict[str, str]:
     """Return the paths of the shared pools."""
     from corolistener.effects.vm.audit import pool_paths
     from corolistener.effects.vm.connections import Fault
@@ -186,7 +191,7 @@ def _pools(found: Found) -> dict[str, str]:
     return {}
 
 
-def _of_one(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> Iterator[Finding]:
+def _definition_findings(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> Iterator[Finding]:
     name, owner = vm["name"], vm["node_name"] or f"node {vm['node']}"
     if differs and me not in (vm["node"], vm["to"]):
         text = f"{name} is defined here with another text than on {owner}, whose text replaces it when the VM comes here"
@@ -195,49 +200,52 @@ def _of_one(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> It
         yield Finding(WARNING, "vms", f"{name} does not start here: there is no {what}", code=codes.DISK_MISSING, vm=name)
 
 
-def _volumes(found: Found) -> Iterator[Finding]:
+def _check_volumes(found: Found) -> Iterator[Finding]:
     """Check the storage hook, and that each member has exactly the volumes of its VMs active."""
     settings = found.settings.vms
     if not os.access(settings.storage_hook, os.X_OK):
         yield Finding(ERROR, "volumes", NO_PROGRAM, settings.storage_hook, code=codes.VOLUMES)
-    if (told := _ask(found)) is None:
+    if (told := _fetch_vms(found)) is None:
         return
     names, members = vm_text.names_of(told["nodes"]), [node for node in told["nodes"] if node["storages"] is not None]
     lost = [(node["id"], each) for node in members for each in settings.volume_groups() if each not in (node["storages"] or ())]
-    wrong = [_of_volume(found, node, f"{vm_text.called(names, node)} does not reach {group}") for node, group in lost]
-    wrong += [each for vm in told["vms"] if vm["to"] is None for each in _misplaced(found, vm, names)]
+    wrong = [_volume_warning(found, node, f"{vm_text.called(names, node)} does not reach {group}") for node, group in lost]
+    wrong += [each for vm in told["vms"] if vm["to"] is None for each in _misplaced_volume_findings(found, vm, names)]
     yield from wrong or [Finding(OK, "volumes", "each volume is active only where its VM runs")]
 
 
-def _of_volume(found: Found, node: int, text: str, vm: str = "") -> Finding:
-    """Every member sees the volumes of all, but reports only its own."""
+def _volume_warning(found: Found, node: int, text: str, vm: str = "") -> Finding:
+    """Return a warning about a node's volumes. It has a code only if that node is this one. Every member sees the volumes of
+    all, but reports only its own."""
     here = found.status is not None and found.status["node"]["id"] == node
     return Finding(WARNING, "volumes", text, code=codes.VOLUMES if here else "", vm=vm)
 
 
-def _misplaced(found: Found, vm: Vm, names: dict[int, str]) -> Iterator[Finding]:
+def _misplaced_volume_findings(found: Found, vm: Vm, names: dict[int, str]) -> Iterator[Finding]:
     there = {each["node"] for each in vm["instances"]}
     allowed = there | ({vm["node"]} if vm["state"] == "starting" else set())
     for volume in vm["volumes"]:
         for node in sorted(set(volume["active"]) - allowed):
             text = f"{volume['path']} is active on {vm_text.called(names, node)}, where {vm['name']} does not run"
-            yield _of_volume(found, node, f"{text}; if that lasts, the log there has the reason (volume-failed)", vm["name"])
+            yield _volume_warning(
+                found, node, f"{text}; if that lasts, the log there has the reason (volume-failed)", vm["name"]
+            )
         for node in sorted(there.difference(volume["active"])):
             text = f"{vm_text.called(names, node)} has {vm['name']}, but has not reported {volume['path']} as active"
             yield Finding(WARNING, "volumes", text)
 
 
-def _witness(found: Found) -> Iterator[Finding]:
+def _check_vm_witness(found: Found) -> Iterator[Finding]:
     """Check that fping is installed, and that each VM that should run has an address. Nothing is pinged."""
     if shutil.which("fping", path=ENVIRONMENT["PATH"]) is None:
-        yield Finding(ERROR, "witness", f"this node cannot ping VMs: {modules.advice('fping')}")
+        yield Finding(ERROR, "witness", f"this node cannot ping VMs: {modules.install_command('fping')}")
     if not found.settings.agents:
         yield Finding(WARNING, "witness", "it has no effect, because it only delays fence agents, and this node has none")
-    if (told := _ask(found)) is None:
+    if (told := _fetch_vms(found)) is None:
         return
-    targets = located({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_s() / 2)
+    targets = located({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_timeout_s() / 2)
     if unknown := [name for name, addresses in targets.items() if not addresses]:
         mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/reference/fencing.md)"
-        yield Finding(WARNING, "witness", f"this node cannot ping {_some(unknown)}, for lack of an address: {mend}")
+        yield Finding(WARNING, "witness", f"this node cannot ping {_format_vm_sample(unknown)}, for lack of an address: {mend}")
     else:
         yield Finding(OK, "witness", "every running VM has an address")

@@ -14,34 +14,36 @@ from corolistener.errors import EffectError
 TOPIC = "mirrors"
 
 
-def _images(found: Found) -> list[MirroredDisk]:
+def _qcow2_mirrors(found: Found) -> list[MirroredDisk]:
     if found.status is None or os.geteuid() != 0:
         return []
     return [each for each in found.status.get("mirrors", ()) if each["snapshots"]]
 
 
-def space(found: Found) -> Iterator[Finding]:
-    """Both hosts see a shortage, but only the owner reports it to the views."""
+def check_snapshot_space(found: Found) -> Iterator[Finding]:
+    """Report the room that is left on each mirror with a qcow2 image. Both hosts see a shortage, but only the owner reports it
+    to the views."""
     if found.status is None:
         return
     me = found.status["node"]["id"]
-    images = _images(found)
-    uses = room.uses(images, me, found.settings.vms.mirror_group)
+    images = _qcow2_mirrors(found)
+    uses = room.measure_image_usage(images, me, found.settings.vms.mirror_group)
     for mirror in images:
         use = uses.get(mirror["name"])
         if use is None:
             continue
-        if why := room.shortage(mirror, use):
+        if why := room.shortage_warning(mirror, use):
             code = codes.MIRROR_FULL if mirror["owner"] == me else ""
             yield Finding(WARNING, TOPIC, why, mirror["path"], code=code)
         else:
-            yield Finding(OK, TOPIC, room.described(mirror, use))
+            yield Finding(OK, TOPIC, room.describe_usage(mirror, use))
 
 
-def formats(found: Found) -> Iterator[Finding]:
-    """libvirt's hook refuses the start of such a VM. But no hook sees an edit, or a disk that is plugged in."""
+def check_disk_formats(found: Found) -> Iterator[Finding]:
+    """Report each VM whose definition would harm the qcow2 image on its mirror. libvirt's hook refuses the start of such a VM.
+    But no hook sees an edit, or a disk that is plugged in."""
     uri = found.settings.vms.uri
-    paths = {each["path"] for each in _images(found)}
+    paths = {each["path"] for each in _qcow2_mirrors(found)}
     if not paths or uri is None or not has_libvirt():
         return
     from corolistener.effects.vm import disk_users

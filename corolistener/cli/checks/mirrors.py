@@ -19,23 +19,23 @@ UNTIED = (
 )
 
 
-def checks(found: Found) -> list[Check]:
+def build_checks(found: Found) -> list[Check]:
     """Return the checks that the settings call for."""
     vms = found.settings.vms
     if vms.mirror_group is None and not vms.has_mirrors():
         return []
     return [
-        Check(TOPIC, _host, "LVM"),
-        Check(TOPIC, _filter, "LVM"),
-        Check(TOPIC, _users_filter),
-        Check(TOPIC, _next_drbd),
-        Check(TOPIC, _dead_disks, "DRBD"),
-        Check(TOPIC, _bad_sectors),
-        Check(TOPIC, _tie),
-        Check(TOPIC, _scrubs),
-        Check(TOPIC, _vms, "libvirt"),
-        Check(TOPIC, mirror_images.space),
-        Check(TOPIC, mirror_images.formats, "libvirt"),
+        Check(TOPIC, _check_host_requirements, "LVM"),
+        Check(TOPIC, _check_lvm_filter, "LVM"),
+        Check(TOPIC, _check_rival_lvm_filter),
+        Check(TOPIC, _check_drbd_9_risk),
+        Check(TOPIC, _check_dead_disk_risk, "DRBD"),
+        Check(TOPIC, _check_read_error_risk),
+        Check(TOPIC, _check_tie_breaker),
+        Check(TOPIC, _check_scrub_schedule),
+        Check(TOPIC, _check_mirror_bypasses, "libvirt"),
+        Check(TOPIC, mirror_images.check_snapshot_space),
+        Check(TOPIC, mirror_images.check_disk_formats, "libvirt"),
     ]
 
 
@@ -45,21 +45,21 @@ def lacks_tie_breaker(settings: Settings, nodes: int, device: bool) -> bool:
     return settings.vms.has_mirrors() and nodes <= 2 and not (device or arbiter or settings.agents)
 
 
-def _host(found: Found) -> Iterator[Finding]:
+def _check_host_requirements(found: Found) -> Iterator[Finding]:
     vms = found.settings.vms
     if vms.mirror_group is None:
         yield Finding(NOTE, TOPIC, "this node holds no mirrors: `corolistener init --mirror GROUP` changes that")
-    elif reasons := list(mirror_host.lacks(vms.uri, vms.mirror_group, vms.mirror_network)):
+    elif reasons := list(mirror_host.unmet_requirements(vms.uri, vms.mirror_group, vms.mirror_network)):
         yield from (Finding(ERROR, TOPIC, why) for why in reasons)
-    elif why := mirror_host.not_own(vms.mirror_group, vms.shared_storage):
+    elif why := mirror_host.why_group_not_own(vms.mirror_group, vms.shared_storage):
         yield Finding(WARNING, TOPIC, why)
     elif os.geteuid() == 0:
         yield Finding(OK, TOPIC, f"this node has DRBD and the volume group {vms.mirror_group}")
 
 
-def _filter(found: Found) -> Iterator[Finding]:
+def _check_lvm_filter(found: Found) -> Iterator[Finding]:
     group = found.settings.vms.mirror_group
-    if group is None or not mirror_host.installed("lvm") or lvm_filter.hides_mirrors():
+    if group is None or not mirror_host.is_installed("lvm") or lvm_filter.hides_mirrors():
         return
     harm = "this machine's LVM opens mirrors, so it can hang, or activate a guest's volumes and prevent its migration"
     if lvm_filter.can_add():
@@ -69,42 +69,42 @@ def _filter(found: Found) -> Iterator[Finding]:
     yield Finding(WARNING, TOPIC, f"{harm}: {mend}")
 
 
-def _users_filter(found: Found) -> Iterator[Finding]:
+def _check_rival_lvm_filter(found: Found) -> Iterator[Finding]:
     if os.geteuid() == 0 and (path := lvm_filter.rival()):
         harm = f"your global_filter competes with corolistener's in {lvm_filter.CONF}, and LVM uses only one"
         mend = f"""begin yours with {lvm_filter.RULE}, remove any "a|.*|" from it, and delete corolistener's two lines"""
         yield Finding(WARNING, TOPIC, f"{harm}: {mend}", str(path))
 
 
-def _next_drbd(found: Found) -> Iterator[Finding]:
+def _check_drbd_9_risk(found: Found) -> Iterator[Finding]:
     if found.settings.vms.mirror_group is not None and (risk := mirror_host.drbd_9_risk()):
         yield Finding(WARNING, TOPIC, risk)
 
 
-def _dead_disks(found: Found) -> Iterator[Finding]:
+def _check_dead_disk_risk(found: Found) -> Iterator[Finding]:
     if found.settings.vms.mirror_group is not None and os.geteuid() == 0 and (risk := mirror_host.dead_disk_risk()):
         yield Finding(WARNING, TOPIC, risk)
 
 
-def _bad_sectors(found: Found) -> Iterator[Finding]:
+def _check_read_error_risk(found: Found) -> Iterator[Finding]:
     if found.settings.vms.mirror_group is not None and (risk := drbd_kernel.read_error_risk()):
         yield Finding(WARNING, TOPIC, risk)
 
 
-def _tie(found: Found) -> Iterator[Finding]:
+def _check_tie_breaker(found: Found) -> Iterator[Finding]:
     facts = found.facts
     if facts is not None and len(facts.nodes) == 2 and lacks_tie_breaker(found.settings, 2, facts.qdevice):
         mend = f"run `{THIRD_NODE}` on a third machine, add fence agents, or run `{QDEVICE}`"
         yield Finding(WARNING, TOPIC, f"without a tie-breaker, {UNTIED}: {mend}")
 
 
-def _scrubs(found: Found) -> Iterator[Finding]:
+def _check_scrub_schedule(found: Found) -> Iterator[Finding]:
     if found.settings.vms.mirror_verify_days is None:
         mend = "`corolistener settings set vms.mirror_verify_days=30` does that monthly"
         yield Finding(NOTE, TOPIC, f"nothing scrubs the mirrors, so a bad sector is found only when it is needed: {mend}")
 
 
-def _vms(found: Found) -> Iterator[Finding]:
+def _check_mirror_bypasses(found: Found) -> Iterator[Finding]:
     vms = found.settings.vms
     mirrors = found.status.get("mirrors") if found.status is not None else None
     if not mirrors or vms.uri is None or vms.mirror_group is None or not has_libvirt() or os.geteuid() != 0:
@@ -114,4 +114,4 @@ def _vms(found: Found) -> Iterator[Finding]:
 
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
         disks = [(each.vm, each.path) for each in uses(vms.uri, ())]
-        yield from drbd.bypasses(disks, mirrors, vms.mirror_group)
+        yield from drbd.check_mirror_bypasses(disks, mirrors, vms.mirror_group)

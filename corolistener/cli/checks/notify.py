@@ -11,7 +11,7 @@ from corolistener.ids import NodeId
 TOPIC = "notify"
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_channels(found: Found) -> Iterator[Finding]:
     """Report on each channel that has a receiver."""
     settings, notify = found.settings, found.settings.notify
     failures = outbox.recalled(load(settings.paths.state, outbox.MEMORY)[0], 0).failures if notify.channels() else {}

@@ -38,22 +38,22 @@ PAIR = (
 )
 
 
-def findings(found: Found, timing: Timing) -> Iterator[Finding]:
+def endurance_findings(found: Found, timing: Timing) -> Iterator[Finding]:
     """Report the figures of the running cluster, or else those that follow from this node's settings."""
     two_node = found.facts is not None and found.facts.two_node and len(found.facts.nodes) == 2
     told = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
     slow = found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow"
-    figures = told or expected(found.settings, timing, two_node, able=not slow)
-    for text in sentences(figures, found.settings):
+    figures = told or predict_endurance(found.settings, timing, two_node, able=not slow)
+    for text in describe_endurance(figures, found.settings):
         yield Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)")
     if figures["network_ms"] is not None and not figures["agents"]:
         yield Finding(NOTE, TOPIC, EXCEPTION)
     if two_node and figures["agents"]:
         yield Finding(NOTE, TOPIC, PAIR)
-    yield from _isolation(found)
+    yield from _isolation_notes(found)
 
 
-def _isolation(found: Found) -> Iterator[Finding]:
+def _isolation_notes(found: Found) -> Iterator[Finding]:
     settings = found.settings
     if settings.fencing.isolation_watchdog_ms is None:
         if could_isolate(settings.vms):
@@ -65,7 +65,7 @@ def _isolation(found: Found) -> Iterator[Finding]:
         yield Finding(NOTE, TOPIC, TIGHT)
 
 
-def watchdog_ms_of(found: Found) -> int:
+def effective_watchdog_ms(found: Found) -> int:
     """Return the setting for the watchdog's timeout that is in force on this node."""
     fencing = found.settings.fencing
     ready = found.status and "isolation" in found.status and found.status["isolation"]["state"] == "ready"
@@ -76,14 +76,16 @@ def watchdog_ms_of(found: Found) -> int:
 
 def could_isolate(vms: Vms) -> bool:
     """Return whether the hypervisor and one of the storages suit an isolation. The server is not asked."""
-    return bool(vms.uri) and kind_of(vms.uri) is QEMU and any(_suitable(vms))
+    return bool(vms.uri) and kind_of(vms.uri) is QEMU and any(_isolation_suitability(vms))
 
 
-def _suitable(vms: Vms) -> Iterator[bool]:
+def _isolation_suitability(vms: Vms) -> Iterator[bool]:
     return (vms.is_mirrors(each) or suits(each) for each in vms.shared_storage)
 
 
-def expected(settings: Settings, timing: Timing, two_node: bool = False, able: bool = True, qnetd: bool = False) -> Endurance:
+def predict_endurance(
+    settings: Settings, timing: Timing, two_node: bool = False, able: bool = True, qnetd: bool = False
+) -> Endurance:
     """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off.
 
     `able`: False if something is known to prevent an isolation.
@@ -92,7 +94,7 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False, able: b
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
     short_ms = fencing.isolation_watchdog_ms or 0
-    isolates = able and bool(short_ms) and could_isolate(settings.vms) and all(_suitable(settings.vms))
+    isolates = able and bool(short_ms) and could_isolate(settings.vms) and all(_isolation_suitability(settings.vms))
     fast = isolates and settings.disk.device is not None and not qnetd
     if fast:
         watchdog_ms = min(watchdog_ms, short_ms)
@@ -111,11 +113,11 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False, able: b
     return endurance.cluster_endurance([means], lock_ms, settings.vms.release_locks, reports)
 
 
-def sentences(figures: Endurance, settings: Settings) -> list[str]:
+def describe_endurance(figures: Endurance, settings: Settings) -> list[str]:
     """Return the figures for operators."""
-    network = _length(figures["network_ms"])
-    both = _length(figures["with_storage_ms"])
-    lease_ms = _lease_ms(figures, settings)
+    network = _format_outage_length(figures["network_ms"])
+    both = _format_outage_length(figures["with_storage_ms"])
+    lease_ms = _shortest_nfs_lease_ms(figures, settings)
     if lease_ms and figures["with_storage_ms"] is None:
         both = "for as long as the NFS server keeps their locks"
     lines = [f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}"]
@@ -128,7 +130,7 @@ def sentences(figures: Endurance, settings: Settings) -> list[str]:
     return lines
 
 
-def _lease_ms(figures: Endurance, settings: Settings) -> int:
+def _shortest_nfs_lease_ms(figures: Endurance, settings: Settings) -> int:
     """Return the shortest lease of the NFSv4 servers; 0 without one. Only the daemon knows the paths of pools."""
     storages = settings.vms.shared_storage
     paths = [each for each in storages if each.startswith("/")]
@@ -138,5 +140,5 @@ def _lease_ms(figures: Endurance, settings: Settings) -> int:
     return min(leases, default=0)
 
 
-def _length(ms: int | None) -> str:
+def _format_outage_length(ms: int | None) -> str:
     return "of any length" if ms is None else f"of up to {seconds(ms)}"

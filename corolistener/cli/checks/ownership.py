@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
@@ -24,61 +24,61 @@ OPENS = 'while [ $# -gt 0 ]; do test "$1" "$2" && { test "$1" != -w || test -r "
 """Asks the kernel, and so an NFS server too. An `open` could recall a delegation, and makes udev renew a device."""
 
 
-def matters(settings: Settings) -> bool:
+def uses_shared_files(settings: Settings) -> bool:
     """Return whether QEMU may use files on shared storage. Network disks (RBD, iSCSI) have no owner."""
     shared = any(each.startswith(("/", "pool:")) for each in settings.vms.shared_storage)
     return shared and settings.vms.uri is not None and kind_of(settings.vms.uri).own_files
 
 
-def is_off() -> bool:
+def is_dynamic_ownership_off() -> bool:
     """Return whether libvirt is known to leave the owners of disks alone."""
     return not libvirt_conf.changes_owners(libvirt_defaults.QEMU_CONF)
 
 
-def check(found: Found) -> Iterator[Finding]:
+def check_dynamic_ownership(found: Found) -> Iterator[Finding]:
     """Check that libvirt gives files to QEMU's user, and that our hook keeps it from taking shared images back."""
-    if not matters(found.settings):
+    if not uses_shared_files(found.settings):
         return
     harm = "with dynamic_ownership = 0, new disks, snapshots, backups and TPMs fail with 'Permission denied'"
-    if is_off() and libvirt_defaults.changed():
+    if is_dynamic_ownership_off() and libvirt_defaults.has_earlier_setup_lines():
         yield Finding(
             WARNING, "vms", f"{harm}: {libvirt_defaults.COMMAND} restores libvirt's defaults", libvirt_defaults.QEMU_CONF
         )
-    elif is_off():
+    elif is_dynamic_ownership_off():
         mend = f"corolistener does not need that line; remove it, and run {libvirt_defaults.COMMAND}"
         yield Finding(NOTE, "vms", f"{harm}: {mend}", libvirt_defaults.QEMU_CONF)
-    elif (hook := _hook()) and PROTECTS not in hook:
+    elif (hook := _read_libvirt_hook()) and PROTECTS not in hook:
         harm = "libvirt takes a shared image from the VM that runs elsewhere when an old instance ends here"
         yield Finding(ERROR, "vms", f"{harm}: `corolistener hooks install`", libvirt_defaults.QEMU_CONF, code=codes.HOOK)
 
 
-def _hook() -> str:
+def _read_libvirt_hook() -> str:
     """Return the text of libvirt's hook, or ''. Another check reports a missing hook."""
     hook = Path(libvirt_defaults.QEMU_CONF).parent / "hooks" / QEMU.hook
     return hook.read_text(errors="replace") if os.access(hook, os.X_OK) else ""
 
 
-def disks(uses: Sequence["Use"]) -> Iterator[Finding]:
+def check_disk_access(uses: Sequence["Use"]) -> Iterator[Finding]:
     """Report each of these disks that exists, and that QEMU's user could not open at the start of its VM."""
-    gives = GIVES in _hook()
+    gives = GIVES in _read_libvirt_hook()
     there = [use for use in uses if os.path.exists(use.path)]
-    tried = [use for use in there if not (gives and _is_given(use))]
-    wrong = [each for user in sorted({use.user for use in tried}) for each in _closed(user, tried)]
+    tried = [use for use in there if not (gives and _is_given_block_device(use))]
+    wrong = [each for user in sorted({use.user for use in tried}) for each in _check_access_as_user(user, tried)]
     yield from wrong or [Finding(OK, "vms", "QEMU's user can open the disks of all VMs")] * bool(there)
 
 
-def _is_given(use: "Use") -> bool:
+def _is_given_block_device(use: "Use") -> bool:
     return use.given and Path(use.path).is_block_device()
 
 
-def _access(use: "Use", chowns: bool) -> str:
+def _access_test_option(use: "Use", chowns: bool) -> str:
     """Return the option of `test`. QEMU's user must only reach a disk that libvirt can give to it."""
     if chowns and os.access(use.path, os.W_OK):
         return "-e"
     return "-w" if use.writes else "-r"
 
 
-def _closed(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
+def _check_access_as_user(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
     """Try the disks of one user. In libvirt's `label`, USER:GROUP, a plus sign marks a number."""
     try:
         uid, gid = ids_of(label)
@@ -90,15 +90,19 @@ def _closed(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
     user = str(uid)
     with contextlib.suppress(KeyError):
         user = pwd.getpwuid(uid).pw_name
-    chowns = not is_off()
+    chowns = not is_dynamic_ownership_off()
     own = [use for use in uses if use.user == label]
-    words = ["/bin/sh", "-c", OPENS, "sh", *(word for use in own for word in (_access(use, chowns), use.path))]
+    words = ["/bin/sh", "-c", OPENS, "sh", *(word for use in own for word in (_access_test_option(use, chowns), use.path))]
     groups = os.getgrouplist(user, gid)
-    said = subprocess.check_output(words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=local_s())
+    said = subprocess.check_output(
+        words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=local_timeout_s()
+    )
     for use, status in zip(own, said.split(), strict=True):
         if status != "0":
             mend = (
-                "`corolistener hooks install`" if _is_given(use) else f"chown {user} it, and let that user enter its directory"
+                "`corolistener hooks install`"
+                if _is_given_block_device(use)
+                else f"chown {user} it, and let that user enter its directory"
             )
             text = f"{use.vm} does not start here, because QEMU's user {user} cannot open this disk: {mend}"
             yield Finding(ERROR, "vms", text, use.path, code=codes.DISK_UNUSABLE, vm=use.vm)

@@ -8,7 +8,7 @@ from shlex import quote
 
 import corolistener
 from corolistener.cli.checks.findings import ERROR, OK, WARNING
-from corolistener.cli.checks.vms import hook_of
+from corolistener.cli.checks.vms import libvirt_hook_path
 from corolistener.cli.common.libvirt_defaults import QEMU_CONF
 from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
@@ -26,30 +26,30 @@ Said = tuple[str, str, str, str]
 """A finding as the tuple (level, topic, text, path). `path` is "" if the finding is not about a file."""
 
 
-def look(settings: Settings, document: Document | None) -> Iterator[Said]:
+def check_security(settings: Settings, document: Document | None) -> Iterator[Said]:
     """Yield all security findings for this node. `document` is the parsed corosync.conf, or None if it cannot be read."""
-    yield from _programs(settings)
-    yield from _places(settings)
+    yield from _check_program_permissions(settings)
+    yield from _check_daemon_paths(settings)
     if document is not None:
-        yield from _ring(settings, document)
+        yield from _check_ring_encryption(settings, document)
     if settings.vms.uri is not None:
-        yield from _migration(settings)
+        yield from _check_migration_encryption(settings)
 
 
-def _places(settings: Settings) -> Iterator[Said]:
+def _check_daemon_paths(settings: Settings) -> Iterator[Said]:
     """Check that other users cannot tamper with the paths that the daemon writes to.
 
-    The lock directory is checked separately, in `check._locks`.
+    The lock directory is checked separately, in `check._check_lock_directory`.
     """
     told = 0
-    for level, path, why in _objections(settings):
+    for level, path, why in _daemon_path_problems(settings):
         told += 1
         yield level, "places", why, path
     if not told:
         yield OK, "places", "the paths that the daemon writes to contain no files of other users", ""
 
 
-def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
+def _daemon_path_problems(settings: Settings) -> Iterator[tuple[str, str, str]]:
     state, run = settings.paths.state, settings.paths.run
     why = trust.objection(state)
     if why is not None:
@@ -78,7 +78,7 @@ def _objections(settings: Settings) -> Iterator[tuple[str, str, str]]:
             yield ERROR, path, why
 
 
-def _ring(settings: Settings, document: Document) -> Iterator[Said]:
+def _check_ring_encryption(settings: Settings, document: Document) -> Iterator[Said]:
     """Check that the ring is encrypted. A cluster with VMs requires encryption, because VM definitions are sent over the ring
     and contain console passwords."""
     path, transport = settings.cluster.corosync_conf, document.get("totem.transport") or "knet"
@@ -98,7 +98,7 @@ def _ring(settings: Settings, document: Document) -> Iterator[Said]:
         yield OK, "ring", f"it is encrypted ({cipher}, {digest})", ""
 
 
-def _migration(settings: Settings) -> Iterator[Said]:
+def _check_migration_encryption(settings: Settings) -> Iterator[Said]:
     """Check that the memory of a VM is encrypted during a migration."""
     if not settings.vms.migrate_tls:
         yield WARNING, "migration", "migrate_tls is off: the memory of VMs crosses the network unencrypted", settings.path
@@ -108,7 +108,7 @@ def _migration(settings: Settings) -> Iterator[Said]:
         yield WARNING, "migration", f"live migrations will be refused: {why}", settings.path
     if not kind.own_files:
         return
-    directory = certificates(QEMU_CONF)
+    directory = find_certificate_directory(QEMU_CONF)
     missing = [name for name in CERTIFICATES if not Path(directory, name).is_file()]
     if missing:
         text = f"{', '.join(missing)} missing: live migrations will be refused, because memory must be encrypted (migrate_tls)"
@@ -118,7 +118,7 @@ def _migration(settings: Settings) -> Iterator[Said]:
         yield OK, "migration", f"the certificates of QEMU are in {directory}", ""
 
 
-def certificates(qemu_conf: str) -> str:
+def find_certificate_directory(qemu_conf: str) -> str:
     """Return the directory of QEMU's TLS certificates for migration. The search order is the same as libvirt's."""
     if named := libvirt_conf.string(qemu_conf, "migrate_tls_x509_cert_dir"):
         return named
@@ -127,13 +127,15 @@ def certificates(qemu_conf: str) -> str:
     return libvirt_conf.string(qemu_conf, "default_tls_x509_cert_dir") or PKI
 
 
-def _programs(settings: Settings) -> Iterator[Said]:
+def _check_program_permissions(settings: Settings) -> Iterator[Said]:
     """Check that only root can modify the programs and files that the daemon, corosync and libvirt use with root privileges.
 
     The settings file is not included, because it is checked whenever it is loaded.
     """
     package = Path(corolistener.__file__).resolve().parent
-    problems = trust.objections([*settings.programs(), hook_of(settings), str(package), settings.cluster.corosync_conf])
+    problems = trust.objections(
+        [*settings.programs(), libvirt_hook_path(settings), str(package), settings.cluster.corosync_conf]
+    )
     for problem in problems:
         yield ERROR, "programs", problem.why, problem.path
     if not problems:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from corolistener.cli.checks.findings import OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import remote_s
+from corolistener.cli.checks.patience import remote_timeout_s
 from corolistener.cli.common import tls
 from corolistener.core.model.mirrors import MIRRORS_MOST
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
@@ -51,12 +51,12 @@ class Port(NamedTuple):
     def __str__(self) -> str:
         return f"{self.protocol} {self.first}" + (f"-{self.last}" if self.last > self.first else "")
 
-    def at(self, address: str, node: NodeFacts) -> str:
+    def describe_on_node(self, address: str, node: NodeFacts) -> str:
         """Return a description of this port on the given node, for use in messages."""
-        return f"{self.protocol} port {self.first} of {address} ({_called(node)})"
+        return f"{self.protocol} port {self.first} of {address} ({_node_name(node)})"
 
 
-def ring(document: Document) -> list[Port]:
+def ring_ports(document: Document) -> list[Port]:
     """Return the corosync port for each link. Raises ConfigError."""
     links = max((len(node.addresses) for node in read_facts(document).nodes), default=1)
     given = {each.get("linknumber") or "0": each.get("mcastport") or "" for each in document.sections("totem.interface")}
@@ -64,13 +64,13 @@ def ring(document: Document) -> list[Port]:
     return [Port("UDP", port, port, "corosync's ring") for port in ports]
 
 
-def pull(settings: Settings) -> Port:
+def pull_port(settings: Settings) -> Port:
     """Return the port on which the daemon serves corosync.conf to other nodes."""
     port = settings.cluster.pull_port
     return Port("TCP", port, port, "corosync.conf, `join`, `leave` and the state of VMs", "corolistener does not run there")
 
 
-def migration(settings: Settings) -> list[Port]:
+def migration_ports(settings: Settings) -> list[Port]:
     """Return the ports for live migration, or [] if no hypervisor is configured."""
     if settings.vms.uri is None:
         return []
@@ -86,24 +86,24 @@ def migration(settings: Settings) -> list[Port]:
     ]
 
 
-def mirrors(settings: Settings) -> list[Port]:
+def mirror_ports(settings: Settings) -> list[Port]:
     """Return DRBD's ports. They are never probed, because DRBD would take the connection for its peer's."""
     if not settings.vms.has_mirrors():
         return []
     return [Port("TCP", names.port(0), names.port(MIRRORS_MOST - 1), "mirrors")]
 
 
-def table(settings: Settings, document: Document) -> list[Port]:
-    """Return the ports that must be open between the nodes, except those of `mirrors`. Raises ConfigError."""
-    return [*ring(document), pull(settings), *migration(settings)]
+def required_ports(settings: Settings, document: Document) -> list[Port]:
+    """Return the ports that must be open between the nodes, except those of `mirror_ports`. Raises ConfigError."""
+    return [*ring_ports(document), pull_port(settings), *migration_ports(settings)]
 
 
 def refuse_taken(settings: Settings, document: Document) -> None:
     """Raise RequestRefused if another program is using a port that corosync or corolistener needs on this machine."""
     facts = read_facts(document)
     me = next((node for node in facts.nodes if node.nodeid == node_here(facts.nodes)), None)
-    for port, text in zip(ring(document), me.addresses if me is not None else (), strict=False):
-        for each, kind in ((port, socket.SOCK_DGRAM), (pull(settings), socket.SOCK_STREAM)):
+    for port, text in zip(ring_ports(document), me.addresses if me is not None else (), strict=False):
+        for each, kind in ((port, socket.SOCK_DGRAM), (pull_port(settings), socket.SOCK_STREAM)):
             address = address_of(text)
             if address is not None and (why := taken(address, each.first, kind)):
                 text = f"{each.protocol} port {each.first} of {address}, for {each.purpose}: {why}"
@@ -112,66 +112,66 @@ def refuse_taken(settings: Settings, document: Document) -> None:
                 )
 
 
-def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
+def find_silent_ring_ports(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
     """Return the ring's UDP ports that do not answer, by node and link. Empty if the local corosync is not running."""
-    ports, found = ring(document), dict[tuple[NodeId, int], str]()
+    ports, found = ring_ports(document), dict[tuple[NodeId, int], str]()
     with contextlib.suppress(EffectError):
         for number, link in silent_links():
             if (node := facts.node(number)) is not None and link < len(node.addresses):
-                found[number, link] = ports[link].at(node.addresses[link], node)
+                found[number, link] = ports[link].describe_on_node(node.addresses[link], node)
     return found
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_reachability(found: Found) -> Iterator[Finding]:
     """Check that the ports of the other nodes are reachable, and that a TLS handshake with libvirt on each node succeeds."""
     if found.facts is None or found.document is None:
         return
     here = node_here(found.facts.nodes)
     others = [node for node in found.facts.nodes if node.nodeid != here and node.addresses]
-    ports = table(found.settings, found.document)
+    ports = required_ports(found.settings, found.document)
     tcp = [port for port in ports if port.protocol == "TCP"]
-    needed = {node: [pull(found.settings)] if found.is_without_vms(node.nodeid) else tcp for node in others}
-    wrong = _probe(found.settings, found.document, found.facts, needed)
+    needed = {node: [pull_port(found.settings)] if found.is_without_vms(node.nodeid) else tcp for node in others}
+    wrong = _probe_nodes(found.settings, found.document, found.facts, needed)
     yield from (Finding(WARNING, "ports", text) for text in wrong)
     if others and not wrong:  # corosync's own ports can be checked only with the knet transport
         asked = ports if found.ring is not None and found.facts.transport == "knet" else tcp
         yield Finding(OK, "ports", f"the other nodes answer on {', '.join(map(str, asked))}")
 
 
-def _probe(settings: Settings, document: Document, facts: Facts, needed: Mapping[NodeFacts, Sequence[Port]]) -> list[str]:
+def _probe_nodes(settings: Settings, document: Document, facts: Facts, needed: Mapping[NodeFacts, Sequence[Port]]) -> list[str]:
     """Probe the other nodes (TCP ports, ring links and TLS handshake), and return a message for each failure."""
-    uses_tls = certificates.LIBVIRT in tls.needed(settings)
-    with_tls = [node for node, tcp in needed.items() if uses_tls and migration(settings)[0] in tcp]
-    handshakes = [started(partial(_handshake, node, migration(settings)[0])) for node in with_tls]
-    answers = reach([(node.addresses[0], port.first) for node, tcp in needed.items() for port in tcp], remote_s())
-    silent = silent_ring(document, facts)
+    uses_tls = certificates.LIBVIRT in tls.needed_credentials(settings)
+    with_tls = [node for node, tcp in needed.items() if uses_tls and migration_ports(settings)[0] in tcp]
+    handshakes = [started(partial(_probe_tls_handshake, node, migration_ports(settings)[0])) for node in with_tls]
+    answers = reach([(node.addresses[0], port.first) for node, tcp in needed.items() for port in tcp], remote_timeout_s())
+    silent = find_silent_ring_ports(document, facts)
     wrong = list[str]()
     for node, tcp in needed.items():
         links = [text for (number, _), text in silent.items() if number == node.nodeid]
-        wrong += _wrong(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
+        wrong += _port_warnings(node, links, {port: answers[node.addresses[0], port.first] for port in tcp})
     return wrong + [text for each in handshakes if (text := each.result())]
 
 
-def _called(node: NodeFacts) -> str:
+def _node_name(node: NodeFacts) -> str:
     return node.name or f"node {node.nodeid}"
 
 
-def _handshake(node: NodeFacts, port: Port) -> str:
+def _probe_tls_handshake(node: NodeFacts, port: Port) -> str:
     """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
-    why = certificates.objection(node.addresses[0], port.first, remote_s())
+    why = certificates.objection(node.addresses[0], port.first, remote_timeout_s())
     mend = "`corolistener config keygen --tls` on both nodes creates matching certificates"
-    return why and f"no VM can be migrated to {port.at(node.addresses[0], node)}: {why}; {mend}"
+    return why and f"no VM can be migrated to {port.describe_on_node(node.addresses[0], node)}: {why}; {mend}"
 
 
-def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
+def _port_warnings(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
     """Yield a warning for each unusable port of a node. `links` describes the node's ring ports that do not answer."""
     if len(links) == len(node.addresses) and set(answers.values()) == {Reached.SILENT}:
-        yield f"{node.addresses[0]} ({_called(node)}) does not answer on any port: it is off, or a firewall blocks it"
+        yield f"{node.addresses[0]} ({_node_name(node)}) does not answer on any port: it is off, or a firewall blocks it"
         return
     for link in links:
         yield f"{link} does not answer: {MEND}, unless corosync is stopped there"
     for port, reached in answers.items():
-        place = port.at(node.addresses[0], node)
+        place = port.describe_on_node(node.addresses[0], node)
         if reached is Reached.SILENT:
             yield f"{place} does not answer, but is needed for {port.purpose}: {MEND}"
         elif reached is Reached.CLOSED and port.idle:

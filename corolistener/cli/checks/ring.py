@@ -9,7 +9,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
-from corolistener.cli.checks.patience import local_s, remote_s
+from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s
 from corolistener.core.protocol import commands
 from corolistener.coroconf import restart
 from corolistener.coroconf.validate_totem import crypto
@@ -41,7 +41,7 @@ ADDRESS_OPTIONS = ("ip", "ipaddr", "host", "hostname", "address")
 """The fence agent options whose value can be a host name."""
 
 
-def ask() -> Ring:
+def query_corosync() -> Ring:
     """Return the cmap keys and the vote counts from the local corosync. Blocks if corosync hangs. Raises CsError."""
     with Cmap() as cmap:
         values = {key: value for prefix in KEYS for key, value in cmap.iterate(prefix)}
@@ -53,7 +53,7 @@ def ask() -> Ring:
     return Ring(values, Votes(Flag.QUORATE in info.flags, info.total_votes, info.quorum))
 
 
-def quorum(found: Found) -> Iterator[Finding]:
+def check_quorum(found: Found) -> Iterator[Finding]:
     """Check that this node has quorum, and that the quorum would survive the loss of one more vote."""
     votes = found.ring.votes if found.ring is not None else None
     if votes is None:
@@ -68,13 +68,13 @@ def quorum(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "quorum", text)
 
 
-def versions(found: Found) -> Iterator[Finding]:
+def check_config_versions(found: Found) -> Iterator[Finding]:
     """Check that corosync has loaded the same config_version on all nodes, and that the local corosync.conf
     has that version."""
     if found.ring is None:
         return
-    running = _running(found)
-    told = ", ".join(f"{found.called(node)} has {version}" for node, version in sorted(running.items()))
+    running = _running_config_versions(found)
+    told = ", ".join(f"{found.node_name(node)} has {version}" for node, version in sorted(running.items()))
     if len(set(running.values())) > 1:
         yield Finding(ERROR, "versions", f"the nodes run with different versions of corosync.conf: {told}")
         return
@@ -88,18 +88,18 @@ def versions(found: Found) -> Iterator[Finding]:
     yield Finding(OK, "versions", f"{len(running)} nodes have joined, all with version {version}")
 
 
-def _running(found: Found) -> dict[int, object]:
+def _running_config_versions(found: Found) -> dict[int, object]:
     """Return the config_version in use on each joined node, by node id. Empty if the local corosync is not running."""
     prefix = "runtime.members."
     running = {}
     for key, value in found.ring.values.items() if found.ring is not None else ():
         node, _, name = key.removeprefix(prefix).partition(".")
         if key.startswith(prefix) and name == "status" and value == "joined":
-            running[int(node)] = found.said(f"{prefix}{node}.config_version")
+            running[int(node)] = found.cmap_value(f"{prefix}{node}.config_version")
     return running
 
 
-def others(found: Found) -> Iterator[Finding]:
+def check_other_nodes(found: Found) -> Iterator[Finding]:
     """Query the daemons of the other nodes, and check for a newer corosync.conf, a different shared key or a clock
     difference."""
     if found.facts is None or len(found.facts.nodes) < 2:
@@ -107,13 +107,13 @@ def others(found: Found) -> Iterator[Finding]:
     cluster = found.settings.cluster
     keys = (Path(cluster.key_file), AUTHKEY)
     try:
-        asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=remote_s()))
+        asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=remote_timeout_s()))
     except ConfigError:  # other checks report problems with corosync.conf and the shared key
         return
-    names = ", ".join(found.called(answer.node) for answer in asked.answers)
-    if len(_running(found)) < len(found.facts.nodes):
+    names = ", ".join(found.node_name(answer.node) for answer in asked.answers)
+    if len(_running_config_versions(found)) < len(found.facts.nodes):
         if asked.chosen is not None and asked.local is not None:
-            who = next(found.called(answer.node) for answer in asked.answers if answer.id == asked.chosen)
+            who = next(found.node_name(answer.node) for answer in asked.answers if answer.id == asked.chosen)
             text = f"version {asked.local.version}, but {asked.chosen.version} on {who}: corosync would exit on joining"
             mend = f"{text}; `corolistener config pull`, then start corosync"
             yield Finding(ERROR, "versions", mend, cluster.corosync_conf)
@@ -124,29 +124,29 @@ def others(found: Found) -> Iterator[Finding]:
     for address, why in asked.failures:
         if why.startswith("refused: ") or why == TOO_OLD:
             yield Finding(WARNING, "key", f"{address} does not answer `config pull` of this node: {why}")
-    yield from _clocks(found, asked, names)
+    yield from _clock_skew_findings(found, asked, names)
 
 
-def _clocks(found: Found, asked: PullResult, names: str) -> Iterator[Finding]:
+def _clock_skew_findings(found: Found, asked: PullResult, names: str) -> Iterator[Finding]:
     """Compare this node's clock with the clocks of the nodes that answered. `names` lists these nodes."""
     wrong = [answer for answer in asked.answers if abs(answer.ahead_s) > CLOCK_S]
     for answer in wrong:
         where = "ahead of" if answer.ahead_s > 0 else "behind"
-        text = f"the clock of {found.called(answer.node)} is {abs(answer.ahead_s):.0f} s {where} this one"
+        text = f"the clock of {found.node_name(answer.node)} is {abs(answer.ahead_s):.0f} s {where} this one"
         yield Finding(WARNING, "clock", f"{text}: logs cannot be compared, and certificates may fail; synchronise them (NTP)")
     if asked.answers and not wrong:
         yield Finding(OK, "clock", f"in sync with the nodes that responded: {names}")
 
 
-def times(found: Found) -> Iterator[Finding]:
+def check_lease_times(found: Found) -> Iterator[Finding]:
     """Report the lease duration and the deadlines described in safety.md.
 
     The lease is the daemon's. Without a daemon, it follows from the timers of corosync, or else from corosync.conf.
     """
-    token, consensus, source = timers(found)
+    token, consensus, source = corosync_timers(found)
     if not token:
         return
-    settings, fencing, device = found.settings, found.settings.fencing, _device_ms(found)
+    settings, fencing, device = found.settings, found.settings.fencing, _quorum_device_delay_ms(found)
     try:
         timing = settings.timing(token, consensus, device)
     except ConfigError as error:
@@ -161,28 +161,28 @@ def times(found: Found) -> Iterator[Finding]:
     yield Finding(OK, "lease", chosen)
     text = f"a lost master stops the service within {timing.holder_deadline_ms} ms"
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
-    watchdog_ms = outages.watchdog_ms_of(found)
+    watchdog_ms = outages.effective_watchdog_ms(found)
     deadline = timing.holder_deadline_ms + watchdog_ms + fencing.margin_ms
     terms = f"that + watchdog {watchdog_ms} + margin {fencing.margin_ms}"
     if (xapi := settings.xapi_mode()) is None or not xapi.patient:
         yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:
-        yield from outages.findings(found, timing)
+        yield from outages.endurance_findings(found, timing)
 
 
-def _device_ms(found: Found) -> int:
+def _quorum_device_delay_ms(found: Found) -> int:
     """Return how long a quorum device or the arbiter may delay a ring; 0 without one."""
     if found.ring is not None:
-        given = found.said("quorum.device.sync_timeout")
-        return 0 if found.said("quorum.device.model") is None else int(str(given or SYNC_TIMEOUT_MS))
+        given = found.cmap_value("quorum.device.sync_timeout")
+        return 0 if found.cmap_value("quorum.device.model") is None else int(str(given or SYNC_TIMEOUT_MS))
     if found.document is None or found.document.get("quorum.device.model") is None:
         return 0
     return found.document.integer("quorum.device.sync_timeout") or SYNC_TIMEOUT_MS
 
 
-def timers(found: Found) -> tuple[int, int, str]:
+def corosync_timers(found: Found) -> tuple[int, int, str]:
     """Return (token in ms, consensus in ms, source). Both times are 0 if they are unknown."""
-    values = [found.said(f"runtime.config.totem.{name}") for name in ("token", "consensus")]
+    values = [found.cmap_value(f"runtime.config.totem.{name}") for name in ("token", "consensus")]
     if isinstance(values[0], int) and isinstance(values[1], int):
         return values[0], values[1], "corosync"
     if found.facts is None or found.document is None:
@@ -191,21 +191,21 @@ def timers(found: Found) -> tuple[int, int, str]:
     return token, found.document.integer("totem.consensus") or token * CONSENSUS_PERCENT // 100, "corosync.conf"
 
 
-def program(found: Found) -> Iterator[Finding]:
+def check_corosync_version(found: Found) -> Iterator[Finding]:
     """Check the installed corosync for known vulnerabilities through which a network packet can crash corosync."""
     path = corosync_check.program()
     if path is None:
         yield Finding(ERROR, "corosync version", "it is not installed here")
         return
-    version = corosync_check.version(local_s())
+    version = corosync_check.version(local_timeout_s())
     if version is None:
         yield Finding(WARNING, "corosync version", "cannot determine the version", path)
         return
     authentic = found.document is not None and crypto(found.document)[1] != "none"
-    yield _judged(version, "" if version >= max(MENDED.values()) else _changes(), authentic)
+    yield _version_finding(version, "" if version >= max(MENDED.values()) else _read_package_changelog(), authentic)
 
 
-def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Finding:
+def _version_finding(version: tuple[int, int, int], changes: str, authentic: bool) -> Finding:
     """Return a finding on whether this corosync version is too old or has known vulnerabilities.
 
     - `changes`: the package's changelog. It is searched because distributions backport fixes without changing the version.
@@ -226,7 +226,7 @@ def _judged(version: tuple[int, int, int], changes: str, authentic: bool) -> Fin
     return Finding(WARNING if authentic else ERROR, "corosync version", f"{text}: install your distribution's update, or 3.2.0")
 
 
-def _changes() -> str:
+def _read_package_changelog() -> str:
     """Return the changelog of the installed package; "" if it has no changelog."""
     try:
         return gzip.decompress(CHANGES.read_bytes()).decode("utf-8", "replace")
@@ -235,16 +235,19 @@ def _changes() -> str:
     if rpm is None:
         return ""
     words = [rpm, "--query", "--changelog", "corosync"]
-    return subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
+    return subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=False).stdout
 
 
-def names(found: Found) -> Iterator[Finding]:
+def check_name_resolution(found: Found) -> Iterator[Finding]:
     """Check that the host names of nodes and fence devices resolve without DNS, because the name server may itself be a VM."""
     nodes = [address for node in found.facts.nodes for address in node.addresses] if found.facts is not None else []
-    wanted = {"corosync cannot start or reload its configuration": nodes, "their nodes cannot be fenced": _devices(found)}
-    known = _local_names()
+    wanted = {
+        "corosync cannot start or reload its configuration": nodes,
+        "their nodes cannot be fenced": _fence_device_hosts(found),
+    }
+    known = _read_hosts_file_names()
     remote = {so: sorted({name for name in listed if not address_of(name)} - known) for so, listed in wanted.items()}
-    lost = set(unresolved([name for listed in remote.values() for name in listed], local_s() / 2))
+    lost = set(unresolved([name for listed in remote.values() for name in listed], local_timeout_s() / 2))
     for so, listed in remote.items():
         if unknown := [name for name in listed if name in lost]:
             text = f"{', '.join(unknown)} cannot be resolved now, so {so}"
@@ -255,7 +258,7 @@ def names(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "names", f"{text}; write the names into {HOSTS}, or use addresses")
 
 
-def _local_names() -> set[str]:
+def _read_hosts_file_names() -> set[str]:
     """Return the host names in the hosts file, or an empty set if the file is unreadable."""
     try:
         return {word for line in HOSTS.read_text(errors="replace").splitlines() for word in line.partition("#")[0].split()[1:]}
@@ -263,7 +266,7 @@ def _local_names() -> set[str]:
         return set()
 
 
-def _devices(found: Found) -> list[str]:
+def _fence_device_hosts(found: Found) -> list[str]:
     """Return the host names or addresses of the fence devices, taken from the options of the fence agents."""
     nodes = found.facts.nodes if found.facts is not None else ()
     return [

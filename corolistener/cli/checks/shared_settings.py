@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.client import connect_to_read
 from corolistener.errors import CorolistenerError
 from corolistener.settings.schema import PATH
@@ -16,7 +16,7 @@ TOPIC = "settings"
 LEVELS = {"overrides": OK, "away": OK, "restart": WARNING, "behind": WARNING}
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_versions_and_overrides(found: Found) -> Iterator[Finding]:
     """Report this node's files, and what the members have reported. Another check reports a daemon that does not answer."""
     settings, shared = found.settings, found.settings.shared
     if shared.id.sha256:
@@ -29,7 +29,7 @@ def look(found: Found) -> Iterator[Finding]:
         yield Finding(OK, TOPIC, f"overrides the shared {key}", *settings.place(key))
     if found.status is None:
         return
-    with contextlib.suppress(CorolistenerError), connect_to_read(settings.paths.run, local_s()) as daemon:
+    with contextlib.suppress(CorolistenerError), connect_to_read(settings.paths.run, local_timeout_s()) as daemon:
         state: SharedSettings = daemon.request("settings-status", {})
         for topic, line in settings_text.remarks(state, settings.path or PATH):
             yield Finding(LEVELS[topic], TOPIC, line)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.effects.service.lockfiles import PREFIX
@@ -15,7 +15,7 @@ from corolistener.settings.schema import PATH, Locks, Settings, shipped_hook
 TOPIC = "VMmanager"
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_integration(found: Found) -> Iterator[Finding]:
     """Check the settings and the lock files, if VMmanager is installed."""
     settings = found.settings
     if not os.path.exists(settings.vmmgr.mgrctl):
@@ -27,13 +27,13 @@ def look(found: Found) -> Iterator[Finding]:
         text = "it relocates VMs without proof that their node is off, and no VM is suspended without quorum: set [vms] uri"
         yield Finding(WARNING, TOPIC, text, settings.path)
         return
-    wrong = [*_settings(settings), *_locks(settings)]
+    wrong = [*_check_relocation_settings(settings), *_check_relocated_lock(settings)]
     yield from wrong or [
         Finding(OK, TOPIC, f"only {'VMmanager' if settings.service.relocate else 'corolistener'} relocates VMs")
     ]
 
 
-def _settings(settings: Settings) -> Iterator[Finding]:
+def _check_relocation_settings(settings: Settings) -> Iterator[Finding]:
     service, placed = settings.service, f'`placed = "{shipped_hook("placed")}"`'
     if service.placed is None and service.relocate is None:
         mend = f"set {placed} in [service], and also `relocate` if VMmanager must choose the nodes"
@@ -46,9 +46,9 @@ def _settings(settings: Settings) -> Iterator[Finding]:
     if settings.locks.directory.rstrip("/") != Locks().directory:
         why = f"it looks for the lock files in {Locks().directory}, and relocates VMs if it finds no {PREFIX}relocated"
         yield Finding(ERROR, TOPIC, f"{why}: remove [locks] directory", settings.path)
-    if not os.access(vms.hook_of(settings), os.X_OK):
+    if not os.access(vms.libvirt_hook_path(settings), os.X_OK):
         why = "without libvirt's hook, nothing stops it from starting a VM that may still run elsewhere"
-        yield Finding(ERROR, TOPIC, f"{why}: `corolistener hooks install`", vms.hook_of(settings))
+        yield Finding(ERROR, TOPIC, f"{why}: `corolistener hooks install`", vms.libvirt_hook_path(settings))
 
 
 def _loads_replica(settings: Settings) -> bool:
@@ -61,12 +61,12 @@ def _loads_replica(settings: Settings) -> bool:
     return moved is not None or settings.database.directory is not None
 
 
-def _locks(settings: Settings) -> Iterator[Finding]:
+def _check_relocated_lock(settings: Settings) -> Iterator[Finding]:
     """Compare the file that VMmanager looks for with what the daemon believes. Both differ briefly during a takeover."""
     path = os.path.join(settings.locks.directory, f"{PREFIX}relocated")
     there = os.path.lexists(path)
     try:
-        with connect_to_read(settings.paths.run, local_s()) as daemon:
+        with connect_to_read(settings.paths.run, local_timeout_s()) as daemon:
             status = daemon.status()
     except ClientError:
         return  # another check reports this

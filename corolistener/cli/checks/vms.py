@@ -10,7 +10,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import auto_shutdown, fencing, gaps, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_s
+from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
@@ -26,7 +26,7 @@ CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, No
 PROC = Path("/proc")
 
 
-def checks(found: Found) -> list[Check]:
+def build_checks(found: Found) -> list[Check]:
     """Return the VM checks; [] if this node has no hypervisor.
 
     Each shared storage directory gets a separate check, because access to any of the directories can hang.
@@ -37,31 +37,37 @@ def checks(found: Found) -> list[Check]:
     paths = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
     declared = [each for each in paths if each not in groups and not found.settings.vms.is_mirrors(each)]
     return [
-        Check("vms", _libvirt, found.settings.vms.uri, grave=True),
-        *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),
-        Check("vms", _hook, "the directory of libvirt's hooks"),
-        Check("vms", _own_memory, "the hypervisor's boot options"),
-        Check("vms", _open_files),
-        Check("vms", ownership.check, libvirt_defaults.QEMU_CONF),
-        Check("vms", _guests, "systemd"),
-        Check("vms", auto_shutdown.check, libvirt_defaults.QEMU_CONF),
-        Check("vms", _rivals),
-        Check("vms", fencing.watchdog, "the watchdog's driver"),
-        Check("vms", gaps.look, "the kernel"),
-        Check("vms", _agents, "the resolver"),
-        Check("vms", needs),
-        Check("peers", _migration, "libvirt on the other nodes", more_s=migration_probe.ROUNDS * local_s(), noisy=True),
+        Check("vms", _check_libvirt_connection, found.settings.vms.uri, grave=True),
+        *(Check("vms", partial(_check_shared_storage, each), f"the shared storage {each}", grave=True) for each in declared),
+        Check("vms", _check_libvirt_hook, "the directory of libvirt's hooks"),
+        Check("vms", _check_dom0_memory, "the hypervisor's boot options"),
+        Check("vms", _check_open_file_access),
+        Check("vms", ownership.check_dynamic_ownership, libvirt_defaults.QEMU_CONF),
+        Check("vms", _check_libvirt_guests, "systemd"),
+        Check("vms", auto_shutdown.check_settings, libvirt_defaults.QEMU_CONF),
+        Check("vms", _check_other_vm_managers),
+        Check("vms", fencing.check_watchdog, "the watchdog's driver"),
+        Check("vms", gaps.check_weak_proofs, "the kernel"),
+        Check("vms", _check_hosts_have_agents, "the resolver"),
+        Check("vms", check_vm_requirements),
+        Check(
+            "peers",
+            _check_migration_to_peers,
+            "libvirt on the other nodes",
+            more_s=migration_probe.ROUNDS * local_timeout_s(),
+            noisy=True,
+        ),
     ]
 
 
-def _libvirt(found: Found) -> Iterator[Finding]:
+def _check_libvirt_connection(found: Found) -> Iterator[Finding]:
     """Connect to libvirt in a separate process, because a libvirtd that hangs must not block the check."""
     if not has_libvirt():
         yield Finding(ERROR, "vms", "libvirt's Python library is missing: install libvirt, and corolistener with [vms]")
         return
     uri = str(found.settings.vms.uri)
     words = [sys.executable, "-c", CONNECT, uri]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False)
+    done = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=False)
     if done.returncode:
         why = (done.stderr.strip().splitlines() or ["no connection"])[-1].removeprefix("libvirt.libvirtError: ")
         yield Finding(ERROR, "vms", f"{uri}: {why}")
@@ -69,16 +75,17 @@ def _libvirt(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "vms", f"{uri} answers")
 
 
-def _storage(path: str, found: Found) -> Iterator[Finding]:
-    """Only look for the path. The daemon reads it, because a read that hangs could keep this command from exiting."""
+def _check_shared_storage(path: str, found: Found) -> Iterator[Finding]:
+    """Check that a shared storage exists, and how it is mounted. Only look for the path. The daemon reads it, because a read
+    that hangs could keep this command from exiting."""
     if os.path.exists(path):
         yield Finding(OK, "vms", f"the shared storage {'directory' if os.path.isdir(path) else 'device'} exists", path)
-        yield from locks.of_mount(kind_of(found.settings.vms.uri), reached(path))
+        yield from locks.check_nfs_mount(kind_of(found.settings.vms.uri), reached(path))
     else:
         yield Finding(WARNING, "vms", "no such directory or device: VMs that are stored in it cannot start on this node", path)
 
 
-def needs(found: Found) -> Iterator[Finding]:
+def check_vm_requirements(found: Found) -> Iterator[Finding]:
     """Warn if this node lacks something that a VM requires."""
     if found.status is None or "vms" not in found.status:
         return
@@ -93,29 +100,29 @@ def needs(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}{more}")
 
 
-def _migration(found: Found) -> Iterator[Finding]:
+def _check_migration_to_peers(found: Found) -> Iterator[Finding]:
     """Ask libvirt about a migration to each other hypervisor. A failover needs none, so the warnings have no code."""
     status = found.status
-    if status is None or "vms" not in status or not migration_probe.can_ask(found.settings):
+    if status is None or "vms" not in status or not migration_probe.can_probe(found.settings):
         return
     me = status["node"]["id"]
     others = [each["id"] for each in status["vms"]["nodes"] if each["id"] != me and each["here"] and each["cpus"]]
-    against = migration_probe.objections(found.settings, status, {(me, to) for to in others}, local_s())
+    against = migration_probe.find_objections(found.settings, status, {(me, to) for to in others}, local_timeout_s())
     for (_, to), objection in sorted(against.items()):
         if objection.certain:
-            yield Finding(WARNING, "peers", f"a live migration to {found.called(to)} would fail: {objection.why}")
+            yield Finding(WARNING, "peers", f"a live migration to {found.node_name(to)} would fail: {objection.why}")
         else:
-            yield Finding(NOTE, "peers", f"it is not known whether VMs migrate to {found.called(to)}: {objection.why}")
-    if fine := [found.called(to) for to in others if (me, to) not in against]:
+            yield Finding(NOTE, "peers", f"it is not known whether VMs migrate to {found.node_name(to)}: {objection.why}")
+    if fine := [found.node_name(to) for to in others if (me, to) not in against]:
         yield Finding(OK, "peers", f"libvirt connects to {vm_text.enumerated(fine)}; host UUIDs and security drivers fit")
 
 
-def _own_memory(found: Found) -> Iterator[Finding]:
+def _check_dom0_memory(found: Found) -> Iterator[Finding]:
     """Check that Xen's own tool works, and that dom0 leaves memory for a failover."""
     if not (words := kind_of(found.settings.vms.uri).boot_line):
         return
     try:
-        line = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=True).stdout
+        line = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         yield Finding(ERROR, "vms", f"`{' '.join(words)}` fails, and the daemon needs {words[0]}: run this as root in dom0")
         return
@@ -124,7 +131,7 @@ def _own_memory(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "vms", text)
 
 
-def _open_files(found: Found) -> Iterator[Finding]:
+def _check_open_file_access(found: Found) -> Iterator[Finding]:
     """Check that the kernel lets the daemon read through the files that a QEMU has open."""
     if kind_of(found.settings.vms.uri) is not QEMU:
         return
@@ -136,29 +143,29 @@ def _open_files(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "vms", f"{text}: if `status` shows I/O errors of a VM, relocate the VM")
 
 
-def hook_of(settings: Settings) -> str:
+def libvirt_hook_path(settings: Settings) -> str:
     """Return the path of our hook for this node's hypervisor."""
     return f"{HOOKS}/{kind_of(settings.vms.uri).hook}"
 
 
-def _hook(found: Found) -> Iterator[Finding]:
+def _check_libvirt_hook(found: Found) -> Iterator[Finding]:
     """Check that our libvirt hook is installed, and that libvirt was started after the installation.
 
     libvirt looks for hooks only at startup.
     """
-    hook, kind = hook_of(found.settings), kind_of(found.settings.vms.uri)
+    hook, kind = libvirt_hook_path(found.settings), kind_of(found.settings.vms.uri)
     if not os.access(hook, os.X_OK):
         harm = "users can start VMs on the wrong node, and libvirt may take an image from a VM that runs elsewhere"
         text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"
         yield Finding(WARNING if kind.locks else ERROR, "vms", text, hook, code=codes.HOOK)
         return
     written = os.stat(hook).st_ctime
-    if older := [name for name, since in _hypervisors(kind.daemon).items() if since < written]:
+    if older := [name for name, since in _libvirt_daemon_start_times(kind.daemon).items() if since < written]:
         text = f"{' and '.join(older)} started before this hook was written, and may not call it"
         yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs keep running", hook)
 
 
-def _hypervisors(modular: str) -> dict[str, float]:
+def _libvirt_daemon_start_times(modular: str) -> dict[str, float]:
     """Return the running libvirt daemons with their start times, in seconds since 1970."""
     found = {}
     boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # btime in /proc/stat has only whole seconds
@@ -172,36 +179,36 @@ def _hypervisors(modular: str) -> dict[str, float]:
     return found
 
 
-def _guests(found: Found) -> Iterator[Finding]:
+def _check_libvirt_guests(found: Found) -> Iterator[Finding]:
     """Check that libvirt-guests shuts the unmanaged VMs down with the host, and only those."""
-    if host.enabled("libvirt-guests"):
-        if not libvirt_defaults.guests_spare_managed():
+    if host.is_unit_enabled("libvirt-guests"):
+        if not libvirt_defaults.has_guests_drop_in():
             yield Finding(WARNING, "vms", f"libvirt-guests would shut managed VMs down too: {libvirt_defaults.COMMAND}")
     elif systemd.systemd() and systemd.knows(libvirt_defaults.GUESTS):
         text = "libvirt-guests is not enabled, so unmanaged VMs are killed when this host shuts down"
         yield Finding(NOTE, "vms", f"{text}: {libvirt_defaults.COMMAND}")
 
 
-def _rivals(found: Found) -> Iterator[Finding]:
+def _check_other_vm_managers(found: Found) -> Iterator[Finding]:
     """Check that no other program starts VMs here."""
     for rival in rivals():
         yield Finding(ERROR, "vms", str(rival))
 
 
-def _agents(found: Found) -> Iterator[Finding]:
+def _check_hosts_have_agents(found: Found) -> Iterator[Finding]:
     """Check that each other node with VMs has a fence agent."""
     nodes = found.facts.nodes if found.facts is not None else ()
     me = node_here(nodes)
     served = {node for agent in found.settings.agents for node in agent.nodes}
     hosts = [node for node in nodes if node.nodeid != me and not found.is_without_vms(node.nodeid)]
     without = [node.name or str(node.nodeid) for node in hosts if not {node.nodeid, node.name} & served]
-    if without and _timeouts_prove(found):
+    if without and _is_timeout_a_proof(found):
         yield Finding(NOTE, "vms", f"no fence agent for {', '.join(without)}: failover waits for the watchdog's timeout")
     elif without:
         text = f"no fence agent for {', '.join(without)}: failover must wait for a watchdog or an operator's confirmation"
         yield Finding(WARNING, "vms", text)
 
 
-def _timeouts_prove(found: Found) -> bool:
+def _is_timeout_a_proof(found: Found) -> bool:
     figures = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
     return figures is not None and figures["failover_ms"] is not None

@@ -12,7 +12,7 @@ from corolistener.text import render
 TOPIC = "xapi"
 
 
-def look(found: Found) -> Iterator[Finding]:
+def check_config_files(found: Found) -> Iterator[Finding]:
     """Check the files that `[xapi]` names."""
     xapi = found.settings.xapi
     if xapi.config is None:
@@ -30,10 +30,10 @@ def look(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, TOPIC, str(error))
     else:
         yield Finding(OK, TOPIC, f"{xapi.config}: its hosts ({len(pool.hosts)}) are the nodes of corosync.conf")
-        yield from _outage(found, pool.heartbeat_watchdog_s * 1000)
+        yield from _check_watchdog_timeouts(found, pool.heartbeat_watchdog_s * 1000)
 
 
-def _outage(found: Found, wanted_ms: int) -> Iterator[Finding]:
+def _check_watchdog_timeouts(found: Found, wanted_ms: int) -> Iterator[Finding]:
     """Name the online hosts that an outage of the network resets sooner than xhad.conf says."""
     if "fencing.watchdog_timeout_ms" in found.settings.lines:
         text = "fencing.watchdog_timeout_ms chooses fast timers: a host may be fenced before xapi's timeout"
@@ -45,7 +45,7 @@ def _outage(found: Found, wanted_ms: int) -> Iterator[Finding]:
                 yield Finding(WARNING, TOPIC, f"{text}: an outage resets it early; see its device, settings and version")
 
 
-def stage(status: Status) -> Iterator[Finding]:
+def host_stage_findings(status: Status) -> Iterator[Finding]:
     """Report what xapi has made of this host."""
     if "xapi" in status and status["xapi"] not in ("disarmed", "fencing"):  # the diagnosis reports these
         yield Finding(OK if status["xapi"] == "online" else NOTE, TOPIC, render.word(render.XAPI, status["xapi"]))

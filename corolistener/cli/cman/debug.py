@@ -7,7 +7,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.logs.levels import LEVELS, ROOMS
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments ROOM LEVEL."""
     parser.add_argument("room", metavar="ROOM", choices=ROOMS, help="; ".join(f"{room}: {ROOMS[room]}" for room in ROOMS))
     parser.add_argument("level", metavar="LEVEL", choices=LEVELS, help=f"{', '.join(LEVELS)}; the normal level is info")

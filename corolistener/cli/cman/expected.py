@@ -6,11 +6,13 @@ from corolistener.cli.cman import votes
 from corolistener.cli.common.parser import Parser
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the argument N."""
-    parser.add_argument("votes", metavar="N", type=votes.number, help="expected votes; at least the number of votes present")
+    parser.add_argument(
+        "votes", metavar="N", type=votes.parse_votes, help="expected votes; at least the number of votes present"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
     """Set the expected votes. Return 0 once corosync.conf is updated on all members. Raises RequestRefused, ClientError."""
-    return votes.change(args.config, "expected", {"votes": args.votes})
+    return votes.request_change(args.config, "expected", {"votes": args.votes})

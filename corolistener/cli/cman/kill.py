@@ -7,7 +7,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.text import vm_text
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments NODE..., --reason, --force."""
     parser.add_argument("nodes", metavar="NODE", nargs="+", help="id or name")
     parser.add_argument("--reason", metavar="TEXT", help="reason to write to the corosync log on that node")
@@ -20,9 +20,9 @@ def run(args: argparse.Namespace) -> int:
     Raises RequestRefused at the first node that cannot be removed from the ring, and ClientError if the daemon cannot be
     reached.
     """
-    names = session.node_names(args.config)
-    nodes = list(session.node_ids(args.config, args.nodes))
-    with session.reader(args.config) as daemon:
+    names = session.fetch_node_names(args.config)
+    nodes = list(session.resolve_nodes(args.config, args.nodes))
+    with session.open_reader(args.config) as daemon:
         session.warn_of_resets(daemon, nodes)
     for node in nodes:
         session.request(args.config, "kill", {"node": node, "reason": args.reason, "forced": args.force})

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from corolistener.answers.members import Member, Members
 from corolistener.cli.common import session
-from corolistener.cli.common.colour import GREEN, RED, YELLOW, coloured
-from corolistener.cli.common.parser import Parser, some_words
+from corolistener.cli.common.colour import GREEN, RED, YELLOW, colourize
+from corolistener.cli.common.parser import Parser, split_nonempty_list
 from corolistener.cli.common.printing import print_lines
 from corolistener.wire.control.arguments import one_line
 
@@ -27,18 +27,22 @@ FIELDS: dict[str, Callable[[Member], object]] = {
 }
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments -a, -F, --json."""
     form = parser.add_mutually_exclusive_group()
     parser.add_argument("-a", "--addresses", action="store_true", help="also show the addresses of each node")
     form.add_argument(
-        "-F", "--fields", type=_fields, metavar="FIELD,...", help=f"print only these fields, for scripts: {','.join(FIELDS)}"
+        "-F",
+        "--fields",
+        type=_parse_fields,
+        metavar="FIELD,...",
+        help=f"print only these fields, for scripts: {','.join(FIELDS)}",
     )
     form.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
-def _fields(text: str) -> list[str]:
-    fields = some_words(text)
+def _parse_fields(text: str) -> list[str]:
+    fields = split_nonempty_list(text)
     for name in fields:
         if name not in FIELDS:
             raise argparse.ArgumentTypeError(f"unknown field {name!r}; one of {', '.join(FIELDS)}")
@@ -47,8 +51,8 @@ def _fields(text: str) -> list[str]:
 
 def run(args: argparse.Namespace) -> int:
     """Print the nodes and return 0. Raises ClientError if the daemon cannot be reached."""
-    with session.reader(args.config) as daemon:
-        session.tell_panic(daemon.status())
+    with session.open_reader(args.config) as daemon:
+        session.warn_of_panic(daemon.status())
         answer: Members = daemon.request("nodes", {})
     nodes = answer["nodes"]
     if args.json:
@@ -57,11 +61,11 @@ def run(args: argparse.Namespace) -> int:
         for node in nodes:
             print(*(FIELDS[name](node) for name in args.fields))
     else:
-        print_lines(lines(nodes, args.addresses))
+        print_lines(table_lines(nodes, args.addresses))
     return 0
 
 
-def lines(nodes: Sequence[Member], addresses: bool) -> Iterator[str]:
+def table_lines(nodes: Sequence[Member], addresses: bool) -> Iterator[str]:
     """Yield the lines of the node table in the format of `cman_tool nodes`. Times are in the local time zone."""
     if count := sum(node["state"] == "disallowed" for node in nodes):
         yield f"NOTE: There {'is 1 disallowed node' if count == 1 else f'are {count} disallowed nodes'}."
@@ -70,7 +74,7 @@ def lines(nodes: Sequence[Member], addresses: bool) -> Iterator[str]:
     for node in nodes:
         letter = str(FIELDS["type"](node))
         joined = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(node["joined"])) if node["joined"] else ""
-        state = coloured(letter, COLOURS[letter])
+        state = colourize(letter, COLOURS[letter])
         yield f"{node['id']:4}   {state}  {node['incarnation']:5}   {joined:19}  {FIELDS['name'](node)}"
         if addresses and node["addresses"]:
             yield f"       Addresses: {one_line(' '.join(node['addresses']))}"

@@ -10,15 +10,15 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.text import render
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the argument --json."""
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:
     """Print the programs and return 0. Raises ClientError if the daemon cannot be reached."""
-    with session.reader(args.config) as daemon:
-        session.tell_panic(daemon.status())
+    with session.open_reader(args.config) as daemon:
+        session.warn_of_panic(daemon.status())
         answer: Programs = daemon.request("services", {})
     services = answer["services"]
     if args.json:

@@ -8,7 +8,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments -r, --json."""
     form = parser.add_mutually_exclusive_group()
     words = "distribute this node's corosync.conf and reload it; its config_version must be higher"
@@ -19,9 +19,9 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print the versions, or with -r reload corosync.conf, and return 0. Raises RequestRefused, ClientError."""
     if args.reload:
-        session.change(args.config, "reload", {})
+        session.change_corosync_conf(args.config, "reload", {})
         return 0
-    with session.reader(args.config) as daemon:
+    with session.open_reader(args.config) as daemon:
         info: Info = daemon.request("info", {})
     if args.json:
         versions = Versions(version=info["version"], protocol=info["protocol"], config_version=info["config_version"])

@@ -9,13 +9,15 @@ from corolistener.cli.common.parser import Parser, complain
 from corolistener.text import render
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments N, --node."""
-    parser.add_argument("votes", metavar="N", type=number, help="number of votes; with 0 the node does not count toward quorum")
+    parser.add_argument(
+        "votes", metavar="N", type=parse_votes, help="number of votes; with 0 the node does not count toward quorum"
+    )
     parser.add_argument("--node", metavar="NODE", help="id or name (default: this node)")
 
 
-def number(text: str) -> int:
+def parse_votes(text: str) -> int:
     """Parse a number of votes."""
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise argparse.ArgumentTypeError(f"expected a number of votes, found {text!r}")
@@ -24,13 +26,13 @@ def number(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     """Set a node's votes. Return 0 once corosync.conf is updated on all members. Raises RequestRefused, ClientError."""
-    node = {} if args.node is None else {"node": session.node_id(args.config, args.node)}
+    node = {} if args.node is None else {"node": session.resolve_node(args.config, args.node)}
     if node:
-        session.tell_names(args.config, [args.node])
-    return change(args.config, "votes", {"votes": args.votes, **node})
+        session.print_node_names(args.config, [args.node])
+    return request_change(args.config, "votes", {"votes": args.votes, **node})
 
 
-def change(config: str | None, verb: str, args: dict[str, Any]) -> int:
+def request_change(config: str | None, verb: str, args: dict[str, Any]) -> int:
     """Request a change of votes, print its steps and its result, and return 0."""
     answer: Changed = session.request(config, verb, args, progress=True)
     print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)

@@ -13,10 +13,10 @@ EX_TIMEOUT = 2
 """The exit status after a timeout. It is the same as cman_tool's, because existing start scripts expect that status."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments -q, --timeout."""
     parser.add_argument("-q", "--quorate", action="store_true", help="also wait until the cluster has a quorum")
-    waiting.limit(parser)
+    waiting.add_timeout_option(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -24,13 +24,13 @@ def run(args: argparse.Namespace) -> int:
 
     Raises ConfigError, and ClientError if the user has no permission to connect to the daemon.
     """
-    status = waiting.until(args.timeout, lambda: _look(args), "`corolistener check` looks for the reason")
+    status = waiting.poll_until_done(args.timeout, lambda: _poll_membership(args), "`corolistener check` looks for the reason")
     return EX_TIMEOUT if status == waiting.EX_NOT_YET else status
 
 
-def _look(args: argparse.Namespace) -> Seen:
+def _poll_membership(args: argparse.Namespace) -> Seen:
     try:
-        with session.reader(args.config) as daemon:
+        with session.open_reader(args.config) as daemon:
             info: Info = daemon.request("info", {})
     except ClientError as error:
         if isinstance(error.__context__, PermissionError):

@@ -8,24 +8,24 @@ import termios
 import tty
 from collections.abc import Iterator
 
-from corolistener.cli.common.printing import unfiltered
+from corolistener.cli.common.printing import unfiltered_stream
 
 SECONDS = 10
 ENDS = (b"", b"\x04", b"\0")
 """A closed terminal, Ctrl-D, and Linux's form of a Ctrl-D that was typed before the question."""
 
 
-def answer(question: str, enter: bool = False) -> bool | None:
+def ask_yes_no(question: str, enter: bool = False) -> bool | None:
     """Ask for yes or no. Return None if the input ends, or no key is pressed within SECONDS. An empty line means `enter`.
 
     The first key stops the countdown, so that a half-typed answer is never overruled.
     """
     keyboard = sys.stdin.fileno()
-    if _in_background(keyboard):
+    if _is_in_background(keyboard):
         return None
     print(question, "[Y/n]" if enter else "[y/N]", flush=True)
-    with _single_keys(keyboard):
-        typed = _first_key(keyboard)
+    with _single_key_mode(keyboard):
+        typed = _await_first_key(keyboard)
     if typed in ENDS:
         print()
         return None
@@ -40,17 +40,17 @@ def answer(question: str, enter: bool = False) -> bool | None:
     return typed.strip().lower() in (b"y", b"yes")
 
 
-def _first_key(keyboard: int) -> bytes:
+def _await_first_key(keyboard: int) -> bytes:
     for left in range(SECONDS, 0, -1):
         line = f"\rTaken as no in {left:2} s, unless you press a key: "
-        print(line, end="", file=unfiltered(sys.stdout), flush=True)
+        print(line, end="", file=unfiltered_stream(sys.stdout), flush=True)
         readable, _, _ = select.select([keyboard], [], [], 1)
         if readable:
             return os.read(keyboard, 1)
     return b""
 
 
-def _in_background(keyboard: int) -> bool:
+def _is_in_background(keyboard: int) -> bool:
     """Return whether the kernel would stop this process for using the terminal, as under `timeout` in a script."""
     try:
         return os.tcgetpgrp(keyboard) != os.getpgrp()
@@ -59,7 +59,7 @@ def _in_background(keyboard: int) -> bool:
 
 
 @contextlib.contextmanager
-def _single_keys(keyboard: int) -> Iterator[None]:
+def _single_key_mode(keyboard: int) -> Iterator[None]:
     before = termios.tcgetattr(keyboard)
     during = list(before)
     during[tty.LFLAG] &= ~termios.ICANON

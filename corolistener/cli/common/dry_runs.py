@@ -18,82 +18,82 @@ Move = Placement | Migration
 Objections = dict[Pair, Objection]
 
 
-def drain(config: str | None, daemon: Client, node: int) -> Forecast:
+def plan_drain(config: str | None, daemon: Client, node: int) -> Forecast:
     """Return the plan of a drain. A VM that libvirt would migrate to no suitable node is in `owed`."""
-    planned = session.plan(daemon, drain=node)
-    live = _live(daemon, node, planned)
-    against = _ask(config, daemon, set(map(_pair, live)))
-    failing = [each for each in live if _is_stopped(against, _pair(each), each["vm"])]
-    others = {each["vm"]: _alternatives(daemon, each) for each in failing}
-    against |= _ask(config, daemon, set[Pair]().union(*others.values()) - against.keys())
+    planned = session.fetch_plan(daemon, drain=node)
+    live = _live_migrations(daemon, node, planned)
+    against = _probe_migrations(config, daemon, set(map(_source_and_target, live)))
+    failing = [each for each in live if _is_refused(against, _source_and_target(each), each["vm"])]
+    others = {each["vm"]: _fetch_alternative_pairs(daemon, each) for each in failing}
+    against |= _probe_migrations(config, daemon, set[Pair]().union(*others.values()) - against.keys())
     retried = []
     for each in failing:
-        if all(_is_stopped(against, pair, each["vm"]) for pair in others[each["vm"]]):
-            refusal = Refusal(obstacle=Obstacle.IMMOVABLE.value, nodes=0, subject=against[_pair(each)].why)
+        if all(_is_refused(against, pair, each["vm"]) for pair in others[each["vm"]]):
+            refusal = Refusal(obstacle=Obstacle.IMMOVABLE.value, nodes=0, subject=against[_source_and_target(each)].why)
             planned["placements"].remove(each)
             planned["owed"].append({"vm": each["vm"], "from": node, "refusals": [refusal]})
         else:
             retried.append(each)
-    _warn(against, retried, "would fail, and the drain would try another node")
+    _warn_of_failing_moves(against, retried, "would fail, and the drain would try another node")
     return planned
 
 
-def warn_of_drain(config: str | None, daemon: Client, node: int) -> None:
+def warn_of_failing_drain(config: str | None, daemon: Client, node: int) -> None:
     """Print which migrations away from this node would fail."""
     with contextlib.suppress(RequestRefused):  # without a quorum, nothing migrates
-        refuses(config, daemon, _live(daemon, node, session.plan(daemon, drain=node)))
+        report_refused_migrations(config, daemon, _live_migrations(daemon, node, session.fetch_plan(daemon, drain=node)))
 
 
-def refuses(config: str | None, daemon: Client, moves: Sequence[Move]) -> bool:
+def report_refused_migrations(config: str | None, daemon: Client, moves: Sequence[Move]) -> bool:
     """Return whether libvirt would refuse one of these migrations, and print why."""
-    against = _ask(config, daemon, set(map(_pair, moves)))
-    failing = [each for each in moves if _is_stopped(against, _pair(each), each["vm"])]
-    _warn(against, failing, "would fail")
+    against = _probe_migrations(config, daemon, set(map(_source_and_target, moves)))
+    failing = [each for each in moves if _is_refused(against, _source_and_target(each), each["vm"])]
+    _warn_of_failing_moves(against, failing, "would fail")
     return bool(failing)
 
 
-def _pair(move: Move) -> Pair:
+def _source_and_target(move: Move) -> Pair:
     return move["from"], move["to"]
 
 
-def _is_stopped(against: Objections, pair: Pair, vm: str) -> bool:
-    return pair in against and against[pair].stops(vm)
+def _is_refused(against: Objections, pair: Pair, vm: str) -> bool:
+    return pair in against and against[pair].prevents_migration_of(vm)
 
 
-def _live(daemon: Client, node: int, planned: Forecast) -> list[Placement]:
+def _live_migrations(daemon: Client, node: int, planned: Forecast) -> list[Placement]:
     """Return the placements that are live migrations. The other VMs are started on their targets."""
-    vms = session.vms(daemon, node=node)["vms"]
+    vms = session.fetch_vms(daemon, node=node)["vms"]
     running = {vm["name"] for vm in vms if vm["state"] == "running" and not vm["storage_problem"]}
     return [each for each in planned["placements"] if each["vm"] in running]
 
 
-def _alternatives(daemon: Client, move: Placement) -> set[Pair]:
-    candidates = session.vms(daemon, names=[move["vm"]], explain=True).get("candidates", [])
+def _fetch_alternative_pairs(daemon: Client, move: Placement) -> set[Pair]:
+    candidates = session.fetch_vms(daemon, names=[move["vm"]], explain=True).get("candidates", [])
     return {(move["from"], each["node"]) for each in candidates if not each["obstacle"]}
 
 
-def _ask(config: str | None, daemon: Client, pairs: set[Pair]) -> Objections:
+def _probe_migrations(config: str | None, daemon: Client, pairs: set[Pair]) -> Objections:
     """Return the objections, and print what could not be found out."""
     if not pairs:
         return {}
     try:
-        settings = session.load(config)
+        settings = session.load_settings(config)
     except ConfigError:  # this user may not read them
         settings = None
     if settings is not None and settings.vms.uri is None:
         return {}
-    if settings is None or not migration_probe.can_ask(settings):
+    if settings is None or not migration_probe.can_probe(settings):
         complain("libvirt was not asked whether it would migrate: that needs root on a node with a hypervisor")
         return {}
     status = daemon.status()
-    against = migration_probe.objections(settings, status, pairs, WAIT_S)
+    against = migration_probe.find_objections(settings, status, pairs, WAIT_S)
     for source, why in sorted({(source, each.why) for (source, _), each in against.items() if not each.certain}):
         name = vm_text.called(vm_text.names_of(status["nodes"]), source)
         complain(f"it is not known whether libvirt would migrate from {name}: {why}; run `corolistener check` on {name}")
     return against
 
 
-def _warn(against: Objections, moves: Sequence[Move], outcome: str) -> None:
-    for pair in sorted(set(map(_pair, moves))):
-        vms = [each["vm"] for each in moves if _pair(each) == pair]
+def _warn_of_failing_moves(against: Objections, moves: Sequence[Move], outcome: str) -> None:
+    for pair in sorted(set(map(_source_and_target, moves))):
+        vms = [each["vm"] for each in moves if _source_and_target(each) == pair]
         complain(f"the migration of {vm_text.enumerated(vms, vm_text.NAMED_MOST)} {outcome}: {against[pair].why}")

@@ -15,7 +15,7 @@ DROP_IN = f"{GUESTS}.d/corolistener.conf"
 COMMAND = "`corolistener hooks restore-libvirt`"
 
 
-def changed() -> bool:
+def has_earlier_setup_lines() -> bool:
     """Return whether qemu.conf has the lines of an earlier setup, unedited."""
     try:
         return LINES in files.read(Path(QEMU_CONF), MOST)[0]
@@ -25,7 +25,7 @@ def changed() -> bool:
 
 def restore_ownership() -> None:
     """Remove those lines. libvirt must then be restarted. Raises EffectError."""
-    if not changed():
+    if not has_earlier_setup_lines():
         return
     path = Path(QEMU_CONF).resolve()
     try:
@@ -39,14 +39,14 @@ def restore_ownership() -> None:
     print(f"removed dynamic_ownership = 0 from {QEMU_CONF}")
 
 
-def guests_spare_managed() -> bool:
+def has_guests_drop_in() -> bool:
     """Return whether libvirt-guests has the drop-in that hides the managed VMs from it."""
     return any(Path(directory, DROP_IN).exists() for directory in systemd.UNIT_DIRECTORIES)
 
 
 def restore_guests() -> None:
     """Enable libvirt-guests, unless it is masked. Raises EffectError."""
-    if not guests_spare_managed():
+    if not has_guests_drop_in():
         print(*systemd.install({Path("/etc/systemd/system", DROP_IN): Path(shipped(f"conf/{DROP_IN}"))}))
     if systemd.enable(GUESTS):
         print("enabled libvirt-guests: it shuts the unmanaged VMs down with the host")

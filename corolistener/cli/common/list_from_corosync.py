@@ -36,8 +36,8 @@ def status_from_corosync(why: str) -> Listing:
     """
     try:
         with Cmap() as cmap, Tracker() as quorum:
-            quorate, ring, members = _state(quorum)
-            nodes = _nodes(cmap, members)
+            quorate, ring, members = _read_quorum_state(quorum)
+            nodes = _read_node_rows(cmap, members)
     except LibraryUnavailable:
         raise CorolistenerError(f"{why}, and corosync does not run here either: `systemctl start corosync`") from None
     except CsError as error:
@@ -68,7 +68,7 @@ def with_all_keys(listing: Listing) -> Any:
     return {"source": None, **status, **listing, "nodes": [{**node, **row} for row in listing["nodes"]]}
 
 
-def _state(quorum: Tracker) -> tuple[bool, str, tuple[int, ...]]:
+def _read_quorum_state(quorum: Tracker) -> tuple[bool, str, tuple[int, ...]]:
     """Return quorum, ring and members as corosync reports them. Raises CsError, or CorolistenerError after a timeout."""
     quorum.trackstart(current=True, changes=False)
     while True:
@@ -79,28 +79,28 @@ def _state(quorum: Tracker) -> tuple[bool, str, tuple[int, ...]]:
             raise CorolistenerError(f"corosync did not report its quorum state within {PATIENCE_S:g} s")
 
 
-def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
+def _read_node_rows(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
     """Return the nodes of the nodelist and any other ring members, sorted by id, in the format of the status."""
     rows: dict[int, Row] = {}
     for place in itertools.count():
         entry = f"nodelist.node.{place}."
-        node = _get(cmap, entry + "nodeid")
+        node = _read_cmap_key(cmap, entry + "nodeid")
         if not isinstance(node, int):
             break
-        rows[node] = _row(node, str(_get(cmap, entry + "ring0_addr")), node in members)
-        rows[node]["priority"] = _number(_get(cmap, entry + "prio"))
+        rows[node] = _node_row(node, str(_read_cmap_key(cmap, entry + "ring0_addr")), node in members)
+        rows[node]["priority"] = _number_or_zero(_read_cmap_key(cmap, entry + "prio"))
     for node in members:
         if node not in rows:
-            rows[node] = _row(node, _first_address(str(_get(cmap, f"runtime.members.{node}.ip"))), True)
+            rows[node] = _node_row(node, _first_address(str(_read_cmap_key(cmap, f"runtime.members.{node}.ip"))), True)
     return [rows[node] for node in sorted(rows)]
 
 
-def _row(node: int, ip: str, joined: bool) -> Row:
+def _node_row(node: int, ip: str, joined: bool) -> Row:
     status = "joined" if joined else "left"
     return {"id": node, "ip": ip, "status": status, "role": "-", "priority": 0, "why": []}
 
 
-def _get(cmap: Cmap, key: str) -> object:
+def _read_cmap_key(cmap: Cmap, key: str) -> object:
     try:
         return cmap.get(key)
     except NotExist:
@@ -112,7 +112,7 @@ def _first_address(links: str) -> str:
     return links.partition("ip(")[2].partition(")")[0]
 
 
-def _number(value: object) -> int:
+def _number_or_zero(value: object) -> int:
     """Convert a cmap value to a number; 0 if it is invalid. corosync stores custom keys such as `prio` as unvalidated text."""
     text = str(value)
     return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0

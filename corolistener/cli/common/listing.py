@@ -28,7 +28,7 @@ answer. A test checks that these constants match wire/control."""
 PIECE = 1 << 16
 
 
-def wanted(words: list[str]) -> tuple[bool, str | None] | None:
+def parse_options(words: list[str]) -> tuple[bool, str | None] | None:
     """Parse a `-l` command line without argparse. Return the --json flag and the --config path (None if not given).
 
     Return None if there are other arguments. The caller must then use argparse.
@@ -50,8 +50,8 @@ def wanted(words: list[str]) -> tuple[bool, str | None] | None:
 def run(as_json: bool, config: str | None) -> int:
     """Print the list. Returns the exit status: 1 if neither daemon nor corosync can be reached, 78 for invalid settings."""
     try:
-        directory = _directory(config)
-        text = ("" if as_json else _finished(directory)) or _made_here(directory, as_json)
+        directory = _find_run_directory(config)
+        text = ("" if as_json else _fetch_preformatted_table(directory)) or _fetch_and_format_list(directory, as_json)
     except CorolistenerError as error:
         print(f"corolistener: {error}", file=sys.stderr)
         return 78 if isinstance(error, ConfigError) else 1
@@ -66,23 +66,23 @@ def run(as_json: bool, config: str | None) -> int:
     return 0
 
 
-def _directory(config: str | None) -> str:
+def _find_run_directory(config: str | None) -> str:
     """Return the daemon's run directory.
 
     If the settings file is invalid, look for a daemon that still runs with the last good settings. Raises ConfigError if no
     such daemon answers.
     """
     try:
-        return run_directory.run_directory(config)
+        return run_directory.read_from_settings(config)
     except ConfigError:
-        finish_start()
+        run_site_setup()
         from corolistener.cli.common import session
 
-        with session.reader(config) as daemon:
+        with session.open_reader(config) as daemon:
             return daemon.path.rpartition("/")[0]
 
 
-def leave(status: int) -> "NoReturn":
+def exit_at_once(status: int) -> "NoReturn":
     """Exit immediately. This skips the interpreter's cleanup, which takes longer than querying the daemon."""
     posix._exit(status)
 
@@ -92,7 +92,7 @@ def discard_output() -> None:
     posix.dup2(posix.open("/dev/null", posix.O_WRONLY), sys.stdout.fileno())
 
 
-def _finished(directory: str) -> str:
+def _fetch_preformatted_table(directory: str) -> str:
     """Fetch the preformatted node table from the daemon whose sockets are in `directory`.
 
     Return "" if the table is not available. The caller must then format the table itself.
@@ -118,15 +118,15 @@ def _finished(directory: str) -> str:
     return text.decode() if plain else ""
 
 
-def _made_here(directory: str, as_json: bool) -> str:
+def _fetch_and_format_list(directory: str, as_json: bool) -> str:
     """Fetch the status and format the node list locally. Raises CorolistenerError if neither daemon nor corosync answers."""
-    status = _status(directory, as_json)
+    status = _fetch_status(directory, as_json)
     if status["source"] == "daemon" and (status["panic"] or not status["quorate"]):
-        from corolistener.cli.common.printing import printable
+        from corolistener.cli.common.printing import make_printable
         from corolistener.text import render
 
         for line in render.first_lines(status):
-            print(f"corolistener: {printable(line)}", file=sys.stderr)
+            print(f"corolistener: {make_printable(line)}", file=sys.stderr)
     if as_json:
         import json
 
@@ -136,7 +136,7 @@ def _made_here(directory: str, as_json: bool) -> str:
     return table(status["nodes"])
 
 
-def _status(directory: str, as_json: bool) -> "Listing":
+def _fetch_status(directory: str, as_json: bool) -> "Listing":
     """Return the daemon's status, or corosync's data if the daemon does not answer.
 
     Raises CorolistenerError if neither can be reached.
@@ -144,7 +144,7 @@ def _status(directory: str, as_json: bool) -> "Listing":
     try:
         if not posix.access(f"{directory}/client", posix.F_OK):
             raise CorolistenerError(f"no daemon at {directory}/client")
-        finish_start()
+        run_site_setup()
         from corolistener.client.session import connect_to_read
 
         with connect_to_read(directory, PATIENCE_S) as daemon:
@@ -153,14 +153,14 @@ def _status(directory: str, as_json: bool) -> "Listing":
         try:
             import _cffi_backend  # noqa: F401
         except ImportError:  # it is installed elsewhere than this package
-            finish_start()
+            run_site_setup()
         from corolistener.cli.common.list_from_corosync import status_from_corosync, with_all_keys
 
         status = status_from_corosync(str(error))
         return with_all_keys(status) if as_json else status
 
 
-def finish_start() -> None:
+def run_site_setup() -> None:
     """Run Python's `site` setup, if it was skipped, so that installed packages can be imported.
 
     scripts/corolistener skips this setup to start faster, because `-l` needs no installed packages.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 Pair = tuple[int, int]
 """The source and the target of a migration."""
 ROUNDS = 3
-"""How many waits follow each other in `objections`."""
+"""How many waits follow each other in `find_objections`."""
 OWN_UUID = "set host_uuid in libvirtd.conf (or virtqemud.conf) of one host to the output of `uuidgen`, and restart libvirt"
 
 
@@ -29,46 +29,46 @@ class Objection(NamedTuple):
     certain: bool = True
     vms: frozenset[str] | None = None
 
-    def stops(self, vm: str) -> bool:
+    def prevents_migration_of(self, vm: str) -> bool:
         return self.certain and (self.vms is None or vm in self.vms)
 
 
-def can_ask(settings: Settings) -> bool:
+def can_probe(settings: Settings) -> bool:
     """Return whether this process has a hypervisor that migrates, and may read its keys."""
     uri = settings.vms.uri
     return uri is not None and bool(kind_of(uri).migrate_uri) and os.geteuid() == 0 and has_libvirt()
 
 
-def objections(settings: Settings, status: Status, pairs: set[Pair], wait_s: float) -> dict[Pair, Objection]:
-    """Return the objections against these migrations. Needs `can_ask`."""
+def find_objections(settings: Settings, status: Status, pairs: set[Pair], wait_s: float) -> dict[Pair, Objection]:
+    """Return the objections against these migrations. Needs `can_probe`."""
     from corolistener.effects.vm.drivers import peers
 
     me = status["node"]["id"]
     local = {me: str(settings.vms.uri)}
-    here = _answers(peers.host, local, wait_s)
+    here = _ask_in_parallel(peers.host, local, wait_s)
     if here[me].error:
         return dict.fromkeys(pairs, Objection(here[me].error, certain=False))
     try:
-        uris = _uris(settings, status, pairs)
+        uris = _peer_uris(settings, status, pairs)
     except ValueError as error:
         return dict.fromkeys(pairs, Objection(str(error)))
-    remote = _answers(peers.host, uris, wait_s)
+    remote = _ask_in_parallel(peers.host, uris, wait_s)
     hosts = remote | here
     answered = {(source, to) for source, to in pairs if not hosts[source].error and not hosts[to].error}
     differing = {source: (uris | local)[source] for source, to in answered if hosts[source].drivers - hosts[to].drivers}
-    labels = _answers(peers.labels, differing, wait_s)
+    labels = _ask_in_parallel(peers.labels, differing, wait_s)
     found = {}
     for pair in pairs:
-        objection = _unreached(status, pair, hosts[pair[0]], remote[pair[1]])
+        objection = _connection_objection(status, pair, hosts[pair[0]], remote[pair[1]])
         refused = objection is not None and objection.certain
         if pair in answered and not refused and kind_of(settings.vms.uri) is QEMU:
-            objection = mismatch(pair, hosts, labels, vm_text.names_of(status["nodes"])) or objection
+            objection = find_host_mismatch(pair, hosts, labels, vm_text.names_of(status["nodes"])) or objection
         if objection is not None:
             found[pair] = objection
     return found
 
 
-def _uris(settings: Settings, status: Status, pairs: set[Pair]) -> dict[int, str]:
+def _peer_uris(settings: Settings, status: Status, pairs: set[Pair]) -> dict[int, str]:
     """Return the URIs of the targets, and of the other sources. Raises ValueError."""
     vms = settings.vms
     wanted = {to for _, to in pairs} | {source for source, _ in pairs if source != status["node"]["id"]}
@@ -76,7 +76,7 @@ def _uris(settings: Settings, status: Status, pairs: set[Pair]) -> dict[int, str
     return {each["id"]: target(vms.migrate_uri, kind_of(vms.uri), each["ip"], vms.migrate_tls).uri for each in nodes}
 
 
-def _answers(question: Callable[[str], "Answer"], uris: Mapping[int, str], wait_s: float) -> dict[int, "Answer"]:
+def _ask_in_parallel(question: Callable[[str], "Answer"], uris: Mapping[int, str], wait_s: float) -> dict[int, "Answer"]:
     from corolistener.effects.vm.drivers.peers import Answer
 
     end = time.monotonic() + wait_s
@@ -90,7 +90,7 @@ def _answers(question: Callable[[str], "Answer"], uris: Mapping[int, str], wait_
     return found
 
 
-def _unreached(status: Status, pair: Pair, source: "Answer", to: "Answer") -> Objection | None:
+def _connection_objection(status: Status, pair: Pair, source: "Answer", to: "Answer") -> Objection | None:
     """Judge a failed connection. Away from the source, this node's own keys or routes may be the cause."""
     if not to.error:
         return Objection(source.error, certain=False) if source.error else None
@@ -101,7 +101,7 @@ def _unreached(status: Status, pair: Pair, source: "Answer", to: "Answer") -> Ob
     return Objection(f"libvirt cannot connect to {name}: {to.error}", certain)
 
 
-def mismatch(
+def find_host_mismatch(
     pair: Pair, hosts: Mapping[int, "Answer"], labels: Mapping[int, "Answer"], names: dict[int, str]
 ) -> Objection | None:
     """Compare two hosts as libvirt's QEMU driver does."""

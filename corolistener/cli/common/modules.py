@@ -7,7 +7,7 @@ PACKAGES = {"psycopg2": "python3-psycopg2", "libvirt": "python3-libvirt"}
 RPM_NAMES = {"fence-agents": "fence-agents-all", "postgresql": "postgresql-server"}
 
 
-def missing(error: ModuleNotFoundError) -> str:
+def describe_missing(error: ModuleNotFoundError) -> str:
     """Return one line with the module and the remedy."""
     module = (error.name or "").partition(".")[0]
     if module in PACKAGES:
@@ -15,7 +15,7 @@ def missing(error: ModuleNotFoundError) -> str:
     return f"the Python module {error.name} is missing: install corolistener again, with its dependencies"
 
 
-def advice(package: str) -> str:
+def install_command(package: str) -> str:
     """Return the command that installs what Debian calls `package`."""
     tool = next(filter(shutil.which, ("apt-get", "dnf", "yum")), "apt-get")
     return f"{tool} install {package if tool == 'apt-get' else RPM_NAMES.get(package, package)}"

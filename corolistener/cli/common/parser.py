@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NoReturn
 
-from corolistener.cli.common.printing import printable
+from corolistener.cli.common.printing import make_printable
 from corolistener.cli.common.run_directory import PATH
 from corolistener.settings.words import clears, duration, listed
 from corolistener.wire import redact
@@ -38,12 +38,12 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the message in one line on stderr and exit with EX_USAGE."""
-        complain(message + (self._dashed() if message.startswith("the following arguments are required") else ""))
+        complain(message + (self._leading_dash_hint() if message.startswith("the following arguments are required") else ""))
         sys.exit(EX_USAGE)
 
-    def _dashed(self) -> str:
+    def _leading_dash_hint(self) -> str:
         """Return a hint for the user if a name that begins with a dash was mistaken for an option; else ""."""
-        known = self.options()
+        known = self.option_strings()
         names = (word for word in self._words if re.match("-[^0-9]", word) and word.partition("=")[0] not in known)
         name = next(names, "--")
         return f"; if {name!r} is a name, write the options first, then --, then the name" if name != "--" else ""
@@ -53,39 +53,39 @@ class Parser(argparse.ArgumentParser):
         found, unknown = self.parse_known_args(words)
         args: argparse.Namespace = found
         given = Counter(word.partition("=")[0] for word in words[: words.index("--") if "--" in words else None])
-        if twice := next((name for name in self.options(valued=True) if given[name] > 1 and name != CONFIG), None):
+        if twice := next((name for name in self.option_strings(valued=True) if given[name] > 1 and name != CONFIG), None):
             self.error(f"{twice} is given twice")
         if unknown:
-            known = self.options()
+            known = self.option_strings()
             late = "--" in words and unknown[0].partition("=")[0] in known
-            mend = "; options must be before --" if late else nearest(unknown[0], known)
+            mend = "; options must be before --" if late else did_you_mean(unknown[0], known)
             kind = "option" if unknown[0].startswith("-") else "word"
             self.error(f"unknown {kind} {unknown[0]!r}{mend}")
         return args
 
-    def options(self, valued: bool = False) -> list[str]:
+    def option_strings(self, valued: bool = False) -> list[str]:
         """Return all options of this parser and its subcommands. If `valued` is set, return only the
         options that take a value."""
         found = [option for option, action in self._option_string_actions.items() if not valued or action.nargs != 0]
         for action in self._actions:
             if isinstance(action, argparse._SubParsersAction):
-                found += [option for parser in action.choices.values() for option in parser.options(valued)]
+                found += [option for parser in action.choices.values() for option in parser.option_strings(valued)]
         return sorted(set(found))
 
     def _check_value(self, action: argparse.Action, value: object) -> None:
         if action.choices is not None and value not in action.choices:
             known = [str(choice) for choice in action.choices]
             what = "verb" if isinstance(action, argparse._SubParsersAction) else "/".join(action.option_strings) or action.dest
-            self.error(f"unknown {what} {value!r}" + (nearest(str(value), known) or f"; one of {', '.join(known)}"))
+            self.error(f"unknown {what} {value!r}" + (did_you_mean(str(value), known) or f"; one of {', '.join(known)}"))
 
 
-def exclude(parser: argparse.ArgumentParser, one: argparse.Action, *others: argparse.Action) -> None:
+def forbid_combination(parser: argparse.ArgumentParser, one: argparse.Action, *others: argparse.Action) -> None:
     """Forbid combining the option `one` with any option in `others`. The options in `others` can still be used together."""
     for other in others:
         parser.add_mutually_exclusive_group()._group_actions += [one, other]
 
 
-def items(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
+def parse_list_argument(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
     """Parse a list, as `settings.words.listed` does."""
     if ":" in text.rpartition("@")[0]:  # a refusal could quote a part of USER:PASSWORD@HOST, which is not masked
         return [text]
@@ -95,22 +95,22 @@ def items(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def some_words(text: str) -> list[str]:
+def split_nonempty_list(text: str) -> list[str]:
     """Split a list that needs an item. Any other text is returned as the only item, for the caller to refuse."""
     with contextlib.suppress(argparse.ArgumentTypeError):
-        return items(text) or [text]
+        return parse_list_argument(text) or [text]
     return [text]
 
 
-def some_nodes(text: str) -> list[str]:
-    """Parse a list of nodes. Only `session.node_ids` can split at blanks, because the name of a node may contain them."""
-    nodes = items(text, lambda word: False)
+def parse_node_list(text: str) -> list[str]:
+    """Parse a list of nodes. Only `session.resolve_nodes` can split at blanks, because the name of a node may contain them."""
+    nodes = parse_list_argument(text, lambda word: False)
     if not nodes:
         raise argparse.ArgumentTypeError(f"expected nodes, found {text!r}")
     return nodes
 
 
-def seconds(text: str, unit: str = "s") -> float:
+def parse_seconds(text: str, unit: str = "s") -> float:
     """Parse a number of seconds, or of another `unit`, or a duration such as 2min."""
     with contextlib.suppress(ValueError):
         return float(text)
@@ -120,18 +120,18 @@ def seconds(text: str, unit: str = "s") -> float:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def optional(text: str) -> str:
+def parse_optional_name(text: str) -> str:
     """Parse a name that `none` clears; return "" then."""
     return "" if clears(text) else text
 
 
-def redaction(parser: Parser) -> None:
+def add_redact_options(parser: Parser) -> None:
     """Add the options --redact, which is the default, and --no-redact."""
     text = "hide passwords, tokens and VM definitions (the default); --no-redact includes them"
     parser.add_argument("--redact", action=argparse.BooleanOptionalAction, default=True, help=text)
 
 
-def nearest(word: str, known: Iterable[str]) -> str:
+def did_you_mean(word: str, known: Iterable[str]) -> str:
     """Return "; did you mean ...?", or "" if no known word is similar."""
     near = difflib.get_close_matches(word.partition("=")[0], list(known), 1, 0.6)
     return f"; did you mean {near[0]!r}?" if near else ""
@@ -146,7 +146,7 @@ def complain(message: object) -> None:
     """Print one line on stderr, unless the same line was already printed."""
     if str(message) not in _complaints:
         _complaints.add(str(message))
-        print(f"{PROGRAM}: {printable(redact.message(str(message)))}", file=sys.stderr)
+        print(f"{PROGRAM}: {make_printable(redact.message(str(message)))}", file=sys.stderr)
 
 
 @contextlib.contextmanager
@@ -157,7 +157,7 @@ def interruptible() -> Iterator[None]:
     be handled.
     """
 
-    def interrupt(*_: object) -> NoReturn:
+    def raise_keyboard_interrupt(*_: object) -> NoReturn:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         raise KeyboardInterrupt
 
@@ -165,7 +165,7 @@ def interruptible() -> Iterator[None]:
         yield
         return
 
-    def ignored(lost: Any) -> None:
+    def on_unraisable(lost: Any) -> None:
         """End the program if Ctrl-C has interrupted a destructor or callback.
 
         Python would ignore the KeyboardInterrupt there.
@@ -174,8 +174,8 @@ def interruptible() -> Iterator[None]:
             signal.raise_signal(signal.SIGINT)
         sys.__unraisablehook__(lost)
 
-    signal.signal(signal.SIGINT, interrupt)
-    sys.unraisablehook = ignored
+    signal.signal(signal.SIGINT, raise_keyboard_interrupt)
+    sys.unraisablehook = on_unraisable
     try:
         yield
     finally:

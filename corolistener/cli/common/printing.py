@@ -17,7 +17,7 @@ class _Filter:
         self.unfiltered = stream
 
     def write(self, text: str) -> int:
-        self.unfiltered.write(printable(redact.urls(text), "\n\t").replace(ESCAPE, "\033"))
+        self.unfiltered.write(make_printable(redact.urls(text), "\n\t").replace(ESCAPE, "\033"))
         return len(text)
 
     def __getattr__(self, name: str) -> Any:
@@ -25,19 +25,19 @@ class _Filter:
 
 
 @contextlib.contextmanager
-def filtered() -> Iterator[None]:
+def filtered_output() -> Iterator[None]:
     """Filter stdout and stderr."""
     out, err = cast(TextIO, _Filter(sys.stdout)), cast(TextIO, _Filter(sys.stderr))
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         yield
 
 
-def unfiltered(stream: TextIO) -> TextIO:
+def unfiltered_stream(stream: TextIO) -> TextIO:
     """Return the stream behind the filter: to move the cursor, or to print the exact content of a file."""
     return getattr(stream, "unfiltered", stream)
 
 
-def printable(text: str, kept: str = "") -> str:
+def make_printable(text: str, kept: str = "") -> str:
     """Return the text with `?` for each control character that is not in `kept`."""
     odd = (each for each in set(text) if CONTROL.match(each) and each not in kept)
     table = dict.fromkeys(map(ord, odd), "?")
@@ -46,4 +46,4 @@ def printable(text: str, kept: str = "") -> str:
 
 def print_lines(lines: Iterable[str]) -> None:
     """Print a listing. A line end in a name or a reason cannot forge a line."""
-    print("\n".join(map(printable, lines)), flush=True)
+    print("\n".join(map(make_printable, lines)), flush=True)

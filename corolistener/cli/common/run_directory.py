@@ -15,7 +15,7 @@ PLAIN_MOST = 1 << 16
 """The size in bytes up to which a file is searched without the parser."""
 
 
-def run_directory(config: str | None) -> str:
+def read_from_settings(config: str | None) -> str:
     """Return `[paths] run` from the settings file `config` (None: the default file).
 
     Raises ConfigError if the file is unusable.
@@ -34,10 +34,10 @@ def run_directory(config: str | None) -> str:
         raise ConfigError(path, 0, error.strerror or str(error)) from None
     text = data.decode("utf-8", "replace")
     usual = text and not any(each in text for each in "\0\r\ufeff\ufffd")
-    return (usual and _plain(text)) or _parsed(path)
+    return (usual and _scan_without_parser(text)) or _read_with_toml_parser(path)
 
 
-def _plain(text: str) -> str:
+def _scan_without_parser(text: str) -> str:
     """Extract `[paths] run` from the settings text without a TOML parser.
 
     Return the default directory if the key is missing, and "" if the syntax is unusual and needs a real parser.
@@ -57,7 +57,7 @@ def _plain(text: str) -> str:
     return RUN_DIRECTORY
 
 
-def _parsed(path: str) -> str:
+def _read_with_toml_parser(path: str) -> str:
     from corolistener.host import text_files
     from corolistener.settings import toml_text
 

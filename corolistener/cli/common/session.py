@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from corolistener.answers.changes import Changed
 from corolistener.answers.status import Status
 from corolistener.answers.vms import Forecast, Vm, Vms
-from corolistener.cli.common.parser import complain, nearest
+from corolistener.cli.common.parser import complain, did_you_mean
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
 from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
@@ -32,7 +32,7 @@ NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECAS
 """Matches a node id such as `n4` or `node 4`. Commands print this form for a node that has no name."""
 
 
-def load(config: str | None) -> Settings:
+def load_settings(config: str | None) -> Settings:
     """Load the settings. If the settings file is unusable, print a warning and fall back to the last good settings.
 
     Raises ConfigError if the fallback is not available either.
@@ -55,14 +55,14 @@ def run_directory(config: str | None) -> str:
         return directory
 
 
-def reader(config: str | None) -> Client:
+def open_reader(config: str | None) -> Client:
     """Open a session for reading. Raises ConfigError, ClientError."""
-    return _session(config, connect_to_read)
+    return _connect_to_daemon(config, connect_to_read)
 
 
-def admin(config: str | None, silence_s: float = CHANGE_SILENCE_S) -> Client:
+def open_admin(config: str | None, silence_s: float = CHANGE_SILENCE_S) -> Client:
     """Open a session on the admin socket. Raises ConfigError, ClientError."""
-    return _session(config, lambda directory: connect_admin(directory, silence_s))
+    return _connect_to_daemon(config, lambda directory: connect_admin(directory, silence_s))
 
 
 def request(config: str | None, verb: str, args: dict[str, Any], progress: bool = False) -> Any:
@@ -71,13 +71,13 @@ def request(config: str | None, verb: str, args: dict[str, Any], progress: bool 
     Assign the answer to a variable of its type (corolistener.answers), so that mypy checks the keys. With `progress`, the
     steps of a change of corosync.conf are printed.
     """
-    with admin(config) as daemon:
-        tell_panic(status := daemon.status())
+    with open_admin(config) as daemon:
+        warn_of_panic(status := daemon.status())
         older.check(status, verb, args)
         return daemon.request(verb, args, render.Progress(vm_text.names_of(status["nodes"])) if progress else None)
 
 
-def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
+def change_corosync_conf(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     """Request a change of corosync.conf, and print its progress, its result and warnings. Returns the answer.
 
     Raises ConfigError, ClientError, RequestRefused.
@@ -88,11 +88,11 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     print(render.done(answer), flush=True)
     if told := render.probation(answer):
         print(told, flush=True)
-    files = _last_change(config, answer["version"])
-    _tell_votes(config, answer, files)
+    files = _read_conf_before_and_after(config, answer["version"])
+    _print_vote_warnings(config, answer, files)
     if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
-        with contextlib.suppress(ClientError, RequestRefused), reader(config) as daemon:
+        with contextlib.suppress(ClientError, RequestRefused), open_reader(config) as daemon:
             if hold_text.held(daemon.status()):
                 complain(f"warning: repair all daemons first: {hold_text.DANGER}")
     if files and rekey.changes_crypto(*files):
@@ -100,26 +100,32 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     return answer
 
 
-def _tell_votes(config: str | None, answer: Changed, files: "tuple[Document, Document] | None") -> None:
-    """Warn if no vote is to spare, and say what the new number of nodes needs. `files`: the result of `_last_change`."""
+def _print_vote_warnings(config: str | None, answer: Changed, files: "tuple[Document, Document] | None") -> None:
+    """Warn if no vote is to spare, and say what the new number of nodes needs. `files`: the result of
+    `_read_conf_before_and_after`."""
     from corolistener.coroconf.facts import read_facts
 
     before, after = map(read_facts, files) if files else (None, None)
     if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
         complain(render.narrow(answer["votes"], answer["needed"]))
-    if before and after and len(before.nodes) != len(after.nodes) and (told := tie(config, after, len(after.nodes))):
+    if (
+        before
+        and after
+        and len(before.nodes) != len(after.nodes)
+        and (told := tie_breaker_advice(config, after, len(after.nodes)))
+    ):
         print(told, flush=True)
 
 
-def tie(config: str | None, facts: "Facts", nodes: int) -> str:
+def tie_breaker_advice(config: str | None, facts: "Facts", nodes: int) -> str:
     """Return what the cluster needs with this number of nodes, or ''. The master itself adds and removes the disk's arbiter."""
-    disk = load(config).disk
+    disk = load_settings(config).disk
     if facts.arbiter or (disk.device and disk.arbiter and not facts.qdevice):
         return ""
     return render.tie(nodes, facts.qdevice)
 
 
-def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":
+def _read_conf_before_and_after(config: str | None, version: int) -> "tuple[Document, Document] | None":
     """Return the content of corosync.conf before and after the change to `version`, or None if this node lacks either file.
 
     The old content is read from the saved versions, because the user may have edited the live file before running
@@ -138,7 +144,7 @@ def _last_change(config: str | None, version: int) -> "tuple[Document, Document]
         return None
 
 
-def _session(config: str | None, open_session: Callable[[str], Client]) -> Client:
+def _connect_to_daemon(config: str | None, open_session: Callable[[str], Client]) -> Client:
     """Open a session with the daemon.
 
     If the settings file is unusable, the daemon keeps running with the last good settings. In that case, this function looks
@@ -160,7 +166,7 @@ def _session(config: str | None, open_session: Callable[[str], Client]) -> Clien
         return session
 
 
-def tell_panic(status: Status) -> None:
+def warn_of_panic(status: Status) -> None:
     """Print a line on stderr if the cluster is in panic mode or disarmed, and one for each held node."""
     if status["panic"]:
         complain(render.panic(status["panic"]))
@@ -175,7 +181,7 @@ def warn_of_resets(daemon: Client, nodes: list[int]) -> None:
     if not held:
         return
     try:
-        gaps = plan(daemon, lose=nodes)["gaps"]
+        gaps = fetch_plan(daemon, lose=nodes)["gaps"]
     except RequestRefused:  # too few daemons work
         complain(f"warning: {hold_text.DANGER}: repair the daemon first")
         return
@@ -188,41 +194,41 @@ def warn_of_resets(daemon: Client, nodes: list[int]) -> None:
             complain(f"warning: {danger}, and stop the VMs there: repair the daemon first")
 
 
-def head_listing(config: str | None) -> None:
-    """Call `tell_panic` for a listing that also works without a daemon."""
-    with contextlib.suppress(ConfigError, ClientError, RequestRefused), reader(config) as daemon:
-        tell_panic(daemon.status())
+def warn_of_panic_if_running(config: str | None) -> None:
+    """Call `warn_of_panic` for a listing that also works without a daemon."""
+    with contextlib.suppress(ConfigError, ClientError, RequestRefused), open_reader(config) as daemon:
+        warn_of_panic(daemon.status())
 
 
-def tell_state(status: Status, as_json: bool) -> None:
+def warn_of_state(status: Status, as_json: bool) -> None:
     """Print warnings if the cluster is in panic mode or this node has no quorum, or waits for a vote or a proof.
 
     The panic warning always goes to stderr. The others go to stderr if `as_json` is set, else to stdout.
     """
-    tell_panic(status)
+    warn_of_panic(status)
     if not status["quorate"]:
         (complain if as_json else print)(render.NO_QUORUM)
     for line in render.waiting(status):
         (complain if as_json else print)(line)
 
 
-def terminal() -> bool:
+def is_interactive() -> bool:
     """Return whether stdin and stdout are a terminal, so that the user can answer questions."""
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def vouch(question: str) -> None:
+def require_confirmation(question: str) -> None:
     """Ask the operator at the terminal, and return if the answer is yes. Raises RequestRefused."""
     print(f"{question} [y/N] ", end="", flush=True)
     line = sys.stdin.readline()
     if not line.endswith("\n"):
         print()
-        raise unanswered()
+        raise no_answer_error()
     if line.strip().lower() not in ("y", "yes"):
         raise RequestRefused("cancelled", "cancelled; nothing was changed")
 
 
-def unanswered() -> RequestRefused:
+def no_answer_error() -> RequestRefused:
     """Return the error that ends a command whose question got no answer."""
     return RequestRefused("cancelled", "no answer, so nothing was changed; --yes goes on without a question")
 
@@ -230,89 +236,89 @@ def unanswered() -> RequestRefused:
 # -- nodes
 
 
-def node_id(config: str | None, node: str, lost: bool = False) -> int:
-    """Convert a node argument of the command line to a node id. See `node_ids`."""
-    found = node_ids(config, [node], lost)
+def resolve_node(config: str | None, node: str, lost: bool = False) -> int:
+    """Convert a node argument of the command line to a node id. See `resolve_nodes`."""
+    found = resolve_nodes(config, [node], lost)
     if len(found) > 1:
         raise RequestRefused("no-such-node", f"expected one node, found {node!r}")
     return found[0]
 
 
-def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
+def resolve_nodes(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
     """Convert node arguments of the command line to node ids, without duplicates. Raises RequestRefused.
 
-    For the accepted forms, see the function `meant`. If `lost` is set, also accept the id of a node that was removed from the
-    nodelist but is still in the cluster's records.
+    For the accepted forms, see the function `match_node`. If `lost` is set, also accept the id of a node that was removed from
+    the nodelist but is still in the cluster's records.
     """
-    with reader(config) as daemon:
+    with open_reader(config) as daemon:
         status = daemon.status()
         listed = [(each["id"], each["name"]) for each in status["nodes"]]
-        if lost and any(_whole(node) and int(node) not in dict(listed) for node in nodes):
+        if lost and any(_is_whole_number(node) and int(node) not in dict(listed) for node in nodes):
             remembered = {
                 *status["waits_for"],
                 *(each["node"] for each in status["owed"]),
                 *(each["node"] for each in status["proven"]),
             }
-            remembered.update(each["id"] for each in summary(daemon)["nodes"])
+            remembered.update(each["id"] for each in fetch_vm_summary(daemon)["nodes"])
             listed += [(node, "") for node in sorted(remembered - dict(listed).keys())]
-    return list(dict.fromkeys(meant(node, listed) for text in nodes for node in _split(text, listed)))
+    return list(dict.fromkeys(match_node(node, listed) for text in nodes for node in _split_node_argument(text, listed)))
 
 
-def tell_names(config: str | None, typed: Sequence[str]) -> None:
+def print_node_names(config: str | None, typed: Sequence[str]) -> None:
     """Print the name of each node that was given by its id, for commands whose answer would not show which host is meant."""
-    names = node_names(config)
-    for node in node_ids(config, typed):
+    names = fetch_node_names(config)
+    for node in resolve_nodes(config, typed):
         if names.get(node, f"node {node}") not in (*typed, f"node {node}"):
             print(f"node {node} is {names[node]}", flush=True)
 
 
-def _split(text: str, nodes: Sequence[tuple[int, str]]) -> list[str]:
+def _split_node_argument(text: str, nodes: Sequence[tuple[int, str]]) -> list[str]:
     """Return the nodes in one argument: "n1,n2" and "n1 n2" are two, and "node 4" is one."""
-    if not _matching(text, nodes):
+    if not _matching_node_ids(text, nodes):
         with contextlib.suppress(ValueError):
-            return words.listed(text, lambda word: _matching(word, nodes)) or [text]
+            return words.listed(text, lambda word: _matching_node_ids(word, nodes)) or [text]
     return [text]
 
 
-def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
+def match_node(node: str, listed: Sequence[tuple[int, str]]) -> int:
     """Convert the user's input `node` to a node id. The input is an id, a name, or a form such as `n4` or `node 4`.
 
     `listed` contains (id, name) for each node. Raises RequestRefused if no node or several nodes match. The error message lists
     the nodes that the user can choose from.
     """
-    found = _matching(node, listed)
+    found = _matching_node_ids(node, listed)
     if len(found) == 1:
         return found.pop()
     if found:
         which = " or ".join(commands.node_argument(each, dict(listed)) for each in sorted(found))
         raise RequestRefused("no-such-node", f"{len(found)} nodes have the id or name {node!r}: specify {which}")
-    near = nearest(node, [name for _, name in listed])
+    near = did_you_mean(node, [name for _, name in listed])
     there = vm_text.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"
     raise RequestRefused("no-such-node", f"there is no node {node!r}; there are {there}{near}")
 
 
-def _matching(node: str, listed: Sequence[tuple[int, str]]) -> set[int]:
+def _matching_node_ids(node: str, listed: Sequence[tuple[int, str]]) -> set[int]:
     """Return the ids of the nodes that match the input. The form `n4` is tried only if the input matches no name and no id."""
-    found = {each for each, name in listed if node == name or (_whole(node) and int(node) == each)}
+    found = {each for each, name in listed if node == name or (_is_whole_number(node) and int(node) == each)}
     if not found and (number := NUMBERED.fullmatch(node)):
         found = {each for each, _ in listed if each == int(number[1])}
     return found
 
 
-def _whole(text: str) -> bool:
+def _is_whole_number(text: str) -> bool:
     return text.isascii() and text.isdigit() and len(text) <= DIGITS_MOST
 
 
-def node_names(config: str | None) -> dict[int, str]:
+def fetch_node_names(config: str | None) -> dict[int, str]:
     """Return the display names of the nodes, by id."""
-    with reader(config) as daemon:
+    with open_reader(config) as daemon:
         return vm_text.names_of(daemon.status()["nodes"])
 
 
 # -- VMs
 
 
-def vms(daemon: Client, **which: Any) -> Vms:
+def fetch_vms(daemon: Client, **which: Any) -> Vms:
     """Return the daemon's answer to `vms`, with all pages combined. Raises ClientError, RequestRefused."""
     answer: Vms = daemon.request("vms", which)
     while answer["more"] is not None:
@@ -322,12 +328,12 @@ def vms(daemon: Client, **which: Any) -> Vms:
     return answer
 
 
-def summary(daemon: Client) -> Vms:
+def fetch_vm_summary(daemon: Client) -> Vms:
     """Return the daemon's answer to `vms` with the nodes and the numbers of VMs, but without the VMs."""
-    return vms(daemon, most=0)
+    return fetch_vms(daemon, most=0)
 
 
-def plan(daemon: Client, **which: int | list[int]) -> Forecast:
+def fetch_plan(daemon: Client, **which: int | list[int]) -> Forecast:
     """Return the daemon's answer to `plan`. Raises ClientError, RequestRefused."""
     answer: Forecast = daemon.request("plan", which)
     return answer
@@ -335,22 +341,22 @@ def plan(daemon: Client, **which: int | list[int]) -> Forecast:
 
 def find_vm(daemon: Client, name: str) -> Vm | None:
     """Return the daemon's record of one VM; None if the VM is not managed."""
-    found = vms(daemon, names=[name])["vms"]
+    found = fetch_vms(daemon, names=[name])["vms"]
     return found[0] if found else None
 
 
-def vm(config: str | None, name: str) -> Vm:
+def require_vm(config: str | None, name: str) -> Vm:
     """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError."""
-    with reader(config) as daemon:
+    with open_reader(config) as daemon:
         found = find_vm(daemon, name)
         if found is not None:
             return found
-        known = vms(daemon)
+        known = fetch_vms(daemon)
     one = next((each for each in known["unmanaged"] if each["name"] == name), None)
     if one is not None:
         node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
         runs = f"; runs on {node}" if node else ""
         change = f"`{commands.vm_command('set --manage yes', name)}` changes that" + (f" on {node}" if node else "")
         raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {change}")
-    near = nearest(name, [each["name"] for each in known["vms"]])
+    near = did_you_mean(name, [each["name"] for each in known["vms"]])
     raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{near or '; see `corolistener vm list`'}")

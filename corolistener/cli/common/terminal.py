@@ -11,7 +11,7 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from corolistener.cli.common.printing import unfiltered
+from corolistener.cli.common.printing import unfiltered_stream
 from corolistener.wire import redact
 from corolistener.wire.control.arguments import one_line
 
@@ -20,7 +20,7 @@ BAR_MOST, BAR_SHARE = 24, 5
 """A bar has at most BAR_MOST columns, and at most one in BAR_SHARE columns of the terminal."""
 
 
-def console() -> Console:
+def make_console() -> Console:
     """Return a console on stdout that interprets no markup. A pipe gets no escape codes, and the width of COLUMNS or a mail.
 
     With NO_COLOR there is no bold or dim text either.
@@ -31,7 +31,7 @@ def console() -> Console:
     terminal = sys.stdout.isatty()
     coloured = terminal and not os.environ.get("NO_COLOR")
     return Console(
-        file=unfiltered(sys.stdout),
+        file=unfiltered_stream(sys.stdout),
         force_terminal=terminal,
         color_system="auto" if coloured else None,
         width=None if terminal or "COLUMNS" in os.environ else MAIL_COLUMNS,
@@ -41,7 +41,7 @@ def console() -> Console:
     )
 
 
-def plain(text: str, style: str = "") -> Text:
+def safe_text(text: str, style: str = "") -> Text:
     """Return text from a user or a daemon, without its control characters."""
     return Text(one_line(redact.urls(text)), style)
 
@@ -50,7 +50,7 @@ class Bar:
     """A progress bar with the elapsed time and a line of text. It is redrawn in place until `close` removes it."""
 
     def __init__(self) -> None:
-        self._began, self._line, self._console = time.monotonic(), "", console()
+        self._began, self._line, self._console = time.monotonic(), "", make_console()
         self._share: float | None = None
         self._live = Live(self, console=self._console, transient=True, redirect_stdout=False, redirect_stderr=False)
 
@@ -75,6 +75,6 @@ class Bar:
         row.add_row(
             ProgressBar(None if share is None else 1, share or 0, width, complete_style="green", pulse_style="green"),
             ("" if share is None else f"{int(share * 100):3} % ") + f"{seconds // 60}:{seconds % 60:02}",
-            plain(self._line),
+            safe_text(self._line),
         )
         return row

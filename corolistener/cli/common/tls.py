@@ -16,7 +16,7 @@ from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
 
-def needed(found: Settings) -> list[Credentials]:
+def needed_credentials(found: Settings) -> list[Credentials]:
     """Return the programs (libvirt, QEMU) that need TLS certificates with these settings."""
     vms = found.vms
     if vms.uri is None:
@@ -26,18 +26,18 @@ def needed(found: Settings) -> list[Credentials]:
     return [each for each in uses if uses[each]]
 
 
-def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
+def set_up_certificates(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
     """Create the certificates, open libvirt's TLS port, and print each step. Certificates installed by an administrator are
     kept. `document` is corosync.conf.
 
     Returns whether libvirt was restarted to open its TLS port. Raises RequestRefused, ConfigError, EffectError.
     """
     made = []
-    for each in needed(found):
+    for each in needed_credentials(found):
         if (foreign := each.foreign()) is not None:
             print(f"keeping the certificates of {each.program}, because corolistener did not create {foreign}")
             continue
-        addresses = _addresses(document)
+        addresses = _own_ring_addresses(document)
         certificates.write(each, key_paths, addresses)
         print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
         made.append(each)
@@ -51,13 +51,13 @@ def provide(found: Settings, key_paths: Sequence[Path], document: Document) -> b
     return bool(unit)
 
 
-def follow(key_paths: Sequence[Path], me: NodeId, before: bytes, after: bytes) -> None:
+def renew_for_new_addresses(key_paths: Sequence[Path], me: NodeId, before: bytes, after: bytes) -> None:
     """Renew our certificates if this node has other ring addresses in the corosync.conf `after` than in `before`.
 
     Raises RequestRefused, ConfigError, EffectError.
     """
-    addresses = _listed(after, me)
-    if not addresses or addresses == _listed(before, me):
+    addresses = _node_addresses_in(after, me)
+    if not addresses or addresses == _node_addresses_in(before, me):
         return
     for each in certificates.ours():
         certificates.write(each, key_paths, addresses)
@@ -66,7 +66,7 @@ def follow(key_paths: Sequence[Path], me: NodeId, before: bytes, after: bytes) -
             certificates.reload()
 
 
-def _listed(text: bytes, me: NodeId) -> tuple[str, ...]:
+def _node_addresses_in(text: bytes, me: NodeId) -> tuple[str, ...]:
     try:
         node = read_facts(parse(text)).node(me)
     except ConfigError:
@@ -74,7 +74,7 @@ def _listed(text: bytes, me: NodeId) -> tuple[str, ...]:
     return node.addresses if node is not None else ()
 
 
-def _addresses(document: Document) -> tuple[str, ...]:
+def _own_ring_addresses(document: Document) -> tuple[str, ...]:
     facts = read_facts(document)
     me = node_here(facts.nodes)
     if me is None or (node := facts.node(me)) is None:

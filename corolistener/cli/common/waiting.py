@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from corolistener.answers.vms import Accepted
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import complain, exclude, seconds
+from corolistener.cli.common.parser import complain, forbid_combination, parse_seconds
 from corolistener.client import Client
 from corolistener.wire.control.arguments import one_line
 
@@ -39,15 +39,15 @@ Look = Callable[[Client], Seen]
 class Operation(Protocol):
     """The lines for a request whose result the daemon reports. `node` is the node that the daemon names."""
 
-    def begun(self, node: int) -> str: ...
+    def describe_start(self, node: int) -> str: ...
 
-    def look(self, daemon: Client) -> Seen:
+    def poll_progress(self, daemon: Client) -> Seen:
         """Describe the progress. The exit status counts only with an older daemon, which reports no result."""
 
-    def done(self, daemon: Client, node: int) -> str: ...
+    def describe_result(self, daemon: Client, node: int) -> str: ...
 
 
-def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action, default_s: float = LIMIT_S) -> None:
+def add_wait_options(parser: argparse.ArgumentParser, *instead: argparse.Action, default_s: float = LIMIT_S) -> None:
     """Add the options --wait, --no-wait and --timeout.
 
     `instead` lists the arguments that cannot be combined with these options. An example is --dry-run, which has nothing to wait
@@ -59,37 +59,37 @@ def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action, defaul
     at_once = parser.add_argument(
         "--no-wait", dest="wait", action="store_false", help="return as soon as the operation has started"
     )
-    timeout = limit(parser, default_s)
-    exclude(parser, at_once, wait, timeout)
+    timeout = add_timeout_option(parser, default_s)
+    forbid_combination(parser, at_once, wait, timeout)
     for each in instead:
-        exclude(parser, each, wait, at_once, timeout)
+        forbid_combination(parser, each, wait, at_once, timeout)
 
 
-def overcommit(parser: argparse.ArgumentParser) -> argparse.Action:
+def add_overcommit_option(parser: argparse.ArgumentParser) -> argparse.Action:
     """Add the option --overcommit."""
     return parser.add_argument("--overcommit", action="store_true", help="do it even if [vms] tolerate would refuse it")
 
 
-def warn(answer: Mapping[str, object]) -> None:
+def print_warning(answer: Mapping[str, object]) -> None:
     """Print the warning that came with the grant of a request."""
     if "warning" in answer:
         complain(f"warning: {answer['warning']}")
 
 
-def limit(parser: argparse.ArgumentParser, default_s: float = LIMIT_S) -> argparse.Action:
+def add_timeout_option(parser: argparse.ArgumentParser, default_s: float = LIMIT_S) -> argparse.Action:
     """Add the argument --timeout."""
     words = f"timeout: seconds, or a duration such as 2min (default: {default_s:g})"
-    return parser.add_argument("--timeout", type=_seconds, default=default_s, metavar="S", help=words)
+    return parser.add_argument("--timeout", type=_parse_timeout, default=default_s, metavar="S", help=words)
 
 
-def _seconds(text: str) -> float:
-    value = seconds(text)
+def _parse_timeout(text: str) -> float:
+    value = parse_seconds(text)
     if not 0 <= value <= 1e6:
         raise argparse.ArgumentTypeError(f"expected seconds, found {text!r}")
     return value
 
 
-def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operation: Operation, hint: str) -> int:
+def request_and_wait(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operation: Operation, hint: str) -> int:
     """Send a request about VMs, print its progress until the daemon reports the result, and return the exit status.
 
     Raises RequestRefused if the request is refused or its work fails, and ClientError.
@@ -97,46 +97,46 @@ def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operati
     progress = Progress()
     accepted = ""
 
-    def told(report: dict[str, Any]) -> None:
+    def on_progress_report(report: dict[str, Any]) -> None:
         nonlocal accepted
         if report["code"] == "accepted":
-            accepted = operation.begun(report["node"])
-            warn(report)
+            accepted = operation.describe_start(report["node"])
+            print_warning(report)
             print(accepted, flush=True)
-        if accepted and (seen := operation.look(daemon)).status is None:
-            progress.tell(seen)
+        if accepted and (seen := operation.poll_progress(daemon)).status is None:
+            progress.show(seen)
 
     limit = {"wait_ms": round(args.timeout * 1000)} if args.wait else {}
-    with session.admin(args.config) as daemon:
-        session.tell_panic(daemon.status())
+    with session.open_admin(args.config) as daemon:
+        session.warn_of_panic(daemon.status())
         try:
-            answer: Accepted = daemon.request(verb, {**wanted, **limit}, told)
+            answer: Accepted = daemon.request(verb, {**wanted, **limit}, on_progress_report)
             if answer.get("done"):
-                line = operation.done(daemon, answer["node"] or 0)
+                line = operation.describe_result(daemon, answer["node"] or 0)
                 if answer.get("forced") and not wanted.get("force"):
                     line += "; its power was cut, because its guest did not shut down"
-                return 0 if line == accepted else _ended(progress, Seen(line, 0))
+                return 0 if line == accepted else _report_result(progress, Seen(line, 0))
         except KeyboardInterrupt:
-            return _interrupted(progress, hint)
+            return _report_interruption(progress, hint)
         finally:
-            progress.end()
+            progress.finish()
         if "done" in answer:
-            return _late(args.timeout, operation.look(daemon).line, hint)
-    warn(answer)
-    print(operation.begun(answer["node"] or 0), flush=True)
-    return wait(args, operation.look, hint)  # with --no-wait, or with an older daemon
+            return _report_timeout(args.timeout, operation.poll_progress(daemon).line, hint)
+    print_warning(answer)
+    print(operation.describe_start(answer["node"] or 0), flush=True)
+    return poll_daemon_until_done(args, operation.poll_progress, hint)  # with --no-wait, or with an older daemon
 
 
-def wait(args: argparse.Namespace, look: Look, hint: str) -> int:
+def poll_daemon_until_done(args: argparse.Namespace, look: Look, hint: str) -> int:
     """Call `look` repeatedly until the operation ends or `args.timeout` seconds have passed. Returns the exit status. Raises
     ClientError if the daemon cannot be reached. `hint` tells the user how to see the state later."""
     if not args.wait:
         return 0
-    with session.reader(args.config) as daemon:
-        return until(args.timeout, lambda: look(daemon), hint)
+    with session.open_reader(args.config) as daemon:
+        return poll_until_done(args.timeout, lambda: look(daemon), hint)
 
 
-def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
+def poll_until_done(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
     """Call `look` repeatedly until the operation ends.
 
     Unlike `wait`, this does not connect to the daemon. Exceptions from `look` propagate to the caller.
@@ -146,41 +146,41 @@ def until(timeout_s: float, look: Callable[[], Seen], hint: str) -> int:
         while True:
             seen = look()
             if seen.status is not None:
-                return _ended(progress, seen)
-            progress.tell(seen)
+                return _report_result(progress, seen)
+            progress.show(seen)
             if time.monotonic() >= ends:
                 break
             time.sleep(max(0.0, min(POLL_S, ends - time.monotonic())))
     except KeyboardInterrupt:
-        return _interrupted(progress, hint)
+        return _report_interruption(progress, hint)
     finally:
-        progress.end()
-    return _late(timeout_s, seen.line, hint)
+        progress.finish()
+    return _report_timeout(timeout_s, seen.line, hint)
 
 
-def _interrupted(progress: "Progress", hint: str) -> int:
+def _report_interruption(progress: "Progress", hint: str) -> int:
     line = progress.last or "started"
-    progress.end()
+    progress.finish()
     complain(f"stopped waiting, but the operation continues: {line}; {hint}")
     return 130
 
 
-def _late(timeout_s: float, line: str, hint: str) -> int:
+def _report_timeout(timeout_s: float, line: str, hint: str) -> int:
     complain(f"not done after {timeout_s:g} s, still in progress: {line}; {hint}")
     return EX_NOT_YET
 
 
-def _ended(progress: "Progress", seen: Seen) -> int:
+def _report_result(progress: "Progress", seen: Seen) -> int:
     assert seen.status is not None
     if seen.status == 0:
-        progress.tell(seen)
+        progress.show(seen)
     else:
-        progress.end()
+        progress.finish()
         complain(seen.line)
     return seen.status
 
 
-def draws() -> bool:
+def can_redraw() -> bool:
     """Return whether stdout is a terminal on which a bar or a screen can be redrawn."""
     return sys.stdout.isatty() and os.environ.get("TERM") not in ("dumb", "unknown")
 
@@ -190,10 +190,10 @@ class Progress:
 
     def __init__(self) -> None:
         self._bar: Bar | None = None
-        self._draws = draws()
+        self._draws = can_redraw()
         self.last = ""
 
-    def tell(self, seen: Seen) -> None:
+    def show(self, seen: Seen) -> None:
         before, self.last = self.last, seen.line
         if not self._draws:
             if seen.line != before:
@@ -204,7 +204,7 @@ class Progress:
             self._bar = self._bar or terminal.Bar()
             self._bar.show(seen.line, seen.share)
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """Replace the bar with its last line. Calling this again is harmless."""
         if self._bar is not None:
             self._bar.close()

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from corolistener.cli.common.printing import unfiltered
+from corolistener.cli.common.printing import unfiltered_stream
 from corolistener.errors import CorolistenerError
 
 LISTINGS = frozenset(
@@ -32,14 +32,14 @@ EVERY_S = 1.0
 CLEAR = "\033[H\033[J"
 
 
-def offer(parser: argparse.ArgumentParser, command: str) -> None:
+def add_option(parser: argparse.ArgumentParser, command: str) -> None:
     """Add the option --watch to `command` and its subcommands. Only the commands in LISTINGS get the option."""
     if command in LISTINGS:
         parser.add_argument("--watch", action="store_true", help="refresh the output whenever it changes, until Ctrl-C")
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
             for name, below in action.choices.items():
-                offer(below, f"{command} {name}")
+                add_option(below, f"{command} {name}")
 
 
 class _Page(io.StringIO):
@@ -53,7 +53,7 @@ class _Page(io.StringIO):
         return self._terminal
 
 
-def repeat(listing: Callable[[], int], as_json: bool) -> int:
+def repeat_listing(listing: Callable[[], int], as_json: bool) -> int:
     """Run `listing` repeatedly until KeyboardInterrupt, and print its output whenever it changes. JSON is printed on one line.
 
     If the first run fails without output, return that run's exit status. Errors in later runs are printed and do not end the
@@ -71,17 +71,17 @@ def repeat(listing: Callable[[], int], as_json: bool) -> int:
                 print(f"corolistener: {error}", file=sys.stderr)
         page = out.getvalue(), err.getvalue()
         if page != shown:
-            _show(*page, as_json, first=shown is None)
+            _print_page(*page, as_json, first=shown is None)
         if shown is None and status and not page[0]:
             return status
         shown = page
         time.sleep(EVERY_S)
 
 
-def _show(out: str, err: str, as_json: bool, first: bool) -> None:
+def _print_page(out: str, err: str, as_json: bool, first: bool) -> None:
     if as_json:
         out = out and json.dumps(json.loads(out)) + "\n"
     else:
-        print(CLEAR if sys.stdout.isatty() else "" if first else "\n", end="", file=unfiltered(sys.stdout), flush=True)
+        print(CLEAR if sys.stdout.isatty() else "" if first else "\n", end="", file=unfiltered_stream(sys.stdout), flush=True)
     print(err, end="", file=sys.stderr, flush=True)
     print(out, end="", flush=True)

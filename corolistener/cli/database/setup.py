@@ -37,23 +37,23 @@ def run(args: argparse.Namespace) -> int:
     if os.geteuid() != 0:
         raise RequestRefused("not-permitted", "only root can set up the database")
     settings = schema.load(args.config)
-    with session.reader(args.config) as daemon:
+    with session.open_reader(args.config) as daemon:
         status = daemon.status()
     if not status["quorate"]:
         raise RequestRefused("no-quorum", "this node has no quorum, so it cannot know which node has the database")
     if any(node["id"] == status["node"]["id"] and node["replication"] is False for node in status["nodes"]):
         mend = f"`corolistener node edit {status['node']['id']} --replication on`"
         raise RequestRefused("refused", f"this node has `replication: off`: {mend}")
-    data = _directory(args, settings)
+    data = _resolve_data_directory(args, settings)
     password = hmac.digest(keys.load_key(steps.key_paths(settings)), b"corolistener database password", "sha256").hex()
     with data.as_owner():
-        addresses, joins = [node["ip"] for node in status["nodes"]], _joins(data, status, args.replace)
-        wanted = provision.Wanted(password, addresses, joins, _sync(args, status))
+        addresses, joins = [node["ip"] for node in status["nodes"]], _must_replace_local_data(data, status, args.replace)
+        wanted = provision.Wanted(password, addresses, joins, _synchronous_standby_names(args, status))
         plan = provision.steps(data, wanted)
     ours = _settings_steps(settings, data)
     if not plan and not ours:
         print("this node is set up")
-    elif steps.confirmed(args, [step.text for step in (*plan, *ours)]):
+    elif steps.confirm_plan(args, [step.text for step in (*plan, *ours)]):
         with data.as_owner():
             for step in plan:
                 step.do()
@@ -62,21 +62,21 @@ def run(args: argparse.Namespace) -> int:
             step.do()
     else:
         return int(not args.dry_run)
-    return 0 if args.dry_run else _finish(args)
+    return 0 if args.dry_run else _await_role_and_check(args)
 
 
-def _directory(args: argparse.Namespace, settings: Settings) -> Directory:
+def _resolve_data_directory(args: argparse.Namespace, settings: Settings) -> Directory:
     """Return the data directory with the values that the settings have, or will get."""
     given = settings.database
     if args.directory and given.directory and os.path.abspath(args.directory) != os.path.normpath(given.directory):
         raise RequestRefused("refused", f"{settings.path} names another data directory, {given.directory}")
-    data = Directory(given.directory or os.path.abspath(args.directory or _debians_only()))
+    data = Directory(given.directory or os.path.abspath(args.directory or _find_only_debian_cluster()))
     if not data.version and not data.debian() and not given.directory:
         raise RequestRefused("refused", f"{data.path} is not a data directory of PostgreSQL: pg_createcluster makes one")
     if given.directory:
         data.unit, data.port = given.unit or "", str(given.port)
     else:
-        data.unit = given.unit or _debians_unit(data)
+        data.unit = given.unit or _debian_unit_name(data)
         with data.as_owner():
             data.port = requirements.configured(data, "port")
     data.user = given.user or provision.ROLE
@@ -84,21 +84,21 @@ def _directory(args: argparse.Namespace, settings: Settings) -> Directory:
     return data
 
 
-def _debians_unit(data: Directory) -> str:
+def _debian_unit_name(data: Directory) -> str:
     return "postgresql@{}-{}.service".format(*data.debian().split("/")[-2:]) if data.debian() and systemd.systemd() else ""
 
 
-def _debians_only() -> str:
+def _find_only_debian_cluster() -> str:
     texts = (read(str(path)) for path in sorted(Path(CONFIGURATIONS).glob("*/*/postgresql.conf")))
     found = [named[1] for text in texts if (named := re.search(r"(?m)^[ \t]*data_directory\s*+=?\s*+'(.*?)'", text))]
     if len(found) != 1:
         many = f"PostgreSQL has several clusters here: choose one with --directory ({', '.join(found)})"
-        none = f"PostgreSQL has no cluster here: {modules.advice('postgresql')}, or name its data with --directory"
+        none = f"PostgreSQL has no cluster here: {modules.install_command('postgresql')}, or name its data with --directory"
         raise RequestRefused("refused", many if found else none)
     return found[0]
 
 
-def _joins(data: Directory, status: Status, replace: bool) -> bool:
+def _must_replace_local_data(data: Directory, status: Status, replace: bool) -> bool:
     """Return whether the local database must give way to the cluster's. Raises RequestRefused if it has tables,
     unless the user wants to `replace` it."""
     database, system = status["database"], data.system()
@@ -116,7 +116,7 @@ def _joins(data: Directory, status: Status, replace: bool) -> bool:
     return True
 
 
-def _sync(args: argparse.Namespace, status: Status) -> str:
+def _synchronous_standby_names(args: argparse.Namespace, status: Status) -> str:
     """Return the value for synchronous_standby_names. A node takes it over from the others."""
     count = max(status["database"]["synchronous"] if status["database"] else 0, int(args.synchronous))
     return f"ANY {count} (*)" if count else ""
@@ -129,11 +129,14 @@ def _settings_steps(settings: Settings, data: Directory) -> list[Step]:
     missing |= {"port": int(data.port)} if int(data.port) != given.port else {}
     if not missing:
         return []
-    write = Step(f"add {', '.join(missing)} to [database] in {settings.path}", partial(_write, Path(settings.path), missing))
-    return [write, Step("reload the daemon", partial(_reload, settings.paths.run))]
+    write = Step(
+        f"add {', '.join(missing)} to [database] in {settings.path}",
+        partial(_add_database_settings, Path(settings.path), missing),
+    )
+    return [write, Step("reload the daemon", partial(_reload_daemon, settings.paths.run))]
 
 
-def _write(path: Path, values: dict[str, object]) -> None:
+def _add_database_settings(path: Path, values: dict[str, object]) -> None:
     """Add keys to the table [database]. The file is replaced only if the new text is valid."""
     path = path.resolve()
     text = text_files.decode(path.read_bytes(), str(path)) if path.exists() else ""
@@ -153,7 +156,7 @@ def _write(path: Path, values: dict[str, object]) -> None:
     trial.replace(path)
 
 
-def _reload(run: str) -> None:
+def _reload_daemon(run: str) -> None:
     """Send SIGHUP to the process that listens on the admin socket. This works with and without systemd."""
     with socket.socket(socket.AF_UNIX) as daemon:
         daemon.connect(f"{run}/{ADMIN}")
@@ -163,16 +166,21 @@ def _reload(run: str) -> None:
     os.kill(pid, signal.SIGHUP)
 
 
-def _finish(args: argparse.Namespace) -> int:
-    if status := steps.until(args, _judge, "`corolistener database status` and `corolistener check` show details"):
+def _await_role_and_check(args: argparse.Namespace) -> int:
+    if status := steps.poll_status_until_done(
+        args, _setup_progress, "`corolistener database status` and `corolistener check` show details"
+    ):
         return status
-    wrong = [f"  {each}" for each in check.findings(args.config) if each.topic == "database" and each.level in (WARNING, ERROR)]
+    wrong = [
+        f"  {each}" for each in check.run_checks(args.config) if each.topic == "database" and each.level in (WARNING, ERROR)
+    ]
     print("\n".join(["`corolistener check` finds:", *wrong]) if wrong else "`corolistener check` finds nothing wrong")
     return 0
 
 
-def _judge(status: Status) -> Seen:
-    """Wait until this node's server has its role, or cannot get it before other nodes are set up."""
+def _setup_progress(status: Status) -> Seen:
+    """Return the progress of the setup. It ends when this node's server has its role, or cannot get it before other nodes are
+    set up."""
     database = status["database"]
     replicas = {each["node"]: each for each in database["replicas"]} if database else {}
     me = replicas.get(status["node"]["id"])
@@ -180,14 +188,14 @@ def _judge(status: Status) -> Seen:
         return Seen("waiting for the daemon")
     if me["state"] in (databases.PRIMARY, databases.STREAMING):
         role = "the primary" if me["state"] == databases.PRIMARY else "a standby"
-        return Seen(f"this node's server is {role}{_next(status, database)}", 0)
+        return Seen(f"this node's server is {role}{_next_nodes_hint(status, database)}", 0)
     promotes = status["role"] == "master" and me["system"] and not me["empty"]
-    if _next(status, database) and database["primary"] is None and not promotes:
-        return Seen(f"this node is ready{_next(status, database)}", 0)
+    if _next_nodes_hint(status, database) and database["primary"] is None and not promotes:
+        return Seen(f"this node is ready{_next_nodes_hint(status, database)}", 0)
     return Seen(f"this node's server: {database_text.replica(me)}")
 
 
-def _next(status: Status, database: Database) -> str:
+def _next_nodes_hint(status: Status, database: Database) -> str:
     names = vm_text.names_of(status["nodes"])
     rest = [
         vm_text.called(names, it["node"])

@@ -14,11 +14,11 @@ from corolistener.answers.drill import Drilled, Prospect
 from corolistener.answers.status import Status
 from corolistener.answers.vms import Carrier
 from corolistener.cli.common import dry_runs, session, waiting
-from corolistener.cli.common.parser import Parser, complain, exclude
+from corolistener.cli.common.parser import Parser, complain, forbid_combination
 from corolistener.cli.common.printing import print_lines
-from corolistener.cli.drill.failover import promised_ms
+from corolistener.cli.drill.failover import promised_failover_ms
 from corolistener.cli.drill.link import Late, Link
-from corolistener.cli.drill.trials import Trials, programs
+from corolistener.cli.drill.trials import Trials, join_agent_programs
 from corolistener.cli.vms.progress import Draining
 from corolistener.core.model.config import ProofKind
 from corolistener.core.protocol import commands
@@ -33,86 +33,91 @@ LIMIT_S = 1200.0
 WRONG_ADDRESS = "A fence agent with a wrong address or plug switches ANOTHER MACHINE off, with all that runs there."
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments NODE, --dry-run, --clear, --yes, --json, --overcommit, --timeout."""
     parser.add_argument("node", metavar="NODE", help="id or name of another member")
     dry = parser.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
     clear = parser.add_argument("--clear", action="store_true", help="trust the node's failed means again, without a drill")
     parser.add_argument("--yes", action="store_true", help="ask no question")
     as_json = parser.add_argument("--json", action="store_true", help="print JSON; the progress goes to standard error")
-    exclude(parser, clear, dry, as_json, waiting.overcommit(parser))
-    waiting.limit(parser, LIMIT_S)
+    forbid_combination(parser, clear, dry, as_json, waiting.add_overcommit_option(parser))
+    waiting.add_timeout_option(parser, LIMIT_S)
     parser.set_defaults(wait=True)
 
 
 def run(args: argparse.Namespace) -> int:
     """Return 0 if all means have passed, 1 if one has failed, and 3 after a timeout. Raises RequestRefused."""
-    node = session.node_id(args.config, args.node)
-    with session.admin(args.config) as daemon:
-        link = Link(args, daemon, node, vm_text.called(session.node_names(args.config), node))
+    node = session.resolve_node(args.config, args.node)
+    with session.open_admin(args.config) as daemon:
+        link = Link(args, daemon, node, vm_text.called(session.fetch_node_names(args.config), node))
         try:
             if args.clear:
-                return _clear(link)
+                return _clear_failed_drills(link)
             with contextlib.redirect_stdout(sys.stderr if args.json else sys.stdout):
-                drilled = _drill(link)
+                drilled = _run_drill(link)
         except Late as late:
             complain(late)
             return waiting.EX_NOT_YET
     if args.json:
         print(json.dumps(drilled, indent=2))
     elif not args.dry_run:
-        print_lines(_results(drilled, link.name))
+        print_lines(_result_lines(drilled, link.name))
     return 0 if all(each["passed"] for each in drilled["trials"]) else 1
 
 
-def _ask(args: argparse.Namespace, question: str) -> None:
+def _require_confirmation(args: argparse.Namespace, question: str) -> None:
     if args.yes:
         return
-    if not session.terminal():
+    if not session.is_interactive():
         raise RequestRefused("cancelled", "there is no terminal for the question: add --yes; nothing was changed")
-    session.vouch(question)
+    session.require_confirmation(question)
 
 
-def _clear(link: Link) -> int:
-    def failed(status: Status) -> list[str]:
+def _clear_failed_drills(link: Link) -> int:
+    def failed_means(status: Status) -> list[str]:
         return [each["means"] for each in status["drills"] if each["node"] == link.node and not each["passed"]]
 
-    if means := vm_text.enumerated(failed(link.daemon.status())):
-        link.commit("drill-clear", {"node": link.node}, lambda status: not failed(status))
+    if means := vm_text.enumerated(failed_means(link.daemon.status())):
+        link.request_until_committed("drill-clear", {"node": link.node}, lambda status: not failed_means(status))
         print(f"the cluster relies on the {means} of {link.name} again; unless that is repaired, a VM can run twice")
     else:
         print(f"{link.name} has no failed drill")
     return 0
 
 
-def _drill(link: Link) -> Drilled:
-    settings = session.load(link.args.config)
+def _run_drill(link: Link) -> Drilled:
+    settings = session.load_settings(link.args.config)
     status = link.daemon.status()
     listed_name = next(each["name"] for each in status["nodes"] if each["id"] == link.node)
     usable = settings.agents if ProofKind.AGENT in settings.fencing.proofs else ()
     levels = [each for each in agents.levels(usable, link.node, listed_name) if not agents.flaw(each)]
-    prospect = link.prospect()
-    if why := _refusal(link, status, prospect, levels):
+    prospect = link.fetch_prospect()
+    if why := _why_drill_is_refused(link, status, prospect, levels):
         raise RequestRefused("refused", f"{link.name} cannot be drilled: {why}")
-    steps = list(_steps(link, prospect, levels))
+    steps = list(_describe_steps(link, prospect, levels))
     drilled = Drilled(
-        node=link.node, steps=steps, trials=[], remarks=[], failover_ms=None, promised_ms=promised_ms(prospect["endurance"])
+        node=link.node,
+        steps=steps,
+        trials=[],
+        remarks=[],
+        failover_ms=None,
+        promised_ms=promised_failover_ms(prospect["endurance"]),
     )
     print_lines([f"The drill of {link.name} will:", *(f"  {each}" for each in steps)])
     if levels:
         print(WRONG_ADDRESS, flush=True)
     if not link.args.dry_run:
-        _ask(link.args, f"Take {link.name} down, with all its programs?")
-        with _drained(link):
+        _require_confirmation(link.args, f"Take {link.name} down, with all its programs?")
+        with _drain_for_drill(link):
             trials = Trials(link, drilled, listed_name, settings.vms.storage_hook)
             if levels:  # first, because the cluster runs them after the watchdog's reset
-                trials.of_agents(levels)
+                trials.try_fence_agents(levels)
             if prospect["watchdog_ms"]:
-                trials.of_watchdog()
+                trials.try_watchdog()
     return drilled
 
 
-def _refusal(link: Link, status: Status, prospect: Prospect, levels: list[Level]) -> str:
+def _why_drill_is_refused(link: Link, status: Status, prospect: Prospect, levels: list[Level]) -> str:
     if link.node == status["node"]["id"]:
         return "it would take this command with it; run it on another node"
     if prospect["refusal"]:
@@ -122,27 +127,27 @@ def _refusal(link: Link, status: Status, prospect: Prospect, levels: list[Level]
     if not levels and not prospect["watchdog_ms"]:
         return "this node has no fence agent for it, and its watchdog is no proof"
     if link.args.dry_run:
-        planned = dry_runs.drain(link.args.config, link.daemon, link.node)
+        planned = dry_runs.plan_drain(link.args.config, link.daemon, link.node)
     else:
-        planned = session.plan(link.daemon, drain=link.node)
+        planned = session.fetch_plan(link.daemon, drain=link.node)
     if left := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         more = f"`corolistener drain {commands.node_argument(link.node, vm_text.names_of(status['nodes']))} --dry-run` says why"
         return f"{vm_text.enumerated(left, vm_text.NAMED_MOST)} would be left on it; {more}"
     return ""
 
 
-def _carrier(link: Link) -> Carrier:
-    return next(each for each in session.summary(link.daemon)["nodes"] if each["id"] == link.node)
+def _fetch_carrier(link: Link) -> Carrier:
+    return next(each for each in session.fetch_vm_summary(link.daemon)["nodes"] if each["id"] == link.node)
 
 
-def _steps(link: Link, prospect: Prospect, levels: list[Level]) -> Iterator[str]:
-    carrier = _carrier(link)
+def _describe_steps(link: Link, prospect: Prospect, levels: list[Level]) -> Iterator[str]:
+    carrier = _fetch_carrier(link)
     yield f"put it into maintenance, and migrate {vm_text.count(carrier['vms'])} away"
     mirrors = link.daemon.status().get("mirrors", ())
     if any(copy["node"] == link.node for each in mirrors if each["vms"] for copy in each["copies"]):
         yield "freeze the writes of the VMs that have a mirror there, in each trial, as a real loss would"
     for level in levels:
-        yield f"switch it off with {programs(level)}, and on again"
+        yield f"switch it off with {join_agent_programs(level)}, and on again"
     if prospect["watchdog_ms"]:
         yield f"starve its watchdog, which must reset it within {seconds(prospect['watchdog_ms'])}"
     yield "measure when it is proven off, and when its locks on the shares are free"
@@ -150,24 +155,25 @@ def _steps(link: Link, prospect: Prospect, levels: list[Level]) -> Iterator[str]
 
 
 @contextlib.contextmanager
-def _drained(link: Link) -> Iterator[None]:
-    """The master ends the maintenance with the drill, unless an operator has begun it."""
+def _drain_for_drill(link: Link) -> Iterator[None]:
+    """Announce the drill and drain the node. After the block, wait until the maintenance has ended. The master ends the
+    maintenance with the drill, unless an operator has begun it."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) == signal.SIG_DFL:
             signal.signal(number, signal.default_int_handler)
-    before = _carrier(link)
+    before = _fetch_carrier(link)
     with link:
-        link.wait(lambda: "" if link.prospect()["token"] else "announcing the drill")
-        draining = Draining(link.node, session.node_names(link.args.config), before["vms"])
+        link.poll_until_done(lambda: "" if link.fetch_prospect()["token"] else "announcing the drill")
+        draining = Draining(link.node, session.fetch_node_names(link.args.config), before["vms"])
         wanted = {"node": link.node, "on": True, "drain": True, "overcommit": link.args.overcommit}
-        if waiting.request(link.args, "maintenance", wanted, draining, "migrations that have begun go on"):
+        if waiting.request_and_wait(link.args, "maintenance", wanted, draining, "migrations that have begun go on"):
             raise RequestRefused("cancelled", f"the drill has ended, and {link.name} was not taken down")
         yield
-        ours = _carrier(link)["maintenance"] if before["maintenance"] is None else None
-    link.wait(lambda: "ending the maintenance" if ours and _carrier(link)["maintenance"] == ours else "")
+        ours = _fetch_carrier(link)["maintenance"] if before["maintenance"] is None else None
+    link.poll_until_done(lambda: "ending the maintenance" if ours and _fetch_carrier(link)["maintenance"] == ours else "")
 
 
-def _results(drilled: Drilled, name: str) -> Iterator[str]:
+def _result_lines(drilled: Drilled, name: str) -> Iterator[str]:
     yield ""
     yield from render.table(
         [(each["means"], "passed" if each["passed"] else "FAILED", each["text"]) for each in drilled["trials"]]

@@ -19,13 +19,13 @@ SLACK_MS = 10_000
 """How much later than promised a lock may be free. A server may need a second lease to notice that the first has ended."""
 
 
-def _lease_ms(figures: Endurance) -> int | None:
+def _lock_duration_ms(figures: Endurance) -> int | None:
     """Return how long the locks of a dead node last if the proof comes sooner; None if they last until it boots."""
     return 0 if figures["reports_restart"] or figures["releases"] else figures["lock_ms"]
 
 
-def promised_ms(figures: Endurance | None) -> int | None:
-    if figures is None or figures["failover_ms"] is None or (lease_ms := _lease_ms(figures)) is None:
+def promised_failover_ms(figures: Endurance | None) -> int | None:
+    if figures is None or figures["failover_ms"] is None or (lease_ms := _lock_duration_ms(figures)) is None:
         return None
     return max(figures["failover_ms"], lease_ms)
 
@@ -36,7 +36,7 @@ class Failover:
     def __init__(self, link: Link, figures: Endurance, locks: Sequence[ShareLock], hook: str, silent_at: float) -> None:
         self._link = link
         self._figures = figures
-        self._lease_ms = _lease_ms(figures)
+        self._lease_ms = _lock_duration_ms(figures)
         self._locks = locks
         self._hook = hook
         self._silent_at = silent_at
@@ -45,13 +45,13 @@ class Failover:
         self.took_ms: int | None = None
         self.of_locks: Trial | None = None
 
-    def measure(self) -> None:
+    def measure_proof_and_locks(self) -> None:
         """Wait until both have come, or the node is back, or waiting is of no use."""
         proof_ms = self._figures["failover_ms"] or 0
         lease_ms = self._lease_ms or 0
-        self._link.wait(self._look, (proof_ms + 2 * lease_ms + SLACK_MS) / 1000)
+        self._link.poll_until_done(self._poll_proof_and_locks, (proof_ms + 2 * lease_ms + SLACK_MS) / 1000)
 
-    def remarks(self) -> Iterator[str]:
+    def unmeasured_remarks(self) -> Iterator[str]:
         """Yield what is known of the times that were not measured."""
         if self._proof_ms is None and self._due_ms is not None:
             yield f"{self._link.name} was back before its proof, which was due after {seconds(self._due_ms)} at the latest"
@@ -60,31 +60,31 @@ class Failover:
         if not self._locks:
             yield "no lock could be tried on a share"
         elif self.of_locks is None and all(each.held_at for each in self._locks):
-            yield f"its locks were free after {seconds(self._free_ms())}, perhaps only because it has booted"
+            yield f"its locks were free after {seconds(self._locks_free_after_ms())}, perhaps only because it has booted"
 
-    def _free_ms(self) -> int:
-        return max(self._ms(each.held_at or 0) for each in self._locks)
+    def _locks_free_after_ms(self) -> int:
+        return max(self._ms_since_silence(each.held_at or 0) for each in self._locks)
 
-    def _ms(self, instant: float) -> int:
+    def _ms_since_silence(self, instant: float) -> int:
         return max(0, round((instant - self._silent_at) * 1000))
 
-    def _look(self) -> str:
+    def _poll_proof_and_locks(self) -> str:
         link = self._link
-        if link.prospect()["boot"]:
+        if link.fetch_prospect()["boot"]:
             return ""
         if self._proof_ms is not None:
-            return self._look_at_locks(self._proof_ms)
+            return self._poll_locks(self._proof_ms)
         status = link.daemon.status()
         if status["ledger"]["committed"] and any(each["node"] == link.node for each in status["proven"]):
-            self._proof_ms = self._ms(time.monotonic())
-            self._release(status)
+            self._proof_ms = self._ms_since_silence(time.monotonic())
+            self._run_release_hook(status)
         elif status["verdict"]["why"] == "no-proof":
             return ""
         elif status["verdict"]["why"] == "proof" and status["verdict"].get("limited"):
-            self._due_ms = self._ms(time.monotonic()) + status["verdict"]["wait_ms"]
+            self._due_ms = self._ms_since_silence(time.monotonic()) + status["verdict"]["wait_ms"]
         return f"{link.name} is silent; waiting for the proof that it runs nothing"
 
-    def _release(self, status: Status) -> None:
+    def _run_release_hook(self, status: Status) -> None:
         """Run the storage hook, as the new node of a VM would. The locks show whether it works."""
         if self._figures["releases"] and self._locks:
             node = next(each for each in status["nodes"] if each["id"] == self._link.node)
@@ -92,16 +92,16 @@ class Failover:
             with contextlib.suppress(OSError, subprocess.TimeoutExpired):
                 subprocess.run(words, env=ENVIRONMENT, input=b"", stdout=subprocess.DEVNULL, timeout=RELEASE_S, check=False)
 
-    def _look_at_locks(self, proof_ms: int) -> str:
+    def _poll_locks(self, proof_ms: int) -> str:
         if not self._locks:
             self.took_ms = proof_ms
         if not self._locks or self._lease_ms is None:
             return ""
         promised = max(proof_ms, self._lease_ms)
         busy = [each.directory for each in self._locks if each.held_at is None]
-        waited_ms = self._ms(time.monotonic())
+        waited_ms = self._ms_since_silence(time.monotonic())
         if not busy:
-            free_ms = self._free_ms()
+            free_ms = self._locks_free_after_ms()
             self.took_ms = max(proof_ms, free_ms)
             text = f"they were free after {seconds(free_ms)}; the proof came after {seconds(proof_ms)}"
             self.of_locks = Trial(means=LOCKS, passed=True, measured_ms=free_ms, promised_ms=promised, text=text)

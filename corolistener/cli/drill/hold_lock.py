@@ -7,7 +7,7 @@ from corolistener.errors import EffectError
 from corolistener.host import share_lock
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments DIRECTORY and ID."""
     parser.add_argument("directory", metavar="DIRECTORY")
     parser.add_argument("node", metavar="ID", type=int)

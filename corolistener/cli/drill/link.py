@@ -38,23 +38,23 @@ class Link:
         self.name = name
         self.token = secrets.token_hex(8)
         self._changed = threading.Event()
-        self.order(DrillStep.WAIT)
+        self.set_order(DrillStep.WAIT)
 
-    def order(self, step: DrillStep, boot: str = "") -> None:
+    def set_order(self, step: DrillStep, boot: str = "") -> None:
         self._order = {"node": self.node, "token": self.token, "step": step.value, "boot": boot}
         self._changed.set()
 
     def __enter__(self) -> Self:
-        self._repeating = started(self._repeat)
+        self._repeating = started(self._repeat_order)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.order(DrillStep.END)
+        self.set_order(DrillStep.END)
         with contextlib.suppress(CorolistenerError):  # the order then lapses
             self._repeating.result()
 
-    def _repeat(self) -> None:
-        with session.admin(self.args.config) as daemon:
+    def _repeat_order(self) -> None:
+        with session.open_admin(self.args.config) as daemon:
             while True:
                 self._changed.clear()
                 order = self._order
@@ -63,18 +63,18 @@ class Link:
                     return
                 self._changed.wait(REPEAT_S)
 
-    def prospect(self) -> Prospect:
+    def fetch_prospect(self) -> Prospect:
         found: Prospect = self.daemon.request("drill", {"node": self.node})
         if found["token"] not in ("", self.token):
             raise RequestRefused("busy", "another drill is in progress")
         return found
 
-    def echo(self) -> Echo | None:
+    def fetch_echo(self) -> Echo | None:
         """Return the node's last answer to the present step."""
-        echo = self.prospect()["echo"]
+        echo = self.fetch_prospect()["echo"]
         return echo if echo is not None and echo["step"] == self._order["step"] else None
 
-    def wait(self, look: Callable[[], str], more_s: float = 0) -> None:
+    def poll_until_done(self, look: Callable[[], str], more_s: float = 0) -> None:
         """Show what `look` returns, until that is ''. `more_s` is added to --timeout."""
         progress = waiting.Progress()
         limit_s = self.args.timeout + more_s
@@ -83,20 +83,22 @@ class Link:
             while line := look():
                 if time.monotonic() >= ends:
                     raise Late(f"the drill ends after a wait of {limit_s:g} s: {line}")
-                progress.tell(Seen(line))
+                progress.show(Seen(line))
                 time.sleep(LOOK_S)
         finally:
-            progress.end()
+            progress.finish()
 
-    def store(self, trial: Trial) -> None:
+    def store_trial(self, trial: Trial) -> None:
         text = one_line(trial["text"])[:TEXT_MOST]
         result = {"node": self.node, "means": trial["means"], "passed": trial["passed"], "text": text}
-        self.commit("drill-result", result, lambda status: any(result.items() <= each.items() for each in status["drills"]))
+        self.request_until_committed(
+            "drill-result", result, lambda status: any(result.items() <= each.items() for each in status["drills"])
+        )
 
-    def commit(self, verb: str, args: dict[str, Any], done: Callable[[Status], bool]) -> None:
+    def request_until_committed(self, verb: str, args: dict[str, Any], done: Callable[[Status], bool]) -> None:
         """Repeat a request until the committed ledger shows it. The master may change meanwhile."""
 
-        def ask() -> str:
+        def send_and_check() -> str:
             try:
                 self.daemon.request(verb, args)
             except RequestRefused as refused:
@@ -106,5 +108,5 @@ class Link:
             time.sleep(REPEAT_S)
             return "" if done(self.daemon.status()) else STORING
 
-        self.wait(ask)
-        self.wait(lambda: "" if self.daemon.status()["ledger"]["committed"] else STORING)
+        self.poll_until_done(send_and_check)
+        self.poll_until_done(lambda: "" if self.daemon.status()["ledger"]["committed"] else STORING)

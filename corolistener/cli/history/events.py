@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.history import Event
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, complain, nearest
+from corolistener.cli.common.parser import Parser, complain, did_you_mean
 from corolistener.cli.history import times
 from corolistener.cli.history.stores import Stores
 from corolistener.effects.store.reader import Reader, Row, Wanted
@@ -29,13 +29,13 @@ If several nodes write to one database, an event with a lower id can appear late
 FOLLOW_S = 1.0
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the options --since, --until, --vm, --node, --code, --details, --json, and either --follow or --all."""
-    times.option(parser, "--since", f"events since this time, such as {times.EXAMPLES}", times.moment)
-    times.option(parser, "--until", "events before this time", times.moment)
+    times.add_option(parser, "--since", f"events since this time, such as {times.EXAMPLES}", times.parse_time)
+    times.add_option(parser, "--until", "events before this time", times.parse_time)
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events logged by NODE or about NODE (id or name)")
-    parser.add_argument("--code", metavar="CODE", type=code, help="events with this code, see corolistener-log(7)")
+    parser.add_argument("--code", metavar="CODE", type=parse_log_code, help="events with this code, see corolistener-log(7)")
     parser.add_argument("--details", action="store_true", help="also show each action with its reason, and each state change")
     parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")
     which = parser.add_mutually_exclusive_group()
@@ -43,51 +43,51 @@ def arguments(parser: Parser) -> None:
     which.add_argument("--all", action="store_true", help="also query the other nodes, and show all events sorted by time")
 
 
-def code(text: str) -> str:
+def parse_log_code(text: str) -> str:
     """Validate the argument of --code, and return the code under which such events are stored."""
     if text not in CATALOGUE and text not in former.UNUSED_CODES:
         if renamed := [new for new, old in former.CODES.items() if old == text]:
             return renamed[0]
-        raise argparse.ArgumentTypeError(f"unknown code {text!r}{nearest(text, CATALOGUE) or '; see corolistener-log(7)'}")
+        raise argparse.ArgumentTypeError(f"unknown code {text!r}{did_you_mean(text, CATALOGUE) or '; see corolistener-log(7)'}")
     return text
 
 
 def run(args: argparse.Namespace) -> int:
     """Print the events. Raises ConfigError, EffectError, RequestRefused."""
-    stores = Stores(session.load(args.config))
-    session.head_listing(args.config)
+    stores = Stores(session.load_settings(args.config))
+    session.warn_of_panic_if_running(args.config)
     place, names = stores.place, stores.names
-    node = stores.node(args.node) if args.node is not None else None
+    node = stores.resolve_node(args.node) if args.node is not None else None
     wanted = Wanted(args.since, args.until, args.vm, node, (args.code,) if args.code else (), args.details)
     if args.all:
-        events, complete = _everywhere(stores, wanted)
-        _print(iter(events), names, args.json)
+        events, complete = _fetch_from_all_nodes(stores, wanted)
+        _print_events(iter(events), names, args.json)
         return int(not complete)
-    found = _followed if args.follow else _listed
+    found = _follow_events if args.follow else _read_events
     try:
-        _print(found(Reader(place.remote or place.local), wanted), names, args.json)
+        _print_events(found(Reader(place.remote or place.local), wanted), names, args.json)
     except EffectError as error:
         if not place.remote or args.follow:
             raise
         complain(f"{error.why}; showing only the local events that are queued for the database")
-        _print(_listed(Reader(place.local), wanted), names, args.json)
+        _print_events(_read_events(Reader(place.local), wanted), names, args.json)
         return 1
     return 0
 
 
-def _everywhere(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
+def _fetch_from_all_nodes(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
     """Return the events of all nodes sorted by time, and whether the list is complete. Prints a warning if events are missing.
 
     The timestamps of other nodes are converted to this node's clock, so that a cause is listed before its effect.
     """
-    found = stores.everywhere(Newest(wanted))
+    found = stores.query_all_nodes(Newest(wanted))
     missing = found.missing + [f"{who}: only the newest are shown; use a shorter period or a filter" for who in found.shortened]
     for why in missing:
         complain(f"events are missing: {why}")
-    return found.by_time(), not missing
+    return found.events_by_time(), not missing
 
 
-def _listed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
+def _read_events(reader: Reader, wanted: Wanted) -> Iterator[Row]:
     """Yield the events sorted by time.
 
     Each page is read in its own transaction, because a long transaction would stop SQLite from emptying its write-ahead log.
@@ -98,11 +98,11 @@ def _listed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
         page = reader.listed(wanted, page[-1], PAGE)
 
 
-def _followed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
+def _follow_events(reader: Reader, wanted: Wanted) -> Iterator[Row]:
     """Yield past events sorted by time, then keep yielding new events as they arrive."""
     last = reader.last()
     shown = {each["id"] for each in reader.arrived(wanted, last - OVERLAP)}
-    for each in _listed(reader, wanted) if wanted.since is not None else reader.newest(wanted, FIRST):
+    for each in _read_events(reader, wanted) if wanted.since is not None else reader.newest(wanted, FIRST):
         shown.add(each["id"])
         yield each
     while True:
@@ -115,7 +115,7 @@ def _followed(reader: Reader, wanted: Wanted) -> Iterator[Row]:
         time.sleep(FOLLOW_S)
 
 
-def _print(events: Iterator[Row], names: dict[int, str], as_json: bool) -> None:
+def _print_events(events: Iterator[Row], names: dict[int, str], as_json: bool) -> None:
     for each in events:
         when = each["time"].isoformat(timespec="microseconds")
         if as_json:

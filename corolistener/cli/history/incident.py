@@ -49,27 +49,27 @@ STANDING = {
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands `last`, `list` and `show ID`. Each accepts --json."""
     actions = parser.add_subparsers(dest="action", metavar="last|list|show", required=True)
     actions.add_parser("last", help="show the newest incident")
     actions.add_parser("list", help="list the incidents, oldest first")
     actions.add_parser("show", help="show one incident").add_argument(
-        "id", metavar="ID", type=_id, help="incident id from `list`"
+        "id", metavar="ID", type=_parse_incident_id, help="incident id from `list`"
     )
     for each in actions.choices.values():
         each.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     for name in ("last", "show"):
-        actions.choices[name].add_argument("--entries", metavar="N", type=_count, help="show only the N main log entries")
+        actions.choices[name].add_argument("--entries", metavar="N", type=_parse_count, help="show only the N main log entries")
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     if not re.fullmatch("[0-9]{1,9}", text):
         raise argparse.ArgumentTypeError(f"expected a number, found {text!r}")
     return int(text)
 
 
-def _id(text: str) -> str:
+def _parse_incident_id(text: str) -> str:
     if not re.fullmatch(ID, text):
         raise argparse.ArgumentTypeError(
             f"expected an id such as 12.0, as `corolistener incident list` shows it, found {text!r}"
@@ -82,25 +82,25 @@ def run(args: argparse.Namespace) -> int:
 
     Nodes that do not answer are named in the output, and do not change the exit status.
     """
-    stores = Stores(session.load(args.config))
-    session.head_listing(args.config)
-    found, missing = _recorded(stores)
+    stores = Stores(session.load_settings(args.config))
+    session.warn_of_panic_if_running(args.config)
+    found, missing = _fetch_incidents(stores)
     frame: answers.Incidents | answers.Report
     if args.action == "list":
-        frame = {"incidents": [_heading(found, at) for at in range(len(found))], "missing": missing}
+        frame = {"incidents": [_incident_heading(found, at) for at in range(len(found))], "missing": missing}
         lines = incident_text.table(frame, stores.names)
     else:
-        at = _chosen(found, getattr(args, "id", None), missing)
-        frame = _report(stores, found, at)
-        _shorten(frame, args.entries)
+        at = _find_incident_index(found, getattr(args, "id", None), missing)
+        frame = _build_report(stores, found, at)
+        _trim_timeline(frame, args.entries)
         lines = incident_text.lines(frame, stores.names)
         if args.action == "last":
-            lines = chain(lines, _earlier(found, stores.names))
+            lines = chain(lines, _earlier_incident_lines(found, stores.names))
     print(json.dumps(frame) if args.json else "\n".join(map(one_line, lines)))
     return 0
 
 
-def _earlier(found: list[Incident], names: dict[int, str]) -> Iterator[str]:
+def _earlier_incident_lines(found: list[Incident], names: dict[int, str]) -> Iterator[str]:
     """Point to the longest incidents shortly before the newest, which may be a mere hiccup after a failover."""
     since = found[-1].marks[0].began - RECENT
     recent = [at for at, each in enumerate(found[:-1]) if each.marks[-1].began >= since]
@@ -109,30 +109,30 @@ def _earlier(found: list[Incident], names: dict[int, str]) -> Iterator[str]:
         yield ""
         yield "in the day before it (see `corolistener incident show ID`):"
     for at in sorted(recent[-EARLIER_MOST:]):
-        yield f"  {incident_text.headline(_heading(found, at), names)}"
+        yield f"  {incident_text.headline(_incident_heading(found, at), names)}"
 
 
-def described(stores: Stores, ids: Sequence[str], most: int) -> tuple[list[str], list[list[str]]]:
+def describe_incidents(stores: Stores, ids: Sequence[str], most: int) -> tuple[list[str], list[list[str]]]:
     """Return the first line of `show` for each of these incidents, and all lines for the newest `most`.
 
     Raises EffectError, RequestRefused.
     """
-    found, _ = _recorded(stores)
-    chosen = sorted({_chosen(found, each, []) for each in ids})
-    titles = [incident_text.headline(_heading(found, at), stores.names) for at in chosen]
-    return titles, [list(incident_text.lines(_report(stores, found, at), stores.names)) for at in chosen[-most:]]
+    found, _ = _fetch_incidents(stores)
+    chosen = sorted({_find_incident_index(found, each, []) for each in ids})
+    titles = [incident_text.headline(_incident_heading(found, at), stores.names) for at in chosen]
+    return titles, [list(incident_text.lines(_build_report(stores, found, at), stores.names)) for at in chosen[-most:]]
 
 
-def _recorded(stores: Stores) -> tuple[list[Incident], list[str]]:
+def _fetch_incidents(stores: Stores) -> tuple[list[Incident], list[str]]:
     """Return all incidents, and what is missing from that list. Raises EffectError."""
-    marks = stores.everywhere(Newest(Wanted(codes=MARKS)), QUICK_S)
+    marks = stores.query_all_nodes(Newest(Wanted(codes=MARKS)), QUICK_S)
     if not marks.answers:
         raise EffectError("store", marks.missing[-1].removeprefix("here: "))
-    missing = _silent(marks) + [f"{who}: its oldest incidents are left out" for who in marks.shortened]
+    missing = _missing_store_notes(marks) + [f"{who}: its oldest incidents are left out" for who in marks.shortened]
     return incidents(list(marks.events.values())), missing
 
 
-def _shorten(report: answers.Report, most: int | None) -> None:
+def _trim_timeline(report: answers.Report, most: int | None) -> None:
     """Keep at most `most` log entries. Warnings are preferred, then milestones, then early entries."""
     entries = report["timeline"]
     if most is not None and len(entries) > most:
@@ -141,7 +141,7 @@ def _shorten(report: answers.Report, most: int | None) -> None:
         report["missing"].append(f"{len(entries) - most} log entries; `corolistener incident show {report['id']}` has them")
 
 
-def _chosen(found: list[Incident], wanted: str | None, missing: list[str]) -> int:
+def _find_incident_index(found: list[Incident], wanted: str | None, missing: list[str]) -> int:
     """Return the index of the incident with the id `wanted`. If `wanted` is None, choose the newest. Raises RequestRefused."""
     for at in reversed(range(len(found))):
         if wanted is None or any(each.id == wanted for each in found[at].marks):
@@ -153,11 +153,11 @@ def _chosen(found: list[Incident], wanted: str | None, missing: list[str]) -> in
     )
 
 
-def _silent(found: Found) -> list[str]:
+def _missing_store_notes(found: Found) -> list[str]:
     return [f"no events from {why}" for why in found.missing]
 
 
-def _heading(found: list[Incident], at: int) -> answers.Incident:
+def _incident_heading(found: list[Incident], at: int) -> answers.Incident:
     incident = found[at]
     began = incident.marks[0].began.isoformat(timespec="milliseconds")
     return {
@@ -168,30 +168,33 @@ def _heading(found: list[Incident], at: int) -> answers.Incident:
         "lost": list(incident.lost),
         "quorum_kept": incident.quorum_kept,
         "failures": list(
-            {(each.kind, each.nodes, each.node, each.other, each.what): _failure(each) for each in incident.witnesses}.values()
+            {
+                (each.kind, each.nodes, each.node, each.other, each.what): _failure_from_mark(each)
+                for each in incident.witnesses
+            }.values()
         ),
     }
 
 
-def _failure(mark: Mark) -> answers.Failure:
+def _failure_from_mark(mark: Mark) -> answers.Failure:
     nodes = mark.nodes if mark.kind in (NODES, POWER) else filter(None, (mark.node, mark.other))
     return {"kind": mark.kind, "nodes": list(nodes), "what": mark.what, "why": mark.why}
 
 
-def _report(stores: Stores, every: list[Incident], at: int) -> answers.Report:
+def _build_report(stores: Stores, every: list[Incident], at: int) -> answers.Report:
     incident = every[at]
     following = next((each for each in every[at + 1 :] if each.of_links == incident.of_links), None)
-    found = stores.everywhere(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
+    found = stores.query_all_nodes(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
     steps = timeline(incident, found.events.values(), following)
-    missing = _silent(found) + [
+    missing = _missing_store_notes(found) + [
         f"{who}: some events are left out; `corolistener events` shows all of them" for who in found.shortened
     ]
-    lost = _transactions(stores, incident, every)
-    missing += _unknown(incident, steps, lost, stores.names)
-    holds = [(ms, f"{vm_text.called(stores.names, node)} {hold_text.HELD}") for node, ms in _held(steps).items()]
-    summary = heapq.merge(_summary(incident, steps, stores.names), sorted(holds), key=lambda each: each[0])
+    lost = _fetch_lost_transactions(stores, incident, every)
+    missing += _unknown_fact_notes(incident, steps, lost, stores.names)
+    holds = [(ms, f"{vm_text.called(stores.names, node)} {hold_text.HELD}") for node, ms in _first_held_times(steps).items()]
+    summary = heapq.merge(_main_events(incident, steps, stores.names), sorted(holds), key=lambda each: each[0])
     return {
-        **_heading(every, at),
+        **_incident_heading(every, at),
         "summary": [{"ms": ms, "text": text} for ms, text in summary],
         "vms": [
             {
@@ -212,22 +215,24 @@ def _report(stores: Stores, every: list[Incident], at: int) -> answers.Report:
         ],
         "lost_transactions": None if lost is None or lost.uncounted else lost.counted,
         "last_words": [{"node": each["node"], "fields": each["fields"]} for each in incident.words],
-        "timeline": [_step(step) for step in steps if step.row["severity"] != "DEBUG"],
+        "timeline": [_timeline_entry(step) for step in steps if step.row["severity"] != "DEBUG"],
         "missing": missing,
     }
 
 
-def _held(steps: list[Step]) -> dict[int, int]:
+def _first_held_times(steps: list[Step]) -> dict[int, int]:
     """Return the held nodes, each with the time at which a member first logged that."""
     return {int(row["fields"]["node"]): ms for ms, row in reversed(steps) if row["code"] == "node-held"}
 
 
-def _unknown(incident: Incident, steps: list[Step], lost: costs.Transactions | None, names: dict[int, str]) -> Iterator[str]:
+def _unknown_fact_notes(
+    incident: Incident, steps: list[Step], lost: costs.Transactions | None, names: dict[int, str]
+) -> Iterator[str]:
     """Yield what the events do not show, although all stores may have answered."""
     silent = {node for each in incident.witnesses if each.kind == NODES for node in each.nodes}
     for node in sorted(silent - {each.by for each in incident.marks} - {each["node"] for each in incident.words}):
         yield f"{vm_text.called(names, node)} has no record of its own failure, so the cause is not known"
-    for node in sorted((costs.unattended(steps) & silent) - _held(steps).keys()) if incident.ms is None else ():
+    for node in sorted((costs.unattended(steps) & silent) - _first_held_times(steps).keys()) if incident.ms is None else ():
         yield f"{vm_text.called(names, node)} is up without a daemon, so it is not known whether its VMs run"
     if lost is not None:
         least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)
@@ -235,16 +240,16 @@ def _unknown(incident: Incident, steps: list[Step], lost: costs.Transactions | N
             yield f"{vm_text.called(names, node)} has not counted the transactions that only its database had{least}"
 
 
-def _transactions(stores: Stores, incident: Incident, every: list[Incident]) -> costs.Transactions | None:
+def _fetch_lost_transactions(stores: Stores, incident: Incident, every: list[Incident]) -> costs.Transactions | None:
     """Return the lost transactions, or None if no database is known."""
     database = any("database" in (each.duties or ()) for each in incident.marks)
     if not incident.formers or not (database or any(each.duties is None for each in incident.marks)):
         return costs.Transactions(0, []) if database else None
-    rows = stores.everywhere(Newest(Wanted(codes=(costs.DISCARDED, costs.FOLLOWS))), QUICK_S).events.values()
+    rows = stores.query_all_nodes(Newest(Wanted(codes=(costs.DISCARDED, costs.FOLLOWS))), QUICK_S).events.values()
     return costs.transactions(incident, every, rows) if database or rows else None
 
 
-def _step(step: Step) -> answers.TimelineEntry:
+def _timeline_entry(step: Step) -> answers.TimelineEntry:
     row = step.row
     return {
         "ms": step.ms,
@@ -256,13 +261,13 @@ def _step(step: Step) -> answers.TimelineEntry:
     }
 
 
-def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> Iterator[tuple[int, str]]:
+def _main_events(incident: Incident, steps: list[Step], names: dict[int, str]) -> Iterator[tuple[int, str]]:
     """Yield (time in ms, description) for each main event of the incident."""
     witnesses = {key_of(each.row): each for each in incident.witnesses}
     for ms, row in steps:
         code, fields, who = row["code"], row["fields"], vm_text.called(names, row["node"])
         if (mark := witnesses.get(key_of(row))) is not None:
-            yield from ((ms, text) for text in _noticed(mark, names))
+            yield from ((ms, text) for text in _describe_mark(mark, names))
         elif code == MANAGER and fields == {"node": str(row["node"]), "serves": "True"}:
             yield ms, f"the manager serves on {who}"
         elif code == "proven":
@@ -278,12 +283,12 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
             yield ms, f"{who} {DUTIES[code]}"
 
 
-def _noticed(mark: Mark, names: dict[int, str]) -> Iterator[str]:
+def _describe_mark(mark: Mark, names: dict[int, str]) -> Iterator[str]:
     who = vm_text.called(names, mark.by)
     if mark.kind == POWER:
         yield f"{who} is back, and finds that {incident_text.powerless(set(mark.nodes), names)} went down"
     elif mark.kind != NODES:
-        yield incident_text.failed(_failure(mark), names) + (f": {mark.why}" if mark.why else "")
+        yield incident_text.failed(_failure_from_mark(mark), names) + (f": {mark.why}" if mark.why else "")
     elif mark.nodes:
         former = f"; {vm_text.called(names, mark.node)} was master" if mark.node else ""
         lost = vm_text.enumerated([vm_text.called(names, node) for node in mark.nodes])

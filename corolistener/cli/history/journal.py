@@ -10,7 +10,7 @@ from pathlib import Path
 from corolistener.answers.changes import Dumped
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import Journal, Journals
-from corolistener.cli.common.parser import Parser, complain, redaction
+from corolistener.cli.common.parser import Parser, add_redact_options, complain
 from corolistener.cli.common.printing import print_lines
 from corolistener.errors import EffectError
 from corolistener.host import files
@@ -24,10 +24,10 @@ WHY = {
 }
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands `save [--redact|--no-redact]` and `list [--json]`."""
     actions = parser.add_subparsers(dest="action", metavar="save|list", required=True)
-    redaction(actions.add_parser("save", help="write the journal into the state directory, and print its path"))
+    add_redact_options(actions.add_parser("save", help="write the journal into the state directory, and print its path"))
     listing = actions.add_parser("list", help="list the saved journals, oldest first")
     listing.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
@@ -43,8 +43,8 @@ def run(args: argparse.Namespace) -> int:
         if not args.redact:
             complain("this file can contain passwords of VMs")
         return 0
-    session.head_listing(args.config)
-    found = _saved(Path(session.load(args.config).paths.state))
+    session.warn_of_panic_if_running(args.config)
+    found = _list_saved_journals(Path(session.load_settings(args.config).paths.state))
     if args.json:
         print(json.dumps(Journals(journals=found)))
     elif found:
@@ -55,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _saved(directory: Path) -> list[Journal]:
+def _list_saved_journals(directory: Path) -> list[Journal]:
     found: list[Journal] = []
     try:
         for path in sorted(directory.iterdir()) if directory.exists() else ():

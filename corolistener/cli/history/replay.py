@@ -12,7 +12,7 @@ from itertools import chain, islice
 from typing import Any, NamedTuple
 
 from corolistener.cli.common.outputs import ReplayedStep
-from corolistener.cli.common.parser import Parser, complain, redaction
+from corolistener.cli.common.parser import Parser, add_redact_options, complain
 from corolistener.engine import journal
 from corolistener.host import text_files
 from corolistener.wire import redact, values
@@ -31,10 +31,10 @@ class Step(NamedTuple):
     decided: list[Any] | None = None
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments FILE [--redact|--no-redact] [--json]."""
     parser.add_argument("file", metavar="FILE", help="a journal file saved by corolistener")
-    redaction(parser)
+    add_redact_options(parser)
     parser.add_argument("--json", action="store_true", help="print one JSON object per step; keys are stable")
 
 
@@ -42,8 +42,8 @@ def run(args: argparse.Namespace) -> int:
     """Return 1 if a decision differs from the journal, else 0. Raises ConfigError if the file is not a journal."""
     saved = journal.parse(text_files.decode(text_files.read(args.file, BYTES_MOST, "a journal"), args.file), args.file)
     segment = journal.restore(saved)
-    replayed = list(_replayed(segment, brief=not args.json)) if segment is not None else []
-    _show(chain(replayed, (Step(*each) for each in islice(saved.steps, len(replayed), None))), args)
+    replayed = list(_replay_steps(segment, brief=not args.json)) if segment is not None else []
+    _print_steps(chain(replayed, (Step(*each) for each in islice(saved.steps, len(replayed), None))), args)
     differing = sum(step.decided is not None for step in replayed)
     verdict = f"{differing} with different decisions" if differing else "all decided as they were"
     if segment is None:
@@ -55,59 +55,59 @@ def run(args: argparse.Namespace) -> int:
     return 1 if differing else 0
 
 
-def _show(steps: Iterator[Step], args: argparse.Namespace) -> None:
+def _print_steps(steps: Iterator[Step], args: argparse.Namespace) -> None:
     before: int | None = None
     for step in steps:
         if args.json:
-            print(_frame(step, args.redact))
+            print(_step_as_json(step, args.redact))
         else:
-            for line in map(redact.text if args.redact else str, _block(step, before)):
+            for line in map(redact.text if args.redact else str, _step_lines(step, before)):
                 print(line if line.isprintable() else one_line(line))
         before = step.now
 
 
-def _replayed(segment: journal.Segment, brief: bool) -> Iterator[Step]:
+def _replay_steps(segment: journal.Segment, brief: bool) -> Iterator[Step]:
     for entry, decided in journal.replay(segment):
         # The actions may differ only in a secret that was redacted in the journal.
         same = decided == entry.actions or redact.packed(values.pack(decided)) == values.pack(entry.actions)
         yield Step(*values.pack((*entry, None if same else decided), brief))
 
 
-def _frame(step: Step, redacted: bool) -> str:
+def _step_as_json(step: Step, redacted: bool) -> str:
     frame: ReplayedStep = {"now_ms": step.now, "event": step.event, "actions": step.recorded}
     if step.decided is not None:
         frame |= {"actions": step.decided, "recorded": step.recorded}
     return json.dumps(redact.packed(frame) if redacted else frame)
 
 
-def _block(step: Step, before: int | None) -> Iterator[str]:
+def _step_lines(step: Step, before: int | None) -> Iterator[str]:
     """Yield the output lines for one step: the event and the time since the previous event, then the actions. If the replay
     differs, `-` marks the actions in the journal and `+` marks the new actions."""
-    yield f"{step.now} ms" + (f" (+{step.now - before})" if before is not None else "") + f"  {shown(step.event)}"
+    yield f"{step.now} ms" + (f" (+{step.now - before})" if before is not None else "") + f"  {format_packed(step.event)}"
     if step.decided is None:
         for action in step.recorded:
-            yield f"    {shown(action)}"
+            yield f"    {format_packed(action)}"
     else:
         yield "    DIFFERENT DECISION: - in the journal, + now"
         for sign, actions in (("-", step.recorded), ("+", step.decided)):
             for action in actions:
-                yield f"  {sign} {shown(action)}"
+                yield f"  {sign} {format_packed(action)}"
     yield ""
 
 
-def shown(data: Any) -> str:
+def format_packed(data: Any) -> str:
     """Format packed data as one human-readable line. Bytes and hashes are shortened."""
     match data:
         case str():
             return data[:SHA_SHOWN] if len(data) == 64 else data
         case list():
-            return "(" + ", ".join(map(shown, data)) + ")"
+            return "(" + ", ".join(map(format_packed, data)) + ")"
         case {"!": "bytes", "v": str(encoded)}:
             return f"{len(encoded.rstrip('=')) * 3 // 4} bytes"
         case {"!": _, "v": value} if len(data) == 2:  # a member of an enumeration, or a collection
-            return shown(value)
+            return format_packed(value)
         case dict():
-            words = [f"{name}={shown(each)}" for name, each in data.items() if name != "!"]
+            words = [f"{name}={format_packed(each)}" for name, each in data.items() if name != "!"]
             return f"{data.get('!', '')}({', '.join(words)})"
         case _:
             return str(data)

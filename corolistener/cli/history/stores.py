@@ -40,7 +40,7 @@ class Found:
     ahead_s: dict[int, float] = field(default_factory=dict)
     answers: int = 0
 
-    def add(self, who: str, read: Callable[[], Sent]) -> None:
+    def query_and_merge(self, who: str, read: Callable[[], Sent]) -> None:
         """Query one event store by calling `read`, and merge the answer.
 
         `who` names the store. If the query fails, record the error in `missing`.
@@ -56,7 +56,7 @@ class Found:
         if not sent.complete:
             self.shortened.append(who)
 
-    def by_time(self) -> list[Row]:
+    def events_by_time(self) -> list[Row]:
         """Return the events sorted by time, with all times converted to this node's clock."""
         ahead = {node: timedelta(seconds=seconds) for node, seconds in self.ahead_s.items()}
         rows: list[Row] = [
@@ -86,14 +86,14 @@ class Stores:
         self._sources = [""]  # an empty address means: query all nodes in corosync.conf
         self._silent: list[str] = []
 
-    def node(self, node: str) -> int:
+    def resolve_node(self, node: str) -> int:
         """Return the id of a node. A node that is no longer in corosync.conf can be specified only by its id.
 
         Raises RequestRefused.
         """
-        return int(node) if re.fullmatch("[0-9]{1,10}", node) else session.meant(node, list(self.names.items()))
+        return int(node) if re.fullmatch("[0-9]{1,10}", node) else session.match_node(node, list(self.names.items()))
 
-    def here(self, question: Question, found: Found | None = None) -> Found:
+    def query_local(self, question: Question, found: Found | None = None) -> Found:
         """Query this node's event store: first the local file, then the shared database if one is configured.
 
         The order matters, because events move from the file to the database. In the opposite order, an event that moved between
@@ -101,10 +101,10 @@ class Stores:
         """
         found = found or Found()
         for place in filter(None, self.place):
-            found.add("here", partial(look_up, place, question))
+            found.query_and_merge("here", partial(look_up, place, question))
         return found
 
-    def everywhere(self, question: Question, limit_s: float = LIMIT_S) -> Found:
+    def query_all_nodes(self, question: Question, limit_s: float = LIMIT_S) -> Found:
         """Query the event stores of all nodes, with the timeout `limit_s`.
 
         Later queries skip the nodes that did not answer, so a dead node causes only one timeout.
@@ -125,6 +125,6 @@ class Stores:
             for each in asked.answers:
                 self._sources.append(each.address)
                 found.ahead_s[each.node] = each.ahead_s
-                found.add(vm_text.called(self.names, each.node), partial(received, each.events))
+                found.query_and_merge(vm_text.called(self.names, each.node), partial(received, each.events))
         found.missing += dict.fromkeys(self._silent)
-        return self.here(question, found)
+        return self.query_local(question, found)

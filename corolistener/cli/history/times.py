@@ -26,27 +26,27 @@ CALENDAR = re.compile(
 )
 
 
-def option(parser: argparse.ArgumentParser, name: str, words: str, parse: Callable[[str], datetime]) -> None:
+def add_option(parser: argparse.ArgumentParser, name: str, words: str, parse: Callable[[str], datetime]) -> None:
     """Add an option that takes a TIME."""
     parser.add_argument(name, metavar="TIME", type=parse, help=words)
     parser._negative_number_matcher = re.compile(r"-\.?\d")  # otherwise argparse takes -1h for an option
 
 
-def moment(text: str, now: datetime | None = None) -> datetime:
+def parse_time(text: str, now: datetime | None = None) -> datetime:
     """Return the time in UTC that `text` names. Raises ArgumentTypeError."""
     words, now = " ".join(text.split()), now or datetime.now(UTC)
-    for form in (_iso, _relative, _calendar) if len(words) <= LENGTH_MOST else ():
+    for form in (_parse_iso, _parse_relative, _parse_calendar) if len(words) <= LENGTH_MOST else ():
         with suppress(ValueError, OverflowError, LookupError, OSError):
             return form(words, now).astimezone(UTC)
     raise argparse.ArgumentTypeError(f"expected a time such as {EXAMPLES}, found {text[:LENGTH_MOST]!r}")
 
 
-def _iso(text: str, now: datetime) -> datetime:
+def _parse_iso(text: str, now: datetime) -> datetime:
     found = datetime.fromisoformat(text)
     return found if found.tzinfo else found.replace(tzinfo=UTC)
 
 
-def _relative(text: str, now: datetime) -> datetime:
+def _parse_relative(text: str, now: datetime) -> datetime:
     if text.lower() == "now":
         return now
     found = SPAN.fullmatch(text)
@@ -60,19 +60,19 @@ def _relative(text: str, now: datetime) -> datetime:
     return now + span if direction in ("+", " left") else now - span
 
 
-def _calendar(text: str, now: datetime) -> datetime:
+def _parse_calendar(text: str, now: datetime) -> datetime:
     found = CALENDAR.fullmatch(text)
     if not found or not (found["day"] or found["hour"]):
         raise ValueError
-    zone = _zone(found["zone"] or found["name"] or "Z")
-    day = _day((found["day"] or "today").lower(), now.astimezone(zone).date())
+    zone = _parse_zone(found["zone"] or found["name"] or "Z")
+    day = _parse_day((found["day"] or "today").lower(), now.astimezone(zone).date())
     if not WEEKDAYS[day.weekday()].startswith((found["weekday"] or "").lower()) or float(found["second"] or 0) >= 61:
         raise ValueError
     minute = datetime(day.year, day.month, day.day, int(found["hour"] or 0), int(found["minute"] or 0), tzinfo=zone)
     return minute + timedelta(seconds=float(found["second"] or 0))
 
 
-def _day(text: str, today: date) -> date:
+def _parse_day(text: str, today: date) -> date:
     if text in DAYS:
         return today + timedelta(DAYS[text])
     if " " in text:  # as in syslog and in the output of journalctl
@@ -80,7 +80,7 @@ def _day(text: str, today: date) -> date:
     return datetime.strptime(text, "%y-%m-%d" if text.index("-") == 2 else "%Y-%m-%d").date()
 
 
-def _zone(name: str) -> tzinfo:
+def _parse_zone(name: str) -> tzinfo:
     if name.upper() in ("Z", "UTC"):
         return UTC
     if name[0] in "+-":

@@ -39,7 +39,7 @@ class Facts(NamedTuple):
     """What this node waits for, as one of two nodes. The history does not have it."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands master, vm NAME, node NODE; each with [--at TIME]."""
     about = parser.add_subparsers(dest="about", metavar="master|vm|node", required=True)
     about.add_parser("master", help="why this node is master, and why the others are not")
@@ -47,11 +47,13 @@ def arguments(parser: Parser) -> None:
     about.add_parser("node", help="why a node gets no VMs or cannot be master").add_argument("name", metavar="NODE")
     about.choices["vm"].add_argument("--decision", action="store_true", help="show only the decision that placed the VM")
     for each in about.choices.values():
-        times.option(each, "--at", f"explain a past state from the event history, at a time such as {times.EXAMPLES}", _past)
+        times.add_option(
+            each, "--at", f"explain a past state from the event history, at a time such as {times.EXAMPLES}", _parse_past_time
+        )
 
 
-def _past(text: str) -> datetime:
-    found = times.moment(text)
+def _parse_past_time(text: str) -> datetime:
+    found = times.parse_time(text)
     if found > datetime.now(UTC):
         raise argparse.ArgumentTypeError(f"{text} is in the future: it is {when(datetime.now(UTC))} now, and times are in UTC")
     return found
@@ -61,23 +63,25 @@ def run(args: argparse.Namespace) -> int:
     """Print the explanation and return 0. Raises ConfigError, ClientError, RequestRefused."""
     vm = args.name if args.about == "vm" else None
     if args.at is not None:
-        past, heading = why_past.known_at(Stores(session.load(args.config)), args.at, vm)
+        past, heading = why_past.fetch_state_at(Stores(session.load_settings(args.config)), args.at, vm)
         print(heading)
         then = older.filled(Vm, past.vm) if past.vm is not None else None  # an older daemon may have stored the facts
         facts = Facts(older.filled(ClusterFacts, past.cluster), [older.filled(NodeFacts, each) for each in past.nodes], then)
     else:
-        with session.reader(args.config) as daemon:
-            cluster, nodes = overview(status := daemon.status(), session.summary(daemon)["nodes"])
-        session.tell_panic(status)
-        found = session.vm(args.config, vm) if vm is not None else None
+        with session.open_reader(args.config) as daemon:
+            cluster, nodes = overview(status := daemon.status(), session.fetch_vm_summary(daemon)["nodes"])
+        session.warn_of_panic(status)
+        found = session.require_vm(args.config, vm) if vm is not None else None
         waits = render.alone(status) if args.about == "master" else render.waiting(status)
         facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(waits))
-    for line in chain(facts.alone, {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts)):
+    for line in chain(
+        facts.alone, {"master": _explain_master, "vm": _explain_vm, "node": _explain_node}[args.about](args, facts)
+    ):
         print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0
 
 
-def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+def _explain_master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     status, names, nodes = facts.cluster, vm_text.names_of(facts.nodes), {node["id"]: node for node in facts.nodes}
     master = nodes.get(status["master"] or 0)
     if not status["quorate"]:
@@ -93,15 +97,15 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"the watching is paused by {by}: nothing is repaired until `corolistener service resume`"
     for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
         if node is not master:
-            yield f"{names[node['id']]}, priority {node['priority']}, {_not_master(node, master, names)}"
+            yield f"{names[node['id']]}, priority {node['priority']}, {_why_not_master(node, master, names)}"
     if status["waits_for"]:
         former = vm_text.enumerated([vm_text.called(names, node) for node in status["waits_for"]])
         yield f"the service will start once it is known to have stopped on {former}"
     yield from (f"database: {line}" for line in facts.database)
-    yield from why_past.last_master(args.config, args.at, status["master"])
+    yield from why_past.explain_last_master_change(args.config, args.at, status["master"])
 
 
-def _not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, str]) -> str:
+def _why_not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, str]) -> str:
     """Return the reason why this node is not the master."""
     if missing := why_text.missing(node):
         return missing
@@ -114,12 +118,12 @@ def _not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, str]
     return f"could be master, too{tie}; `{edit}` would make it master"
 
 
-def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     found, names = facts.vm, vm_text.names_of(facts.nodes)
     if found is None:
         raise RequestRefused("unknown-vm", f"no managed VM was named {args.name!r} at that time")
     if args.decision:
-        yield from why_past.last_placement(args.config, args.at, found)
+        yield from why_past.explain_last_placement(args.config, args.at, found)
         return
     yield vm_text.standing(found, names)
     if found["state"] == "held":
@@ -127,25 +131,25 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
     elif args.at is None:
-        yield from _elsewhere(args.config, found, facts.nodes)
+        yield from _explain_other_hosts(args.config, found, facts.nodes)
     if found["why"] == "no-proof" and not facts.alone:
         yield why_text.confirm(found["node"], names)
-    yield from why_past.last_placement(args.config, args.at, found)
+    yield from why_past.explain_last_placement(args.config, args.at, found)
     needs, history = commands.vm_command("show", found["name"]), commands.vm_events_command(found["name"])
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
 
 
-def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[str]:
+def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[str]:
     """Yield lines that explain where a VM would start if its node were lost now, and whether each other
     node can take the VM."""
     names = vm_text.names_of(nodes)
-    with session.reader(config) as daemon:
+    with session.open_reader(config) as daemon:
         try:
-            planned = session.plan(daemon, lose=[vm["node"]])
+            planned = session.fetch_plan(daemon, lose=[vm["node"]])
         except RequestRefused as error:  # the ledger is not open
             yield error.why
             return
-        asked = session.vms(daemon, names=[vm["name"]], explain=True)
+        asked = session.fetch_vms(daemon, names=[vm["name"]], explain=True)
     yield from why_text.without_node(vm, planned, names)
     candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
     for node in nodes:
@@ -156,13 +160,13 @@ def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[s
         yield f"a running VM is not moved automatically; `{commands.vm_command('migrate', vm['name'])}` moves it"
 
 
-def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
-    asked = session.meant(args.name, [(each["id"], each["name"]) for each in facts.nodes])
+def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
+    asked = session.match_node(args.name, [(each["id"], each["name"]) for each in facts.nodes])
     node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.names_of(facts.nodes)[asked]
     if missing := why_text.missing(node):
         yield f"{name} {missing}"
         yield from why_text.on_disk(node)
-        yield from _absence(facts, node)
+        yield from _absent_node_lines(facts, node)
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"
@@ -170,23 +174,23 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {why_text.obstacles(node)}"
     yield from why_text.on_disk(node)
     yield f"{name} {why_text.carries(node)}"
-    yield from _failures(facts, asked)
+    yield from _storage_failure_lines(facts, asked)
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
         yield f"{by}`corolistener maintenance {commands.node_argument(asked, vm_text.names_of(facts.nodes))} off` ends it"
     for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
-    yield from why_past.last_reset(args.config, args.at, asked)
+    yield from why_past.explain_last_reset(args.config, args.at, asked)
 
 
-def _failures(facts: Facts, node: int) -> Iterator[str]:
+def _storage_failure_lines(facts: Facts, node: int) -> Iterator[str]:
     health, names = facts.cluster["health"], vm_text.names_of(facts.nodes)
     yield from (f"the storage {health_text.storage(each, names)}" for each in health["storages"] if each["node"] == node)
     yield from (f"the {health_text.device(each, names)}" for each in health["devices"] if each["node"] == node)
 
 
-def _absence(facts: Facts, node: NodeFacts) -> Iterator[str]:
+def _absent_node_lines(facts: Facts, node: NodeFacts) -> Iterator[str]:
     names = vm_text.names_of(facts.nodes)
     if node.get("held"):
         yield hold_text.remedy(commands.node_argument(node["id"], names))

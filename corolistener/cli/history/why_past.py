@@ -27,26 +27,26 @@ NEWEST = 200
 """The maximum number of events to search in each store when looking for the last decision."""
 
 
-def known_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
+def fetch_state_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past, str]:
     """Return the most reliable record of the cluster's state at `time`, and a heading that names the node that recorded it.
 
     If this node was down or had no quorum at that time, the other nodes are queried too. Raises RequestRefused if no node has a
     record.
     """
     question = At(time, storable(vm)[:255] if vm is not None else None)
-    found = stores.here(question)
+    found = stores.query_local(question)
     if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
-        found = stores.everywhere(question, QUICK_S)
+        found = stores.query_all_nodes(question, QUICK_S)
     if not found.pasts:
         why = "no daemon was running at that time, or the events were deleted" if found.answers else "no store can be read"
         raise RequestRefused("no-record", "; ".join([f"there is no record of {when(time)}: {why}", *found.missing]))
-    best = max(found.pasts, key=_worth)
+    best = max(found.pasts, key=_reliability_key)
     ended = ", and its daemon was killed or lost power after that" if best.alive is False else ""
     doubt = "" if best.alive else f" (its last earlier event was at {when(best.last)}{ended})"
     return best, f"at {when(time)}, as {vm_text.called(stores.names, best.observer)} saw it{doubt}:"
 
 
-def _worth(past: Past) -> tuple[object, ...]:
+def _reliability_key(past: Past) -> tuple[object, ...]:
     """Return a sort key that ranks past states by reliability. The state with the newest primary view ranks highest.
 
     The recorded quorum is ignored, because a node may have died before it could record a loss of quorum.
@@ -54,35 +54,35 @@ def _worth(past: Past) -> tuple[object, ...]:
     return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
 
 
-def _events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tuple[list[Row], dict[int, str]] | None:
+def _fetch_events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tuple[list[Row], dict[int, str]] | None:
     """Return the matching events sorted by time, and the node names.
 
     Return None if no event store is readable. This is not an error, because `why` can explain the current state without events.
     """
     try:
-        stores = Stores(session.load(config))
+        stores = Stores(session.load_settings(config))
     except ConfigError:
         return None
     question = Newest(wanted, NEWEST)
-    found = stores.everywhere(question, QUICK_S) if everywhere else stores.here(question)
-    return (found.by_time(), stores.names) if found.answers else None
+    found = stores.query_all_nodes(question, QUICK_S) if everywhere else stores.query_local(question)
+    return (found.events_by_time(), stores.names) if found.answers else None
 
 
-def last_master(config: str | None, until: datetime | None, master: int | None) -> Iterator[str]:
+def explain_last_master_change(config: str | None, until: datetime | None, master: int | None) -> Iterator[str]:
     """Yield a line with the previous master and the time when `master` took over, if this node has recorded the change."""
-    rows, names = _events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
+    rows, names = _fetch_events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
     at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
     if at + 1 < len(rows):
         former, seen = vm_text.called(names, rows[at]["fields"]["node"]), rows[at + 1]
         yield f"previously, {former} was master; {vm_text.called(names, seen['node'])} saw the change at {when(seen['time'])}"
 
 
-def last_placement(config: str | None, until: datetime | None, vm: Vm) -> Iterator[str]:
+def explain_last_placement(config: str | None, until: datetime | None, vm: Vm) -> Iterator[str]:
     """Yield lines that describe the decision that placed a VM on its node.
 
     The decision is recorded only on the node that was master at that time.
     """
-    found = _events(config, Wanted(until=until, vm=vm["name"], codes=DECISIONS))
+    found = _fetch_events(config, Wanted(until=until, vm=vm["name"], codes=DECISIONS))
     if found is None:
         return
     rows, names = found
@@ -112,9 +112,9 @@ def _why_chosen(choice: dict[str, str], to: str) -> Iterator[str]:
         yield f"  excluded, although they had at least as much free memory: {choice['excluded']}"
 
 
-def last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:
+def explain_last_reset(config: str | None, until: datetime | None, node: int) -> Iterator[str]:
     """Yield lines that explain the node's most recent reset. The node saved the reason before the reset (log code
     `last-words`)."""
-    rows, names = _events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
+    rows, names = _fetch_events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
     if rows:
         yield from last_words(vm_text.called(names, node), rows[-1]["fields"])

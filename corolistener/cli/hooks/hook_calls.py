@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from corolistener.answers.status import Status
 from corolistener.cli.common import outputs, session
-from corolistener.cli.common.parser import EX_USAGE, complain, nearest
+from corolistener.cli.common.parser import EX_USAGE, complain, did_you_mean
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.hooks import vmmanager
 from corolistener.client import ClientError
@@ -36,7 +36,7 @@ class Hook(NamedTuple):
     verbs: tuple[str, ...]
 
 
-def called(settings: Settings) -> dict[str, Hook]:
+def configured_hooks(settings: Settings) -> dict[str, Hook]:
     """Return the hooks that the daemon calls, by name."""
     database = settings.database.hook if settings.database.directory else None
     return {
@@ -48,20 +48,20 @@ def called(settings: Settings) -> dict[str, Hook]:
     }
 
 
-def arguments(verbs: Any) -> None:
+def add_subcommands(verbs: Any) -> None:
     """Add the subcommands `list` and `run` to `hooks`."""
     listed = verbs.add_parser("list", help="list the manager's hooks and whether they can be run")
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
-    listed.set_defaults(perform=_list)
+    listed.set_defaults(perform=_run_list)
     run = verbs.add_parser("run", help="call a hook as the daemon would")
-    names = list(called(Settings()))
+    names = list(configured_hooks(Settings()))
     run.add_argument("name", metavar="NAME", choices=names, help=", ".join(names))
     run.add_argument("call", metavar="VERB", nargs="?", help="a verb from `hooks list` (default: the first verb listed)")
     run.add_argument("--dry-run", action="store_true", help="only print the command, its variables and its input")
-    run.set_defaults(perform=call)
+    run.set_defaults(perform=run_hook)
 
 
-def _problem(program: str | None) -> str:
+def _why_not_runnable(program: str | None) -> str:
     if program is None:
         return ""
     if not os.path.isfile(program):
@@ -71,12 +71,12 @@ def _problem(program: str | None) -> str:
     return next((str(each) for each in trust.objections([program])), "")
 
 
-def _list(args: argparse.Namespace) -> int:
-    session.head_listing(args.config)
-    hooks = called(session.load(args.config)) | {
+def _run_list(args: argparse.Namespace) -> int:
+    session.warn_of_panic_if_running(args.config)
+    hooks = configured_hooks(session.load_settings(args.config)) | {
         "node-changed": Hook(shipped_hook("node-changed"), "", ("add", "edit", "remove"))
     }
-    problems = {name: _problem(hook.program) for name, hook in hooks.items()}
+    problems = {name: _why_not_runnable(hook.program) for name, hook in hooks.items()}
     if args.json:
         found: list[outputs.Hook] = [
             {"name": name, "program": it.program, "verbs": list(it.verbs), "problem": problems[name]}
@@ -92,28 +92,28 @@ def _list(args: argparse.Namespace) -> int:
     return int(any(problems.values()))
 
 
-def call(args: argparse.Namespace) -> int:
+def run_hook(args: argparse.Namespace) -> int:
     """Run the verb `args.call` of the hook `args.name`, and return its exit status."""
     from corolistener.effects.service import service
     from corolistener.host import programs
 
-    settings = session.load(args.config)
-    hook = called(settings)[args.name]
+    settings = session.load_settings(args.config)
+    hook = configured_hooks(settings)[args.name]
     verb = args.call or hook.verbs[0]
     if verb not in hook.verbs:
-        complain(f"{args.name} has no verb {verb!r}" + (nearest(verb, hook.verbs) or f"; one of {', '.join(hook.verbs)}"))
+        complain(f"{args.name} has no verb {verb!r}" + (did_you_mean(verb, hook.verbs) or f"; one of {', '.join(hook.verbs)}"))
         return EX_USAGE
     if hook.program is None:
         raise RequestRefused("not-used", f"the hook {args.name} is not used: {hook.setting} is not set")
-    if problem := _problem(hook.program):
+    if problem := _why_not_runnable(hook.program):
         raise ConfigError(hook.program, 0, problem)
     if not args.dry_run and verb not in ("status", *COPYING):
         why = f"only the daemon may call `{args.name} {verb}`, because it knows when that is safe; --dry-run shows the call"
         raise RequestRefused("unsafe", why)
-    facts = (settings.database.facts() if args.name == "database" else {}) | _facts(args, settings, verb)
+    facts = (settings.database.facts() if args.name == "database" else {}) | _collect_hook_facts(args, settings, verb)
     effect = service.Service(settings.service, settings.cluster.corosync_conf, facts=settings.facts())
     variables, stdin = effect.inputs(verb, facts)
-    limit_s = _limit_s(settings, verb)
+    limit_s = _hook_timeout_s(settings, verb)
     if args.dry_run:
         print(f"would run, for at most {limit_s:g} s: {shlex.join((hook.program, verb))}")
         print(*(f"  {name}={shlex.quote(value)}" for name, value in variables.items()), sep="\n")
@@ -127,11 +127,11 @@ def call(args: argparse.Namespace) -> int:
         raise ConfigError(hook.program, 0, programs.remedy(error, "the settings")) from None
     except subprocess.TimeoutExpired:
         raise RequestRefused("timed-out", f"{args.name} {verb}: timed out after {limit_s:g} s") from None
-    complain(f"{args.name} {verb}: {programs.how(code)}: {_meaning(args.name, verb, code)}")
+    complain(f"{args.name} {verb}: {programs.how(code)}: {_explain_exit_status(args.name, verb, code)}")
     return code if code >= 0 else 1
 
 
-def _meaning(name: str, verb: str, code: int) -> str:
+def _explain_exit_status(name: str, verb: str, code: int) -> str:
     """Return the meaning of exit status `code` for a verb of the hook `name`."""
     if verb != "status":
         return {0: "done", 75: "try again later"}.get(code, "failed")
@@ -139,7 +139,7 @@ def _meaning(name: str, verb: str, code: int) -> str:
     return {0: f"{what} runs here", 3: f"{what} does not run here"}.get(code, "failed")
 
 
-def _limit_s(settings: Settings, verb: str) -> float:
+def _hook_timeout_s(settings: Settings, verb: str) -> float:
     from corolistener.effects.service.service import KILL_S, STATUS_S
     from corolistener.engine.lanes import COPY_MS
 
@@ -147,7 +147,7 @@ def _limit_s(settings: Settings, verb: str) -> float:
     return limits.get(verb, settings.service.timeout_s)
 
 
-def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
+def _collect_hook_facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str, Any]:
     """Return the input values ("facts") that the hook needs for the command `verb`. Values that are not available now are left
     empty.
 
@@ -157,7 +157,7 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
 
     if verb in ("status", "demote", "stop", "kill"):
         return {"reason": "leaving"} if args.name == "service" and verb != "status" else {}
-    status = _status(args)
+    status = _fetch_status(args)
     cluster, _ = Versions(settings.cluster.corosync_conf).load()
     nodes = {int(each.id): each for each in cluster.nodes}
     me = master = ring = None
@@ -172,34 +172,34 @@ def _facts(args: argparse.Namespace, settings: Settings, verb: str) -> dict[str,
             raise RequestRefused(
                 "unsafe", f"`database {verb}` would stop a primary database: run it only on a slave that has quorum"
             )
-        return _copy_facts(settings, me, master)
+        return _database_copy_facts(settings, me, master)
     if verb == "promote":
-        return {"replicas": _replicas(cluster.nodes, me, status)}
+        return {"replicas": _replica_addresses(cluster.nodes, me, status)}
     if verb in ("relocate", "placed"):
-        return _vms(args, status, lost=verb == "relocate")
+        return _fetch_vm_facts(args, status, lost=verb == "relocate")
     if verb == "moved":
         return {"former": master.id if master and master != me else None, "ring": ring}
     return {"reason": "elected", "ring": ring, "ports": cluster.ports}
 
 
-def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
+def _database_copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
     """Return the input values for a hook call that copies the database: the primary's address and this node's name."""
     primary = settings.facts()["cloud_ip"] or (master and master.address)
     return {"primary": primary, "node": me and (me.name or str(me.id))}
 
 
-def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: Status | None) -> str:
+def _replica_addresses(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: Status | None) -> str:
     """Return the addresses of the other members that replicate the database, separated by spaces."""
     members = {each["id"] for each in status["nodes"] if each["status"] == "joined"} if status else set()
     return " ".join(each.address for each in nodes if each.id in members and each != me and each.replicated)
 
 
-def _vms(args: argparse.Namespace, status: Status | None, lost: bool) -> dict[str, Any]:
+def _fetch_vm_facts(args: argparse.Namespace, status: Status | None, lost: bool) -> dict[str, Any]:
     """Return all VMs and nodes. With `lost`, return the VMs that wait for a new node, and the nodes that accept VMs."""
     if not status:
         return {"vms": [], "nodes": []}
-    with session.reader(args.config) as daemon:
-        known = session.vms(daemon)
+    with session.open_reader(args.config) as daemon:
+        known = session.fetch_vms(daemon)
     takers = {each["id"] for each in known["nodes"] if each["takes"] or not lost}
     vms = [vm for vm in known["vms"] if vm["why"] in vmmanager.WAITING or not lost]
     return {
@@ -208,10 +208,10 @@ def _vms(args: argparse.Namespace, status: Status | None, lost: bool) -> dict[st
     }
 
 
-def _status(args: argparse.Namespace) -> Status | None:
+def _fetch_status(args: argparse.Namespace) -> Status | None:
     """Return the daemon's status. In a dry run, return None if the daemon cannot be reached."""
     try:
-        with session.reader(args.config) as daemon:
+        with session.open_reader(args.config) as daemon:
             return daemon.status()
     except ClientError as error:
         if not args.dry_run:

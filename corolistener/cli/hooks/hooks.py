@@ -30,10 +30,10 @@ The line is the same in all versions. A hook without this line belongs to anothe
 """
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `hooks`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
-    hook_calls.arguments(verbs)
+    hook_calls.add_subcommands(verbs)
     for action, text in (
         ("install", "install or update the libvirt hook"),
         ("status", "show whether the libvirt hook is installed"),
@@ -44,7 +44,7 @@ def arguments(parser: Parser) -> None:
         )
     restore = verbs.add_parser("restore-libvirt", help="undo what `init` of an earlier release has switched off in libvirt")
     restore.set_defaults(perform=_restore_libvirt)
-    vmmanager.arguments(verbs)
+    vmmanager.add_subcommands(verbs)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -54,14 +54,14 @@ def run(args: argparse.Namespace) -> int:
     """
     if "perform" in args:
         return int(args.perform(args))
-    directory, settings = Path(args.directory), session.load(args.config)
+    directory, settings = Path(args.directory), session.load_settings(args.config)
     if args.action == "status":
-        wanted, place = filled(settings), directory / kind_of(settings.vms.uri).hook
-        found = _found(place)
-        print(f"{place}: {_state(found, wanted)}")
+        wanted, place = render_libvirt_hook(settings), directory / kind_of(settings.vms.uri).hook
+        found = _read_installed_hook(place)
+        print(f"{place}: {_describe_installed_hook(found, wanted)}")
         return int(found != wanted)
-    vmmanager_link.make()
-    if install(settings, directory):
+    vmmanager_link.create_if_needed()
+    if install_libvirt_hook(settings, directory):
         daemons = ("libvirtd", kind_of(settings.vms.uri).daemon)
         units = " ".join(each for each in daemons if systemd.has_unit(f"{each}.service")) or "libvirtd"
         print(f"libvirt looks for hooks when it starts: `systemctl try-restart {units}`; VMs keep running")
@@ -70,8 +70,8 @@ def run(args: argparse.Namespace) -> int:
 
 def _restore_libvirt(args: argparse.Namespace) -> int:
     """The hook and the drop-in of libvirt-guests come first, because they replace the old settings."""
-    settings = session.load(args.config)
-    install(settings, Path(DIRECTORY))
+    settings = session.load_settings(args.config)
+    install_libvirt_hook(settings, Path(DIRECTORY))
     libvirt_defaults.restore_ownership()
     if not systemd.systemd():
         print("restart libvirtd, because systemd does not run here; VMs keep running")
@@ -82,54 +82,54 @@ def _restore_libvirt(args: argparse.Namespace) -> int:
     return 0
 
 
-def refuse_obstacles(uri: str | None, directory: Path) -> None:
+def require_installable(uri: str | None, directory: Path) -> None:
     """Raise RequestRefused or ConfigError if the hook for this hypervisor cannot be installed."""
     place = directory / kind_of(uri).hook
-    found = _found(place)
+    found = _read_installed_hook(place)
     if found is not None and MARK not in found:
         raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
     if not directory.parent.is_dir():
         raise RequestRefused("no-libvirt", f"there is no {directory.parent}: libvirt is not installed here")
 
 
-def remove(uri: str | None) -> None:
+def remove_libvirt_hook(uri: str | None) -> None:
     """Delete libvirt's hook, if it is ours. Raises ConfigError, OSError."""
     place = Path(DIRECTORY, kind_of(uri).hook)
-    if MARK in (_found(place) or ""):
+    if MARK in (_read_installed_hook(place) or ""):
         place.unlink()
         print(f"deleted {place}")
 
 
-def install(settings: Settings, directory: Path) -> bool:
+def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     """Install libvirt's hook and print the result. Raises ConfigError, RequestRefused.
 
     Return True if the hook did not exist before. libvirt must then be restarted, because libvirt looks for hooks only at
     startup.
     """
-    wanted, place = filled(settings), directory / kind_of(settings.vms.uri).hook
-    found = _found(place)
-    refuse_obstacles(settings.vms.uri, directory)
+    wanted, place = render_libvirt_hook(settings), directory / kind_of(settings.vms.uri).hook
+    found = _read_installed_hook(place)
+    require_installable(settings.vms.uri, directory)
     if found == wanted:
         print(f"{place} is already installed")
         return False
-    _put(place, directory / ".corolistener.new", wanted)
+    _write_hook_atomically(place, directory / ".corolistener.new", wanted)
     print(f"wrote {place}")
     return found is None
 
 
-def renew(config: str | None) -> None:
+def update_outdated_hook(config: str | None) -> None:
     """Update an earlier release's hook of this daemon, which does less for the disks. `check` reports a failure."""
     place = Path(DIRECTORY, QEMU.hook)
     with contextlib.suppress(ConfigError):
-        found = _found(place) or ""
+        found = _read_installed_hook(place) or ""
         if MARK not in found or CURRENT in found:
             return
-        settings = session.load(config)
+        settings = session.load_settings(config)
         if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:
-            _put(place, Path(DIRECTORY, ".corolistener.new"), filled(settings))
+            _write_hook_atomically(place, Path(DIRECTORY, ".corolistener.new"), render_libvirt_hook(settings))
 
 
-def filled(settings: Settings) -> str:
+def render_libvirt_hook(settings: Settings) -> str:
     """Return the text of the shipped hook, with the paths of this installation filled in. Raises ConfigError."""
     path = shipped_hook("libvirt/qemu")
     try:
@@ -152,7 +152,7 @@ def filled(settings: Settings) -> str:
     return text
 
 
-def _found(place: Path) -> str | None:
+def _read_installed_hook(place: Path) -> str | None:
     """Return the text of the installed hook; None if it is missing; "" for a binary file, which cannot be our hook."""
     try:
         return place.read_text(encoding="utf-8")
@@ -164,7 +164,7 @@ def _found(place: Path) -> str | None:
         raise ConfigError(str(place), 0, error.strerror or str(error)) from None
 
 
-def _state(found: str | None, wanted: str) -> str:
+def _describe_installed_hook(found: str | None, wanted: str) -> str:
     if found is None:
         return "not installed: `corolistener hooks install`"
     if MARK not in found:
@@ -172,7 +172,7 @@ def _state(found: str | None, wanted: str) -> str:
     return "there" if found == wanted else "installed, but outdated or for other settings: `corolistener hooks install`"
 
 
-def _put(place: Path, temporary: Path, text: str) -> None:
+def _write_hook_atomically(place: Path, temporary: Path, text: str) -> None:
     """Write the hook to the file `temporary`, then rename that file to `place`.
 
     `temporary` must be outside the hook's directory, because libvirt runs every file in that directory.

@@ -36,7 +36,7 @@ VALUES = {
 format."""
 
 
-def arguments(verbs: Any) -> None:
+def add_subcommands(verbs: Any) -> None:
     """Add the subcommands `node-changed`, `relocate` and `placed` to `hooks`."""
     text = "called by the manager: update the nodelist after a node has changed"
     changed = verbs.add_parser("node-changed", help=text, description=f"{text}. Exit status 75: try again later.")
@@ -44,16 +44,16 @@ def arguments(verbs: Any) -> None:
     changed.add_argument("id", metavar="ID", type=int, help="the node's id, in the manager and in corosync.conf")
     text = f"{', '.join(VALUES)}; by default the values are read from mgrctl"
     changed.add_argument("values", metavar="KEY=VALUE", nargs="*", default=[], help=text)
-    changed.set_defaults(perform=partial(_as_hook, _node_changed))
+    changed.set_defaults(perform=partial(_run_as_hook, _on_node_changed))
     relocate = verbs.add_parser(
         "relocate", help="called by the daemon: start lost VMs on the manager's nodes with the fewest VMs"
     )
-    relocate.set_defaults(perform=partial(_as_hook, _relocate))
+    relocate.set_defaults(perform=partial(_run_as_hook, _relocate_waiting_vms))
     placed = verbs.add_parser("placed", help="called by the daemon: record the node of each VM in the manager")
-    placed.set_defaults(perform=partial(_as_hook, _placed))
+    placed.set_defaults(perform=partial(_run_as_hook, _correct_placements))
 
 
-def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
+def _run_as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
     """Call `work` and return its exit status.
 
     Return 75 (EX_TEMPFAIL) if the daemon or the manager is temporarily unavailable.
@@ -67,7 +67,7 @@ def _as_hook(work: Callable[[argparse.Namespace], int], args: argparse.Namespace
         return os.EX_TEMPFAIL
 
 
-def ask(mgrctl: str, function: str, *values: str) -> list[dict[str, str]]:
+def call_mgrctl(mgrctl: str, function: str, *values: str) -> list[dict[str, str]]:
     """Call a function of the manager, and return the listed elements, each from a line `key=value key=value ...`.
 
     Raises ConfigError if mgrctl cannot be run, RequestRefused if the manager does not answer.
@@ -89,35 +89,35 @@ def ask(mgrctl: str, function: str, *values: str) -> list[dict[str, str]]:
     return [node for node in lines if "id" in node]
 
 
-def _node_changed(args: argparse.Namespace) -> int:
+def _on_node_changed(args: argparse.Namespace) -> int:
     """Update the nodelist after a node was changed in the manager. Idempotent, because only values that differ are written."""
     from corolistener.host.corosync_conf import Versions
 
-    settings = session.load(args.config)
+    settings = session.load_settings(args.config)
     cluster, _ = Versions(settings.cluster.corosync_conf).load()
     entry = next((each for each in cluster.nodes if each.id == args.id), None)
     if args.change == "remove":
-        return _request(args, "node-remove", {} if entry is not None else None)
-    wanted = _wanted(args, settings.vmmgr.mgrctl)
+        return _change_nodelist(args, "node-remove", {} if entry is not None else None)
+    wanted = _new_node_attributes(args, settings.vmmgr.mgrctl)
     address = wanted.pop("ip", None)
     if entry is None:
         if args.change == "edit" or address is None:
             raise RequestRefused("no-such-node", f"node {args.id} is not in the nodelist: `add {args.id} ip=ADDRESS` adds it")
-        return _request(args, "node-add", {"address": address, **wanted})
+        return _change_nodelist(args, "node-add", {"address": address, **wanted})
     if address not in (None, entry.address):
         why = f"{node_display_name(cluster.nodes, args.id)} has the id {args.id} and the address {entry.address}, not {address}"
         word = commands.node_argument(args.id, {each.id: each.name for each in cluster.nodes})
         raise RequestRefused("bad-request", f"{why}: `corolistener node edit {word} --address {address}` changes it")
     replication = {True: "on", False: "off", None: ""}[entry.replication]
     present = {"name": entry.name, "priority": entry.priority, "replication": replication}
-    return _request(args, "node-edit", {key: value for key, value in wanted.items() if value != present[key]} or None)
+    return _change_nodelist(args, "node-edit", {key: value for key, value in wanted.items() if value != present[key]} or None)
 
 
-def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
+def _new_node_attributes(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
     """Return the node's new attributes, from the command line or else from the manager. Raises RequestRefused, ConfigError."""
     given = dict(word.partition("=")[::2] for word in args.values)
     if not given:
-        node = next((each for each in ask(mgrctl, "vmhostnode") if each["id"] == str(args.id)), None)
+        node = next((each for each in call_mgrctl(mgrctl, "vmhostnode") if each["id"] == str(args.id)), None)
         if node is None:
             raise RequestRefused("no-such-node", f"the manager has no node {args.id}; see `{mgrctl} -m vmmgr vmhostnode`")
         # Do not copy the node's name from the manager. The manager allows any text as a name, but fence agents rely on the name
@@ -131,11 +131,11 @@ def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
     return {key: int(value) if key == "priority" else value for key, value in given.items()}
 
 
-def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None) -> int:
+def _change_nodelist(args: argparse.Namespace, verb: str, values: dict[str, Any] | None) -> int:
     if values is None:
         print("nothing to change")
     else:
-        session.change(args.config, verb, {"id": args.id, **values})
+        session.change_corosync_conf(args.config, verb, {"id": args.id, **values})
     return 0
 
 
@@ -153,25 +153,25 @@ class Host:
     limit: int | None
 
 
-def hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
+def allowed_hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -> list[Host]:
     """Return the cluster members that the manager lists and has not blocked. `listed` is the manager's node list."""
     found = []
     for member in members:
-        same = _same(listed, member)
+        same = _find_manager_node(listed, member)
         if same and same.get("active") != "off" and same.get("disabled") != "on":
             vms, limit = same.get("countvm", ""), same.get("maxvmcount", "")
             found.append(Host(member["id"], int(vms) if vms.isdecimal() else 0, int(limit) if limit.isdecimal() else None))
     return found
 
 
-def _same(listed: list[dict[str, str]], member: dict[str, Any]) -> dict[str, str]:
+def _find_manager_node(listed: list[dict[str, str]], member: dict[str, Any]) -> dict[str, str]:
     """Return the manager's node with the member's address, or else with its name; {} if the manager has no such node."""
     same = [node for node in listed if node.get("ip") == member["address"]]
     same += [node for node in listed if member["name"] and node.get("name") == member["name"]]
     return same[0] if same else {}
 
 
-def _input(hook: str) -> tuple[dict[str, int], list[dict[str, Any]]] | None:
+def _read_daemon_facts(hook: str) -> tuple[dict[str, int], list[dict[str, Any]]] | None:
     """Return the node of each VM, and the nodes, from the daemon's facts. Print an error and return None for other input."""
     try:
         facts = json.loads("" if sys.stdin.isatty() else sys.stdin.read())
@@ -182,31 +182,31 @@ def _input(hook: str) -> tuple[dict[str, int], list[dict[str, Any]]] | None:
         return None
 
 
-def _placed(args: argparse.Namespace) -> int:
+def _correct_placements(args: argparse.Namespace) -> int:
     """Correct the nodes of VMs in the manager. One VM that cannot be corrected does not stop the others."""
-    if (given := _input("placed")) is None:
+    if (given := _read_daemon_facts("placed")) is None:
         return EX_USAGE
     places, members = given
-    mgrctl = session.load(args.config).vmmgr.mgrctl
-    listed = ask(mgrctl, "vmhostnode")
-    by_id = {member["id"]: _same(listed, member) for member in members}
+    mgrctl = session.load_settings(args.config).vmmgr.mgrctl
+    listed = call_mgrctl(mgrctl, "vmhostnode")
+    by_id = {member["id"]: _find_manager_node(listed, member) for member in members}
     wanted = {name: by_id[node] for name, node in places.items() if node in by_id}  # a removed node has no entry
 
-    def misplaced() -> list[dict[str, str]]:
-        known = (vm for vm in ask(mgrctl, "vm") if vm.get("name") in wanted)
+    def fetch_misplaced_vms() -> list[dict[str, str]]:
+        known = (vm for vm in call_mgrctl(mgrctl, "vm") if vm.get("name") in wanted)
         return [vm for vm in known if vm.get("hostnode", "") not in map(wanted[vm["name"]].get, ("id", "name"))]
 
-    wrong, refusals = misplaced(), dict[str, str]()
+    wrong, refusals = fetch_misplaced_vms(), dict[str, str]()
     for vm in wrong:
         name = vm["name"]
         if not wanted[name]:
             refusals[name] = "the manager lists no node with its address or name"
             continue
         try:
-            ask(mgrctl, "vm.edit", f"elid={vm['id']}", f"hostnode={wanted[name]['id']}", "sok=ok")
+            call_mgrctl(mgrctl, "vm.edit", f"elid={vm['id']}", f"hostnode={wanted[name]['id']}", "sok=ok")
         except RequestRefused as error:
             refusals[name] = error.why
-    if wrong and (wrong := misplaced()):
+    if wrong and (wrong := fetch_misplaced_vms()):
         name = wrong[0]["name"]
         why = refusals.get(name, "`vm.edit` did not change hostnode")
         where = next(each["name"] or each["address"] for each in members if each["id"] == places[name])
@@ -214,20 +214,20 @@ def _placed(args: argparse.Namespace) -> int:
     return os.EX_TEMPFAIL if wrong else 0
 
 
-def _relocate(args: argparse.Namespace) -> int:
-    if (given := _input("relocate")) is None:
+def _relocate_waiting_vms(args: argparse.Namespace) -> int:
+    if (given := _read_daemon_facts("relocate")) is None:
         return EX_USAGE
     names, members = given
-    settings = session.load(args.config)
-    allowed = hosts(ask(settings.vmmgr.mgrctl, "vmhostnode"), members)
+    settings = session.load_settings(args.config)
+    allowed = allowed_hosts(call_mgrctl(settings.vmmgr.mgrctl, "vmhostnode"), members)
     with connect_admin(settings.paths.run, session.CHANGE_SILENCE_S) as daemon:
-        problems = [why for name in names if (why := _start(daemon, name, allowed))]
+        problems = [why for name in names if (why := _start_on_allowed_host(daemon, name, allowed))]
     if problems:
         complain(f"{len(problems)} of {len(names)} VMs got no node: {problems[0]}")
     return os.EX_TEMPFAIL if problems else 0
 
 
-def _start(daemon: Client, name: str, allowed: list[Host]) -> str:
+def _start_on_allowed_host(daemon: Client, name: str, allowed: list[Host]) -> str:
     """Start a waiting VM on one of the `allowed` nodes. Nodes with fewer VMs are tried first, until the daemon accepts a node.
 
     Return "" if the VM no longer waits for a node, else the reason why it could not be started.

@@ -8,7 +8,7 @@ from pathlib import Path
 from threading import Event
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
-from corolistener.cli.mirror.consent import UNCHANGED, confirm
+from corolistener.cli.mirror.consent import UNCHANGED, confirm_data_loss
 from corolistener.cli.mirror.following import REPEAT, Follower, copy_on
 from corolistener.core.model.mirrors import Sectors
 from corolistener.effects.mirror import names, surface
@@ -17,21 +17,21 @@ from corolistener.errors import RequestRefused
 from corolistener.text import mirror_text
 
 
-def zero(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk) -> None:
+def overwrite_with_zeros(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk) -> None:
     """Overwrite the unreadable sectors of the copy that is needed. Raises RequestRefused."""
     copy = _needed_copy(follower, mirror)
     volume = Path(names.volume_path(copy["group"], args.name))
-    sectors = mirror_text.unreadable(copy) or _searched(volume, mirror)
+    sectors = mirror_text.unreadable(copy) or _scan_for_unreadable(volume, mirror)
     if not sectors:
         print(f"all sectors of {volume} can be read", flush=True)
         return
-    print(mirror_text.cannot_read(follower.called(follower.me), args.name, sectors))
+    print(mirror_text.cannot_read(follower.node_name(follower.me), args.name, sectors))
     print("this destroys what the guest has in these sectors, or writes to them at this moment", flush=True)
     if args.dry_run:
         return
-    confirm(args, "Overwrite them with zeros?")
-    follower.refresh()
-    if copy_on(follower.same(mirror["id"]), follower.me)["unreadable"] != copy["unreadable"]:
+    confirm_data_loss(args, "Overwrite them with zeros?")
+    follower.refresh_status()
+    if copy_on(follower.require_same_mirror(mirror["id"]), follower.me)["unreadable"] != copy["unreadable"]:
         raise RequestRefused("refused", f"the state of {args.name} is different now, so {UNCHANGED}; {REPEAT}")
     try:
         size = surface.overwrite(volume, mirror["sector"], sectors)
@@ -52,15 +52,15 @@ def _needed_copy(follower: Follower, mirror: MirroredDisk) -> MirrorCopy:
     for copy in found:
         if copy["node"] == follower.me:
             return copy
-    raise RequestRefused("refused", f"the failing disk is that of {follower.called(found[0]['node'])}; {REPEAT} there")
+    raise RequestRefused("refused", f"the failing disk is that of {follower.node_name(found[0]['node'])}; {REPEAT} there")
 
 
 def _is_detached(copy: MirrorCopy) -> bool:
     return copy["state"] == "failed" and not copy["failing"]
 
 
-def _searched(volume: Path, mirror: MirroredDisk) -> Sectors:
-    """The daemon reads only an attached copy."""
+def _scan_for_unreadable(volume: Path, mirror: MirroredDisk) -> Sectors:
+    """Read the whole volume, and return its unreadable sectors. The daemon reads only an attached copy."""
     print(f"reading all of {volume}", flush=True)
     try:
         return surface.unreadable(volume, mirror["sector"], Progress(), Event())

@@ -8,9 +8,9 @@ from corolistener.errors import RequestRefused
 UNCHANGED = "nothing was changed"
 
 
-def confirm(args: argparse.Namespace, question: str) -> None:
+def confirm_data_loss(args: argparse.Namespace, question: str) -> None:
     if args.yes:
         return
-    if not session.terminal():
+    if not session.is_interactive():
         raise RequestRefused("unconfirmed", f"{UNCHANGED}: add --yes to destroy this data")
-    session.vouch(question)
+    session.require_confirmation(question)

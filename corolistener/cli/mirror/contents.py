@@ -42,7 +42,7 @@ def size_of(path: str) -> int:
         return file.seek(0, os.SEEK_END)
 
 
-def head_of(path: str) -> bytes:
+def read_head(path: str) -> bytes:
     with open(path, "rb") as file:
         return file.read(HEAD)
 
@@ -91,10 +91,10 @@ def qcow2_is_cut(path: str, extended: bool, deflated: bool) -> bool:
         cluster = 1 << bits
         offset_bits = 70 - bits
         last = (0, 0)
-        for table in filter(None, (each & QCOW2_OFFSET for each in _table(file, start, count))):
+        for table in filter(None, (each & QCOW2_OFFSET for each in _read_qcow2_table(file, start, count))):
             if table + cluster > size:
                 return True
-            for entry in _table(file, table, cluster // 8)[:: 2 if extended else 1]:
+            for entry in _read_qcow2_table(file, table, cluster // 8)[:: 2 if extended else 1]:
                 if entry & QCOW2_COMPRESSED:
                     more_sectors, offset = divmod(entry % QCOW2_COMPRESSED, 1 << offset_bits)
                     last = max(last, (offset, more_sectors))
@@ -103,15 +103,15 @@ def qcow2_is_cut(path: str, extended: bool, deflated: bool) -> bool:
         if not 0 < missing < SECTOR:
             return missing > 0
         file.seek(offset)  # a sound file may end inside its last sector
-        return not (_inflates(file.read(), cluster) if deflated else _is_zstd_frame(file.read()))
+        return not (_inflates_to_size(file.read(), cluster) if deflated else _is_zstd_frame(file.read()))
 
 
-def _table(file: BinaryIO, start: int, count: int) -> tuple[int, ...]:
+def _read_qcow2_table(file: BinaryIO, start: int, count: int) -> tuple[int, ...]:
     file.seek(start)
     return struct.unpack(f">{count}Q", file.read(8 * count).ljust(8 * count, b"\0"))
 
 
-def _inflates(data: bytes, size: int) -> bool:
+def _inflates_to_size(data: bytes, size: int) -> bool:
     try:
         return len(zlib.decompressobj(-zlib.MAX_WBITS).decompress(data, size)) == size
     except zlib.error:

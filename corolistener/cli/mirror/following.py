@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.cli.common import waiting
-from corolistener.cli.common.parser import nearest
+from corolistener.cli.common.parser import did_you_mean
 from corolistener.client import Client
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
@@ -48,75 +48,75 @@ class Follower:
     def has_waited(self) -> bool:
         return self._ends is not None
 
-    def called(self, node: int) -> str:
+    def node_name(self, node: int) -> str:
         return vm_text.called(self.names, node)
 
-    def hosts(self, mirror: MirroredDisk) -> str:
-        return " and ".join(self.called(each["node"]) for each in mirror["copies"])
+    def host_names(self, mirror: MirroredDisk) -> str:
+        return " and ".join(self.node_name(each["node"]) for each in mirror["copies"])
 
     def is_member(self, node: int) -> bool:
         return any(each["id"] == node and each["member"] for each in self.status["nodes"])
 
-    def refresh(self) -> None:
+    def refresh_status(self) -> None:
         self.status = self._daemon.status()
 
-    def find(self) -> MirroredDisk | None:
+    def find_mirror(self) -> MirroredDisk | None:
         return next((each for each in self.status.get("mirrors", ()) if each["name"] == self.name), None)
 
-    def existing(self) -> MirroredDisk:
-        mirror = self.find()
+    def require_mirror(self) -> MirroredDisk:
+        mirror = self.find_mirror()
         if mirror is None:
-            near = nearest(self.name, [each["name"] for each in self.status.get("mirrors", ())])
+            near = did_you_mean(self.name, [each["name"] for each in self.status.get("mirrors", ())])
             raise RequestRefused("refused", f"there is no mirror {self.name}{near or '; `corolistener mirror list` shows all'}")
         return mirror
 
-    def same(self, mirror_id: str) -> MirroredDisk:
+    def require_same_mirror(self, mirror_id: str) -> MirroredDisk:
         """Return the mirror, unless it has been removed or replaced."""
-        mirror = self.find()
+        mirror = self.find_mirror()
         if mirror is None or mirror["id"] != mirror_id or mirror["stage"] == "removing":
             raise RequestRefused("failed", f"another command has removed {self.name}")
         return mirror
 
-    def ask(self, action: str, mirror_id: str, **wanted: object) -> None:
+    def send_request(self, action: str, mirror_id: str, **wanted: object) -> None:
         self._daemon.request("mirror", {"action": action, "name": self.name, "id": mirror_id, **wanted})
         self._since.clear()
 
-    def polls(self) -> Iterator[MirroredDisk | None]:
+    def poll_by_name(self) -> Iterator[MirroredDisk | None]:
         """Yield what has the name now, again and again. The first poll starts the timeout. Raises Late."""
         if self._ends is None:
             self._ends = time.monotonic() + self._timeout_s
         while True:
-            self.refresh()
-            yield self.find()
-            if self.lasts("quorum", not self.status["quorate"], STALL_S):
+            self.refresh_status()
+            yield self.find_mirror()
+            if self.has_persisted("quorum", not self.status["quorate"], STALL_S):
                 raise RequestRefused("failed", f"this host has lost the quorum; when it is back, {REPEAT}")
             if time.monotonic() >= self._ends:
                 raise Late
             time.sleep(waiting.POLL_S)
 
-    def states(self, mirror_id: str) -> Iterator[MirroredDisk]:
-        """Like `polls`, for a mirror that must stay."""
-        for _ in self.polls():
-            yield self.same(mirror_id)
+    def poll_mirror(self, mirror_id: str) -> Iterator[MirroredDisk]:
+        """Like `poll_by_name`, for a mirror that must stay."""
+        for _ in self.poll_by_name():
+            yield self.require_same_mirror(mirror_id)
 
-    def stored(self, shows_change: Callable[[MirroredDisk], bool]) -> MirroredDisk:
+    def await_commit(self, shows_change: Callable[[MirroredDisk], bool]) -> MirroredDisk:
         """Wait for the commit of a granted change."""
-        for mirror in self.polls():
+        for mirror in self.poll_by_name():
             shown = mirror is not None and shows_change(mirror)
             if mirror is not None and shown and mirror["committed"]:
                 break
             self.check_stored(shown)
-        return self.existing()
+        return self.require_mirror()
 
     def check_stored(self, shown: bool) -> None:
         """Give up on a change that does not appear in the ledger, or is not committed."""
-        if self.lasts("lost", not shown):
+        if self.has_persisted("lost", not shown):
             raise RequestRefused("failed", f"the request about {self.name} was lost or overtaken; {REPEAT}")
-        if self.lasts("uncommitted", shown, STALL_S):
+        if self.has_persisted("uncommitted", shown, STALL_S):
             why = f"the change of {self.name} is not stored by a majority, but may still take effect"
             raise RequestRefused("failed", f"{why}; see `corolistener status`, then {REPEAT}")
 
-    def lasts(self, trouble: str, present: bool, limit_s: float | None = None) -> bool:
+    def has_persisted(self, trouble: str, present: bool, limit_s: float | None = None) -> bool:
         """Return whether a trouble has been present at each call for `limit_s`, by default PATIENCE_S."""
         if not present:
             self._since.pop(trouble, None)
@@ -127,19 +127,19 @@ class Follower:
     def check_hosts(self, copies: Iterable[MirrorCopy]) -> None:
         """Give up if one of these hosts is lost or keeps failing. An error stays in the status during a long retry."""
         for copy in copies:
-            host = self.called(copy["node"])
-            if self.lasts(f"away {host}", not self.is_member(copy["node"])):
+            host = self.node_name(copy["node"])
+            if self.has_persisted(f"away {host}", not self.is_member(copy["node"])):
                 raise RequestRefused("failed", f"{self.name} waits for {host}, which is no member; when it is back, {REPEAT}")
-            if self.lasts(f"fails {host}", bool(copy["step"]) and copy["percent"] is None):
-                raise HostFails("failed", self.failure(self.name, copy))
+            if self.has_persisted(f"fails {host}", bool(copy["step"]) and copy["percent"] is None):
+                raise HostFails("failed", self.describe_failed_step(self.name, copy))
 
-    def failure(self, name: str, copy: MirrorCopy) -> str:
-        return f"{self.called(copy['node'])} cannot {copy['step']} its copy of {name}: {copy['why']}"
+    def describe_failed_step(self, name: str, copy: MirrorCopy) -> str:
+        return f"{self.node_name(copy['node'])} cannot {copy['step']} its copy of {name}: {copy['why']}"
 
     def check_link(self, mirror: MirroredDisk) -> None:
         """Give up if both copies exist, and stay apart."""
         apart = all(each["state"] != "missing" and not each["connected"] for each in mirror["copies"])
-        if self.lasts("apart", apart, STALL_S):
+        if self.has_persisted("apart", apart, STALL_S):
             addresses = " and ".join(each["address"] for each in mirror["copies"])
             remedy = f"allow TCP port {names.port(mirror['slot'])} between {addresses}"
             raise HostFails("failed", f"the copies of {self.name} do not connect: {remedy}")
@@ -151,34 +151,34 @@ class Follower:
             self._check_disk(copy)
             self._check_apart(mirror, copy)
         self.check_link(mirror)
-        idle = all(each["connected"] and not _works(each) for each in mirror["copies"])
-        if self.lasts("idle", idle, STALL_S):
+        idle = all(each["connected"] and not _is_working(each) for each in mirror["copies"])
+        if self.has_persisted("idle", idle, STALL_S):
             raise RequestRefused("failed", f"{self.name} makes no progress; `corolistener status` shows what it waits for")
 
     def check_alone(self, copy: MirrorCopy) -> None:
         """Give up on work that needs only this copy."""
         self.check_hosts([copy])
         self._check_disk(copy)
-        if self.lasts("idle", not _works(copy), STALL_S):
+        if self.has_persisted("idle", not _is_working(copy), STALL_S):
             raise RequestRefused("failed", f"{self.name} makes no progress; `corolistener status` shows what it waits for")
 
     def _check_disk(self, copy: MirrorCopy) -> None:
-        host = self.called(copy["node"])
+        host = self.node_name(copy["node"])
         if copy["unreadable"]:
-            why = f"{self.unreadable(self.name, copy)}, so the other copy is left as it is"
+            why = f"{self.describe_unreadable(self.name, copy)}, so the other copy is left as it is"
             raise RequestRefused("failed", f"{why}; {mirror_text.past_unreadable(self.name, host)}")
-        if self.lasts(f"disk {host}", copy["state"] == "failed"):
+        if self.has_persisted(f"disk {host}", copy["state"] == "failed"):
             remedy = f"see `dmesg` there, mend the disk, and run `corolistener mirror repair {self.name}`"
             if copy["frozen"]:
                 remedy += f"; if the disk works, migrate the other VMs off {host}, and reset it"
             raise RequestRefused("failed", f"the disk of {self.name} on {host} fails: {remedy}")
 
-    def unreadable(self, name: str, copy: MirrorCopy) -> str:
-        return mirror_text.cannot_read(self.called(copy["node"]), name, mirror_text.unreadable(copy))
+    def describe_unreadable(self, name: str, copy: MirrorCopy) -> str:
+        return mirror_text.cannot_read(self.node_name(copy["node"]), name, mirror_text.unreadable(copy))
 
     def _check_apart(self, mirror: MirroredDisk, copy: MirrorCopy) -> None:
-        host = self.called(copy["node"])
-        if not self.lasts(f"kept {host}", bool(copy["apart"]) and not copy["connected"]):
+        host = self.node_name(copy["node"])
+        if not self.has_persisted(f"kept {host}", bool(copy["apart"]) and not copy["connected"]):
             return
         if copy["apart"] == "offline":
             raise RequestRefused("failed", f"the copy of {self.name} on {host} stays offline; see `corolistener status`")
@@ -187,21 +187,21 @@ class Follower:
     def show_slowest(self, work: str, mirror: MirroredDisk) -> None:
         working = [each for each in mirror["copies"] if each["percent"] is not None]
         slowest = min(working or mirror["copies"], key=lambda each: each["percent"] or 0)
-        self.show(work, slowest["percent"], slowest["left_s"])
+        self.show_progress(work, slowest["percent"], slowest["left_s"])
 
-    def show(self, work: str, percent: int | None = None, left_s: int | None = None) -> None:
+    def show_progress(self, work: str, percent: int | None = None, left_s: int | None = None) -> None:
         """Show the progress. A terminal's bar has the percentage already."""
         left = "" if left_s is None else f", {mirror_text.time_left(left_s)}"
         self.doing = work if percent is None else f"{work}: {percent} %{left}"
         logged, at = self._logged
-        if waiting.draws():
-            self.progress.tell(waiting.Seen(work + left, None, None if percent is None else percent / 100))
+        if waiting.can_redraw():
+            self.progress.show(waiting.Seen(work + left, None, None if percent is None else percent / 100))
         elif work != logged or time.monotonic() >= at + LOG_EVERY_S:
             self._logged = (work, time.monotonic())
-            self.progress.tell(waiting.Seen(self.doing))
+            self.progress.show(waiting.Seen(self.doing))
 
 
-def _works(copy: MirrorCopy) -> bool:
+def _is_working(copy: MirrorCopy) -> bool:
     return copy["resyncing"] or copy["percent"] is not None or copy["read_percent"] is not None
 
 

@@ -47,28 +47,32 @@ class Image(NamedTuple):
     format: str
 
 
-def examined(path: str, stated: str | None, room: int, require_unused: Callable[[list[str]], object] = lambda _: None) -> Image:
+def validate_image(
+    path: str, stated: str | None, room: int, require_unused: Callable[[list[str]], object] = lambda _: None
+) -> Image:
     """Return the image, if it is whole, unused and at most `room` bytes large. Raises RequestRefused.
 
     `require_unused` gets the image's files before they are judged, because an image in use can look damaged.
     """
     require_unused([path])
-    _check_kind(path, stated)
-    info = _info(path, stated)
+    _check_is_disk_image(path, stated)
+    info = _read_image_info(path, stated)
     if stated is None:
-        _doubt_guess(path, info)
-    chain = dict(_chain(path, info))
-    parts = {part for name, each in chain.items() for part, _ in _parts(name, each)}
+        _refuse_unsafe_format_guess(path, info)
+    chain = dict(_backing_chain(path, info))
+    parts = {part for name, each in chain.items() for part, _ in _data_files(name, each)}
     if others := sorted({*chain, *parts} - {path}):
         require_unused(others)
     if not info["virtual-size"]:
         raise Unusable(path, f"it is empty; {AGAIN}")
     if info["virtual-size"] > room:
-        raise Unusable(path, f"it does not fit into {sizes.typed(room)}; give at least {sizes.typed(info['virtual-size'])}")
+        raise Unusable(
+            path, f"it does not fit into {sizes.format_exact(room)}; give at least {sizes.format_exact(info['virtual-size'])}"
+        )
     try:
         for name, each in reversed(chain.items()):
             if each["format"] != "raw":
-                _check_whole(name, each)
+                _check_image_intact(name, each)
             elif stated is None or os.path.isfile(name):
                 _check_partitions(name)
     except OSError as error:
@@ -76,11 +80,12 @@ def examined(path: str, stated: str | None, room: int, require_unused: Callable[
     return Image(path, info["format"])
 
 
-def _check_kind(path: str, stated: str | None) -> None:
-    """A guest can write an archive to its raw disk. But such a disk has whole sectors, unlike nearly every download."""
-    _check_file(path)
+def _check_is_disk_image(path: str, stated: str | None) -> None:
+    """Raise Unusable for a file that is empty, packed or a text. A guest can write an archive to its raw disk. But such a disk
+    has whole sectors, unlike nearly every download."""
+    _check_unlocked_file(path)
     try:
-        head = contents.head_of(path)
+        head = contents.read_head(path)
         could_be_raw = contents.size_of(path) % contents.SECTOR == 0
     except OSError as error:
         raise Unusable(path, str(error.strerror)) from None
@@ -95,54 +100,56 @@ def _check_kind(path: str, stated: str | None) -> None:
 
 
 def _check_partitions(path: str) -> None:
-    needed = contents.partitioned_size(contents.head_of(path))
+    needed = contents.partitioned_size(contents.read_head(path))
     if needed > contents.size_of(path):
         anyway = f"extend it with `truncate -s {needed}`" if os.path.isfile(path) else "add --format raw"
         raise Unusable(path, f"it is cut short of its partition table; {AGAIN}, or {anyway} if that is intended")
 
 
-def _check_whole(path: str, info: dict[str, Any]) -> None:
-    """A dirty image has only its reference counts wrong. A compressed vmdk shows a cut only when it is read."""
+def _check_image_intact(path: str, info: dict[str, Any]) -> None:
+    """Raise Unusable if an image is cut short or damaged. A dirty image has only its reference counts wrong. A compressed vmdk
+    shows a cut only when it is read."""
     if _is_cut(path, info):
         raise Unusable(path, f"it is cut short; {AGAIN}")
     if not info.get("dirty-flag"):
-        _qemu_img(path, ["check", "-f", info["format"], path], SCAN_S, CHECKED)
-    if any(each.get("compressed") for each in _details(info).get("extents", ())):
+        _run_qemu_img(path, ["check", "-f", info["format"], path], SCAN_S, CHECKED)
+    if any(each.get("compressed") for each in _format_details(info).get("extents", ())):
         nowhere = f"driver=null-co,size={info['virtual-size']}"
-        _qemu_img(path, ["convert", "-n", "-f", info["format"], "--target-image-opts", path, nowhere], SCAN_S)
+        _run_qemu_img(path, ["convert", "-n", "-f", info["format"], "--target-image-opts", path, nowhere], SCAN_S)
 
 
 def _is_cut(path: str, info: dict[str, Any]) -> bool:
-    details = _details(info)
+    details = _format_details(info)
     if info["format"] == "vhdx":  # qemu-img notices each missing sector, and maps nothing
         return contents.size_of(path) % contents.SECTOR != 0
     deflated = details.get("compression-type") != "zstd"
     if info["format"] == "qcow2" and contents.qcow2_is_cut(path, details.get("extended-l2", False), deflated):
         return True
-    parts = _parts(path, info)
+    parts = _data_files(path, info)
     ends = list(itertools.accumulate(length for _, length in parts))
     stored = [contents.size_of(name) for name, _ in parts]
-    runs = json.loads(_qemu_img(path, ["map", "--output=json", "-f", info["format"], path], SCAN_S))
+    runs = json.loads(_run_qemu_img(path, ["map", "--output=json", "-f", info["format"], path], SCAN_S))
     own = (run for run in runs if run["depth"] == 0 and run["data"] and "offset" in run)
     return any(run["offset"] + run["length"] > stored[bisect.bisect(ends, run["start"])] for run in own)
 
 
-def _details(info: dict[str, Any]) -> dict[str, Any]:
+def _format_details(info: dict[str, Any]) -> dict[str, Any]:
     return dict(info.get("format-specific", {}).get("data", {}))
 
 
-def _parts(path: str, info: dict[str, Any]) -> list[tuple[str, int]]:
+def _data_files(path: str, info: dict[str, Any]) -> list[tuple[str, int]]:
     """Return the files with the image's own data, each with the bytes of the disk that it stands for."""
-    details = _details(info)
+    details = _format_details(info)
     if "extents" in details:
         return [(each["filename"], each["virtual-size"]) for each in details["extents"]]
     return [(details.get("data-file", path), info["virtual-size"])]
 
 
-def _doubt_guess(path: str, info: dict[str, Any]) -> None:
-    """A guest can write any header to its raw disk. A header that names other files would copy the host's files to it."""
+def _refuse_unsafe_format_guess(path: str, info: dict[str, Any]) -> None:
+    """Raise Unusable if the format that qemu-img has guessed cannot be trusted. A guest can write any header to its raw disk. A
+    header that names other files would copy the host's files to it."""
     found = info["format"]
-    details = _details(info)
+    details = _format_details(info)
     if found not in FORMATS:
         raise Unusable(path, f"it looks like {found}; add --format raw to copy it as it is, or convert it with qemu-img")
     choice = f"add --format {found} if you trust that, or --format raw if it is a guest's raw disk"
@@ -153,7 +160,7 @@ def _doubt_guess(path: str, info: dict[str, Any]) -> None:
         raise Unusable(path, f"it looks like {found}; {choice}")
 
 
-def _chain(path: str, info: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+def _backing_chain(path: str, info: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the image and its backing files."""
     for _ in range(CHAIN_MOST):
         yield path, info
@@ -167,20 +174,20 @@ def _chain(path: str, info: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any
         if not os.path.isabs(backing):
             raise Unusable(path, "its backing file is no local file; flatten it with `qemu-img convert` first")
         path = backing
-        _check_kind(path, info["backing-filename-format"])
-        info = _info(path, info["backing-filename-format"])
+        _check_is_disk_image(path, info["backing-filename-format"])
+        info = _read_image_info(path, info["backing-filename-format"])
     raise Unusable(path, f"its backing files form a loop, or are more than {CHAIN_MOST}")
 
 
-def _info(path: str, stated: str | None) -> dict[str, Any]:
+def _read_image_info(path: str, stated: str | None) -> dict[str, Any]:
     words = ["info", "--output=json", path]
     if stated:
         words += ["-f", stated]
-    info: dict[str, Any] = json.loads(_qemu_img(path, words, INFO_S))
+    info: dict[str, Any] = json.loads(_run_qemu_img(path, words, INFO_S))
     return info
 
 
-def _qemu_img(path: str, words: list[str], limit_s: float, good: tuple[int, ...] = (0,)) -> bytes:
+def _run_qemu_img(path: str, words: list[str], limit_s: float, good: tuple[int, ...] = (0,)) -> bytes:
     try:
         done = subprocess.run(["qemu-img", *words], stdin=subprocess.DEVNULL, capture_output=True, timeout=limit_s, check=False)
     except OSError as error:
@@ -188,12 +195,15 @@ def _qemu_img(path: str, words: list[str], limit_s: float, good: tuple[int, ...]
     except subprocess.TimeoutExpired:
         raise Unusable(path, f"qemu-img could not read it within {limit_s:g} s") from None
     if done.returncode not in good:
-        raise Unusable(path, f"{_complaint(done.stderr, done.returncode).rstrip('.')}; if it is cut short or damaged, {AGAIN}")
+        raise Unusable(
+            path, f"{_first_error_line(done.stderr, done.returncode).rstrip('.')}; if it is cut short or damaged, {AGAIN}"
+        )
     return done.stdout
 
 
-def _check_file(path: str) -> None:
-    """`qemu-img info` does not notice the writer of a raw image."""
+def _check_unlocked_file(path: str) -> None:
+    """Raise Unusable unless this is a file or a block device that no QEMU has locked for writing. `qemu-img info` does not
+    notice the writer of a raw image."""
     try:
         mode = os.stat(path).st_mode
         if not stat.S_ISREG(mode) and not stat.S_ISBLK(mode):
@@ -206,7 +216,7 @@ def _check_file(path: str) -> None:
         raise Unusable(path, "a VM or another program writes to it; stop that first")
 
 
-def _complaint(stderr: bytes, status: int) -> str:
+def _first_error_line(stderr: bytes, status: int) -> str:
     return stderr.decode(errors="replace").strip().partition("\n")[0] or f"qemu-img ended with status {status}"
 
 
@@ -227,22 +237,24 @@ class Writing:
         status = self._process.poll()
         if status:
             self._errors.seek(0)
-            raise Unusable("the image is not written", _complaint(self._errors.read(), status))
+            raise Unusable("the image is not written", _first_error_line(self._errors.read(), status))
         return status == 0
 
 
-def writing(
+def start_writing(
     image: Image, device: str, zeroed: bool, held: tuple[int, ...], target: str = "raw"
 ) -> contextlib.AbstractContextManager[Writing]:
     """Write past the page cache. `target`: the format of the disk on the device. `zeroed`: True if it has only zeros."""
     zeros = ["--target-is-zero"] if zeroed else ["-S", "0"]
     convert = ["convert", "-n", "-p", "-W", "-t", "none", *zeros, "-f", image.format, "-O", target]
-    return _running([*convert, image.path, device], held)
+    return _qemu_img_in_background([*convert, image.path, device], held)
 
 
-def formatting(device: str, size: int, held: tuple[int, ...]) -> contextlib.AbstractContextManager[Writing]:
+def start_qcow2_format(device: str, size: int, held: tuple[int, ...]) -> contextlib.AbstractContextManager[Writing]:
     """Make a qcow2 image whose disk has `size` zeros, whatever the device held. Lazy refcounts would rule the latch out."""
-    return _running(["create", "-q", "-f", "qcow2", "-o", "compat=1.1,lazy_refcounts=off", device, str(size)], held)
+    return _qemu_img_in_background(
+        ["create", "-q", "-f", "qcow2", "-o", "compat=1.1,lazy_refcounts=off", device, str(size)], held
+    )
 
 
 def require_qemu_img() -> None:
@@ -251,7 +263,7 @@ def require_qemu_img() -> None:
 
 
 @contextlib.contextmanager
-def _running(words: list[str], held: tuple[int, ...]) -> Iterator[Writing]:
+def _qemu_img_in_background(words: list[str], held: tuple[int, ...]) -> Iterator[Writing]:
     """Run qemu-img until the block is left or this process dies. Raises OSError.
 
     qemu-img inherits the descriptors `held`, because it can outlive its SIGKILL on a frozen device.

@@ -8,7 +8,7 @@ from corolistener.core.protocol import commands
 from corolistener.text import vm_text
 
 
-def of_discard(mirror: MirroredDisk, node: int, names: dict[int, str]) -> list[str]:
+def discard_warnings(mirror: MirroredDisk, node: int, names: dict[int, str]) -> list[str]:
     """Return which copy `mirror discard` destroys, and what that means for acknowledged writes."""
     staying, going = sorted(mirror["copies"], key=lambda each: each["node"] == node)
     loser = vm_text.called(names, node)
@@ -24,7 +24,7 @@ def of_discard(mirror: MirroredDisk, node: int, names: dict[int, str]) -> list[s
     return [f"this destroys the copy of {mirror['name']} on {loser}, and replaces it by that on {winner}", loss]
 
 
-def of_recovery(status: Status, without: Collection[int]) -> Iterator[str]:
+def recovery_warnings(status: Status, without: Collection[int]) -> Iterator[str]:
     """Yield a line for each mirror that has a copy on these nodes. The cases are those of core/mirrors/deciding."""
     names = vm_text.names_of(status["nodes"])
     for mirror in status.get("mirrors", ()):

@@ -22,12 +22,12 @@ TABLES_SHARE = 1024
 """The tables of a full image take less than this part of the guest's disk."""
 
 
-def least(disk: int) -> int:
+def minimum_bytes(disk: int) -> int:
     """Return the room with which a guest can fill a disk of this size, as long as it has no snapshot."""
     return max(SIZE_LEAST, disk // TABLES_SHARE)
 
 
-def uses(mirrors: Iterable[MirroredDisk], me: int, group: str | None) -> dict[str, Use]:
+def measure_image_usage(mirrors: Iterable[MirroredDisk], me: int, group: str | None) -> dict[str, Use]:
     """Return the use of each image by its mirror's name. It needs root, a current copy on this host, and a working disk."""
     readable = [each["name"] for each in mirrors if each["snapshots"] and each["stage"] == "ready" and _is_current(each, me)]
     if not group or not readable:
@@ -50,38 +50,41 @@ def _is_current(mirror: MirroredDisk, node: int) -> bool:
     return any(each["node"] == node and each["state"] == "current" for each in mirror["copies"])
 
 
-def lines(config: str | None, mirrors: Iterable[MirroredDisk], me: int) -> Iterator[str]:
+def usage_lines(config: str | None, mirrors: Iterable[MirroredDisk], me: int) -> Iterator[str]:
     """Yield what `mirror list` adds about the images."""
     images = [each for each in mirrors if each["snapshots"] and each["stage"] == "ready"]
     found = {}
     if images and os.geteuid() == 0:
-        found = uses(images, me, session.load(config).vms.mirror_group)
+        found = measure_image_usage(images, me, session.load_settings(config).vms.mirror_group)
     for mirror in images:
         use = found.get(mirror["name"])
         if use is None:
             yield f"{mirror['name']} holds a qcow2 image; root sees its use on a host with a current copy"
             continue
-        yield described(mirror, use)
-        if why := shortage(mirror, use):
+        yield describe_usage(mirror, use)
+        if why := shortage_warning(mirror, use):
             yield why
 
 
-def described(mirror: MirroredDisk, use: Use) -> str:
-    taken = f"{sizes.rounded(use.used)} of {sizes.typed(mirror['size'])}"
-    return f"{mirror['name']} holds a qcow2 disk of {sizes.rounded(use.disk)}, which takes {taken} with its snapshots"
+def describe_usage(mirror: MirroredDisk, use: Use) -> str:
+    taken = f"{sizes.format_rounded(use.used)} of {sizes.format_exact(mirror['size'])}"
+    return f"{mirror['name']} holds a qcow2 disk of {sizes.format_rounded(use.disk)}, which takes {taken} with its snapshots"
 
 
-def shortage(mirror: MirroredDisk, use: Use) -> str:
+def shortage_warning(mirror: MirroredDisk, use: Use) -> str:
     """Return why the guest may soon pause on a full mirror, with the remedy, or ''."""
     name = mirror["name"]
     size = mirror["size"]
     room = size - use.disk
-    if room < least(use.disk):
-        grow = f"`corolistener mirror grow {name} {sizes.typed(use.disk + max(mirror['snapshots'], least(use.disk)))}`"
+    if room < minimum_bytes(use.disk):
+        grow = (
+            f"`corolistener mirror grow {name} "
+            f"{sizes.format_exact(use.disk + max(mirror['snapshots'], minimum_bytes(use.disk)))}`"
+        )
         return f"{name} has no room for all of its guest's disk, and the guest pauses when it is full: run {grow}"
     free = max(0, size - use.used)
     if free < room / 2:
-        grow = f"`corolistener mirror grow {name} {sizes.typed(size + room)}`"
+        grow = f"`corolistener mirror grow {name} {sizes.format_exact(size + room)}`"
         mend = f"run {grow}, or delete a snapshot before it is full"
-        return f"{name} has {sizes.rounded(free)} left, and its guest pauses when it is full: {mend}"
+        return f"{name} has {sizes.format_rounded(free)} left, and its guest pauses when it is full: {mend}"
     return ""

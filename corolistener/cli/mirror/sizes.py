@@ -11,7 +11,7 @@ UNITS = {"B": 1, "S": 512, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 4
 SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20}) ?([BS]|[KMGTP](?:I?B|I)?)?", re.IGNORECASE | re.ASCII)
 
 
-def parsed(text: str) -> int:
+def parse_size(text: str) -> int:
     """Return the bytes, rounded up to whole MiB. A small bare number is refused, because lvcreate would read it as MiB."""
     if text.startswith("+"):
         raise argparse.ArgumentTypeError(
@@ -24,18 +24,20 @@ def parsed(text: str) -> int:
     unit = found[2] or "B"
     size = Fraction(found[1]) * UNITS[unit[0].upper()]
     if not SIZE_LEAST <= size <= SIZE_MOST:
-        raise argparse.ArgumentTypeError(f"expected a size from {typed(SIZE_LEAST)} to {typed(SIZE_MOST)}, found {text!r}")
+        raise argparse.ArgumentTypeError(
+            f"expected a size from {format_exact(SIZE_LEAST)} to {format_exact(SIZE_MOST)}, found {text!r}"
+        )
     return math.ceil(size / SIZE_UNIT) * SIZE_UNIT
 
 
-def typed(size: int) -> str:
+def format_exact(size: int) -> str:
     """Return the argument for the smallest mirror that holds `size` bytes."""
     whole = math.ceil(size / SIZE_UNIT) * SIZE_UNIT
     unit = next(each for each in "TGM" if whole % UNITS[each] == 0)
     return f"{whole // UNITS[unit]}{unit}"
 
 
-def rounded(size: int) -> str:
+def format_rounded(size: int) -> str:
     """Return a size for reading, with at most one decimal."""
     unit = next((each for each in "TG" if size >= UNITS[each]), "M")
     return f"{round(size / UNITS[unit], 1):g}{unit}"

@@ -33,15 +33,15 @@ Files = dict[Identity, str]
 """The path of each file of the image, under all of its identities."""
 
 
-def refuse(config: str | None, paths: Collection[str]) -> list[str]:
+def refuse_if_written(config: str | None, paths: Collection[str]) -> list[str]:
     """Raise Unusable if a VM writes to one of these files. Return a warning for each search that has failed."""
-    settings = session.load(config)
-    with session.reader(config) as daemon:
+    settings = session.load_settings(config)
+    with session.open_reader(config) as daemon:
         status = daemon.status()
-        vms = session.vms(daemon)
-    search = _Search(settings, status, _files(paths, status, settings.vms.mirror_group))
+        vms = session.fetch_vms(daemon)
+    search = _Search(settings, status, _paths_by_identity(paths, status, settings.vms.mirror_group))
     hosts = [each["id"] for each in vms["nodes"] if each["memory_mib"]] if search.has_libvirt else []
-    asked = {node: started(partial(search.ask_libvirt, node)) for node in hosts}
+    asked = {node: started(partial(search.check_instances_on, node)) for node in hosts}
     end = time.monotonic() + WAIT_S
     answered = set()
     warnings = []
@@ -50,9 +50,9 @@ def refuse(config: str | None, paths: Collection[str]) -> list[str]:
             answer.result(max(0.0, end - time.monotonic()))
             answered.add(node)
         except (TimeoutError, EffectError, ValueError):
-            warnings.append(f"libvirt on {search.called(node)} does not answer: make sure that no VM there uses the image")
+            warnings.append(f"libvirt on {search.node_name(node)} does not answer: make sure that no VM there uses the image")
     unasked = [vm for vm in vms["vms"] if vm["node"] not in answered and _may_run(vm)]
-    for look in (partial(search.ask_ledger, unasked), partial(refuse_open, search.files)):
+    for look in (partial(search.check_managed_vms, unasked), partial(refuse_if_open_for_writing, search.files)):
         try:
             started(look).result(WAIT_S)
         except TimeoutError:
@@ -64,7 +64,7 @@ def _may_run(vm: Vm) -> bool:
     return vm["on"] if vm["state"] == "lost" else vm["state"] != "none"
 
 
-def identity(path: str) -> Identity:
+def file_identity(path: str) -> Identity:
     """Return a value that all names of a file or device share."""
     try:
         found = os.stat(path)
@@ -75,14 +75,15 @@ def identity(path: str) -> Identity:
     return ("file", found.st_dev, found.st_ino)
 
 
-def _files(paths: Iterable[str], status: Status, group: str | None) -> Files:
-    """A write to a mirror changes this host's volume too, unless that copy is cut off."""
-    files = {identity(path): path for path in paths}
+def _paths_by_identity(paths: Iterable[str], status: Status, group: str | None) -> Files:
+    """Return these paths by their identities, also under those of a mirror's other devices. A write to a mirror changes this
+    host's volume too, unless that copy is cut off."""
+    files = {file_identity(path): path for path in paths}
     for mirror in status.get("mirrors", ()):
-        parts = {identity(mirror["path"]), identity(names.device(mirror["slot"]))}
+        parts = {file_identity(mirror["path"]), file_identity(names.device(mirror["slot"]))}
         own = (each for each in mirror["copies"] if each["node"] == status["node"]["id"])
         if group and any(each["connected"] or each["primary"] for each in own):
-            parts.add(identity(names.volume_path(group, mirror["name"])))
+            parts.add(file_identity(names.volume_path(group, mirror["name"])))
         for part in parts & files.keys():
             files |= dict.fromkeys(parts, files[part])
     return files
@@ -99,10 +100,10 @@ class _Search:
         self._me = status["node"]["id"]
         self._uri = str(settings.vms.uri)
 
-    def called(self, node: int) -> str:
+    def node_name(self, node: int) -> str:
         return vm_text.called(vm_text.names_of(self._status["nodes"]), node)
 
-    def ask_libvirt(self, node: int) -> None:
+    def check_instances_on(self, node: int) -> None:
         """Look at the instances of a host, managed or not. Raises EffectError, ValueError."""
         from corolistener.effects.vm import disk_users
 
@@ -112,14 +113,14 @@ class _Search:
             address = next((each["ip"] for each in self._status["nodes"] if each["id"] == node), "")
             uri = target(vms.migrate_uri, kind_of(uri), address, vms.migrate_tls).uri
         for vm, disk in disk_users.written(uri):
-            self._judge(vm, node, disk)
+            self._refuse_if_image(vm, node, disk)
 
-    def ask_ledger(self, vms: Iterable[Vm]) -> None:
+    def check_managed_vms(self, vms: Iterable[Vm]) -> None:
         """Look at the mirrors and the stored definitions of managed VMs."""
         for vm in vms:
             mirrors = [each["path"] for each in self._status.get("mirrors", ()) if vm["name"] in each["vms"]]
             for disk in (*mirrors, *self._stored_disks(vm)):
-                self._judge(vm["name"], vm["node"], disk)
+                self._refuse_if_image(vm["name"], vm["node"], disk)
 
     def _stored_disks(self, vm: Vm) -> Iterator[str]:
         if self.has_libvirt:
@@ -138,26 +139,26 @@ class _Search:
                 return disk_users.pools(self._uri)
         return {}
 
-    def _judge(self, vm: str, node: int, disk: str) -> None:
-        path = self.files.get(identity(disk))
-        if path is not None and (node == self._me or self._is_shared(disk)):
-            raise Unusable(path, f"the VM {vm} on {self.called(node)} writes to it; stop that VM first")
+    def _refuse_if_image(self, vm: str, node: int, disk: str) -> None:
+        path = self.files.get(file_identity(disk))
+        if path is not None and (node == self._me or self._is_on_shared_storage(disk)):
+            raise Unusable(path, f"the VM {vm} on {self.node_name(node)} writes to it; stop that VM first")
 
-    def _is_shared(self, disk: str) -> bool:
+    def _is_on_shared_storage(self, disk: str) -> bool:
         """Elsewhere, the same path is another file on each host."""
         kind = "block" if disk.startswith("/dev/") else "file"
         pools = {POOL + name: place for name, place in self._pools.items()}
         return storage_of(Disk("", kind, disk), (DIRECTORY, *self._settings.vms.shared_storage), pools) is not None
 
 
-def refuse_open(files: Files) -> None:
+def refuse_if_open_for_writing(files: Files) -> None:
     """Raise Unusable if a process of this host has one of the block devices open for writing."""
     devices = {key: path for key, path in files.items() if key[0] == "device"}
     if not devices:
         return
     for link in glob.iglob("/proc/[0-9]*/fd/*"):
         with contextlib.suppress(OSError):  # the process has ended
-            if os.lstat(link).st_mode & stat.S_IWUSR and (path := devices.get(identity(link))):
+            if os.lstat(link).st_mode & stat.S_IWUSR and (path := devices.get(file_identity(link))):
                 process = Path(link).parents[1]
                 program = (process / "comm").read_text(errors="replace").strip()
                 raise Unusable(path, f"process {process.name} ({program}) writes to it; stop that first")

@@ -28,7 +28,7 @@ T = TypeVar("T")
 NICE = 5
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands `test`, `deliver` and `tolerance`."""
     actions = parser.add_subparsers(dest="action", metavar="test|deliver|tolerance", required=True)
     test = actions.add_parser("test", help="send a test message from this node")
@@ -40,48 +40,48 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Return 0 if all receivers have accepted the message. Raises ConfigError, RequestRefused."""
     if args.action == "test":
-        return _test(args.config, args.channel)
+        return _send_test_message(args.config, args.channel)
     if args.action == "deliver":
-        return _deliver(args.config)
-    return _tolerance()
+        return _deliver_from_stdin(args.config)
+    return _print_tolerance()
 
 
-def _test(config: str | None, only: str | None) -> int:
+def _send_test_message(config: str | None, only: str | None) -> int:
     settings = schema.load(config).notify
     channels = [each for each in settings.channels() if only in (None, each)]
     if not channels:
         raise RequestRefused("bad-request", f"no receiver is set: set {only or 'mail or webhook'} in [notify]")
     status, name = 0, f"test.{int(time.time())}.{secrets.token_hex(4)}"
     for channel in channels:
-        outcome = receivers.deliver(channel, settings, texts.message(Job(channel, texts.TEST, (), name), config))
+        outcome = receivers.deliver(channel, settings, texts.build_message(Job(channel, texts.TEST, (), name), config))
         if outcome.why:
             complain(f"{channel}: {outcome.why}")
             status = 1
             continue
         accepted = f"{settings.smtp_server} has accepted the message for {', '.join(settings.mail)}"
         print(f"{channel}: {accepted if channel == MAIL else 'the receiver has accepted the message'}", flush=True)
-        with contextlib.suppress(CorolistenerError), session.admin(config) as daemon:  # the test needs no daemon
+        with contextlib.suppress(CorolistenerError), session.open_admin(config) as daemon:  # the test needs no daemon
             daemon.request("notify-tested", {"channel": channel})
     return status
 
 
-def _deliver(config: str | None) -> int:
-    job, settings = _from_daemon(tuple[Job, Notify])
+def _deliver_from_stdin(config: str | None) -> int:
+    job, settings = _decode_stdin(tuple[Job, Notify])
     os.nice(NICE)
-    outcome = receivers.deliver(job.channel, settings, texts.message(job, config))
+    outcome = receivers.deliver(job.channel, settings, texts.build_message(job, config))
     print(msgspec.json.encode(outcome).decode())
     return int(not outcome.delivered)
 
 
-def _tolerance() -> int:
+def _print_tolerance() -> int:
     from corolistener.text import tolerance  # it imports the planner
 
-    layout = cast(Layout, _from_daemon(dict))
+    layout = cast(Layout, _decode_stdin(dict))
     print(msgspec.json.encode(tolerance.summary(layout)).decode())
     return 0
 
 
-def _from_daemon(kind: type[T]) -> T:
+def _decode_stdin(kind: type[T]) -> T:
     """Return the order on standard input. Raises RequestRefused."""
     try:
         return msgspec.json.decode(b"" if sys.stdin.isatty() else sys.stdin.buffer.read(), type=kind)

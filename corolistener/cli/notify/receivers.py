@@ -14,7 +14,7 @@ from email.utils import formatdate
 from urllib.parse import unquote, urlsplit
 
 from corolistener import __version__
-from corolistener.cli.notify.texts import Message, cut
+from corolistener.cli.notify.texts import Message, truncate_with_note
 from corolistener.errors import EffectError
 from corolistener.host.threads import started
 from corolistener.settings.notify import Notify
@@ -33,18 +33,21 @@ WHY_MOST = 300
 
 def deliver(channel: str, settings: Notify, message: Message) -> Outcome:
     """Make one attempt, of at most LIMIT_S."""
-    send, server = (_mail, f"{settings.smtp_server}: ") if channel == MAIL else (_post, "")
+    send, server = (_send_mail, f"{settings.smtp_server}: ") if channel == MAIL else (_post_to_webhook, "")
     try:
         delivered, why = True, started(lambda: send(settings, message)).result(LIMIT_S)
     except (OSError, EffectError, http.client.HTTPException, ValueError) as error:
         advice = "; start a mail server there, or set [notify] smtp_server"
-        delivered, why = False, _why(error) + advice * (channel == MAIL and isinstance(error, ConnectionRefusedError))
+        delivered, why = (
+            False,
+            _describe_error(error) + advice * (channel == MAIL and isinstance(error, ConnectionRefusedError)),
+        )
     for secret in filter(None, (settings.smtp_password, urlsplit(settings.webhook or "").hostname if not server else "")):
         why = why.replace(secret, "...")
     return Outcome(delivered, why and one_line(server + why)[:WHY_MOST])
 
 
-def _why(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     match error:
         case EffectError():
             return error.why
@@ -55,9 +58,9 @@ def _why(error: Exception) -> str:
         case smtplib.SMTPAuthenticationError():
             return f"the login is refused ({error.smtp_code}); check smtp_user and smtp_password in [notify]"
         case smtplib.SMTPRecipientsRefused():
-            return _refused(error.recipients)
+            return _describe_refused_recipients(error.recipients)
         case smtplib.SMTPResponseException():
-            return f"it answers {_reply(error.smtp_code, error.smtp_error)}"
+            return f"it answers {_format_smtp_reply(error.smtp_code, error.smtp_error)}"
         case smtplib.SMTPException():
             return str(error)
         case OSError(strerror=str(text)):
@@ -66,15 +69,15 @@ def _why(error: Exception) -> str:
             return f"the exchange has failed ({type(error).__name__})"  # the text of the error may quote the URL
 
 
-def _reply(code: int, text: bytes | str) -> str:
+def _format_smtp_reply(code: int, text: bytes | str) -> str:
     return f"{code} {text.decode(errors='replace') if isinstance(text, bytes) else text}"
 
 
-def _refused(recipients: dict[str, tuple[int, bytes]]) -> str:
-    return "; ".join(f"{name} is refused: {_reply(*reply)}" for name, reply in recipients.items())
+def _describe_refused_recipients(recipients: dict[str, tuple[int, bytes]]) -> str:
+    return "; ".join(f"{name} is refused: {_format_smtp_reply(*reply)}" for name, reply in recipients.items())
 
 
-def _trust(settings: Notify) -> ssl.SSLContext:
+def _make_tls_context(settings: Notify) -> ssl.SSLContext:
     context = ssl.create_default_context()
     # The default since Python 3.13. It refuses an authority without keyUsage, which is what `openssl req -x509` makes.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -87,14 +90,14 @@ def _trust(settings: Notify) -> ssl.SSLContext:
     return context
 
 
-def _mail(settings: Notify, message: Message) -> str:
+def _send_mail(settings: Notify, message: Message) -> str:
     """Send the mail. Return which recipients were refused, if others were accepted."""
-    parts, own = urlsplit(f"//{settings.smtp_server}"), _own_name()
+    parts, own = urlsplit(f"//{settings.smtp_server}"), _own_host_name()
     host, port = parts.hostname or "", parts.port or SMTP_PORT
     tls = settings.smtp_tls and (bool(settings.smtp_user) or port == SMTPS_PORT or not _is_local(host))
     sender = settings.mail_from or f"corolistener@{own}"
     if tls and port == SMTPS_PORT:
-        server: smtplib.SMTP = smtplib.SMTP_SSL(host, port, own, timeout=2 * LIMIT_S, context=_trust(settings))
+        server: smtplib.SMTP = smtplib.SMTP_SSL(host, port, own, timeout=2 * LIMIT_S, context=_make_tls_context(settings))
     else:
         server = smtplib.SMTP(host, port, own, timeout=2 * LIMIT_S)
     with contextlib.closing(server):
@@ -102,16 +105,16 @@ def _mail(settings: Notify, message: Message) -> str:
             server.ehlo_or_helo_if_needed()
             if not server.has_extn("starttls"):
                 raise EffectError("notify", "it does not offer STARTTLS; [notify] smtp_tls = false allows clear text")
-            server.starttls(context=_trust(settings))
+            server.starttls(context=_make_tls_context(settings))
         if settings.smtp_user:
             server.login(settings.smtp_user, settings.smtp_password or "")
-        refused = server.sendmail(sender, settings.mail, _letter(message, sender, settings.mail))
+        refused = server.sendmail(sender, settings.mail, _build_email(message, sender, settings.mail))
         with contextlib.suppress(OSError):  # the mail is accepted, so the server's goodbye is not awaited
             server.putcmd("quit")
-    return _refused(refused)
+    return _describe_refused_recipients(refused)
 
 
-def _own_name() -> str:
+def _own_host_name() -> str:
     name = socket.getfqdn()
     return socket.gethostname() if name.startswith("localhost") else name
 
@@ -123,7 +126,7 @@ def _is_local(host: str) -> bool:
         return False
 
 
-def _letter(message: Message, sender: str, recipients: tuple[str, ...]) -> bytes:
+def _build_email(message: Message, sender: str, recipients: tuple[str, ...]) -> bytes:
     letter = EmailMessage(SMTP)
     letter["From"], letter["To"], letter["Date"] = sender, ", ".join(recipients), formatdate(localtime=True)
     # The library decodes "=?...?=" in a value, and the decoded text could have a line break.
@@ -134,20 +137,20 @@ def _letter(message: Message, sender: str, recipients: tuple[str, ...]) -> bytes
     return letter.as_bytes()
 
 
-def _post(settings: Notify, message: Message) -> str:
+def _post_to_webhook(settings: Notify, message: Message) -> str:
     """Post the JSON. http.client follows no redirect and uses no proxy."""
     parts = urlsplit(settings.webhook or "")
     host, timeout = parts.hostname or "", 2 * LIMIT_S
     if parts.scheme == "https":
         server: http.client.HTTPConnection
-        server = http.client.HTTPSConnection(host, parts.port or 443, timeout=timeout, context=_trust(settings))
+        server = http.client.HTTPSConnection(host, parts.port or 443, timeout=timeout, context=_make_tls_context(settings))
     else:
         server = http.client.HTTPConnection(host, parts.port or 80, timeout=timeout)
     headers = {"Content-Type": "application/json", "User-Agent": f"corolistener/{__version__}", "Idempotency-Key": message.id}
     if parts.username is not None:
         login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
         headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
-    text = cut(f"{message.subject}\n\n{message.body}".translate(INERT), CHAT_MOST)
+    text = truncate_with_note(f"{message.subject}\n\n{message.body}".translate(INERT), CHAT_MOST)
     content = json.dumps({"text": f"```\n{text.strip()}\n```", **message._asdict()}).encode()
     with contextlib.closing(server):
         server.request("POST", (parts.path or "/") + f"?{parts.query}" * bool(parts.query), content, headers)

@@ -44,16 +44,16 @@ class Message(NamedTuple):
     body: str
 
 
-def message(job: Job, config: str | None) -> Message:
+def build_message(job: Job, config: str | None) -> Message:
     """Return the notification for a job. Takes at most DETAILS_S and NAME_S."""
     node = one_line(socket.gethostname())
-    brief, details, command = _kind(job, node)
-    problems, end = started(lambda: _problems(config)), time.monotonic() + DETAILS_S
+    brief, details, command = _topic_parts(job, node)
+    problems, end = started(lambda: _fetch_problem_lines(config)), time.monotonic() + DETAILS_S
     try:
         subject, *lines = started(lambda: list(details(config, job.subjects))).result(DETAILS_S)
     except Exception as error:  # noqa: BLE001 - no error in the details may cost the notification
         subject = job.headline
-        lines = [brief, *job.lines, "", f"Further details are not available: {_why(error)}"]
+        lines = [brief, *job.lines, "", f"Further details are not available: {_describe_error(error)}"]
     current: Sequence[str] = job.problems
     with contextlib.suppress(Exception):
         current = problems.result(max(0.0, end - time.monotonic()))
@@ -61,36 +61,36 @@ def message(job: Job, config: str | None) -> Message:
         lines = [*current, "", *lines]
     elif current:
         lines = [*lines, "", *current]
-    cluster = _cluster(config)
-    body = cut("\n".join(map(one_line, lines)), BODY_MOST)
+    cluster = _read_cluster_name(config)
+    body = truncate_with_note("\n".join(map(one_line, lines)), BODY_MOST)
     footer = f"\n\nSent by {node}. `corolistener {command}` shows the current state.\n"
     return Message(job.id, job.topic, cluster, node, one_line(f"[{cluster}] {subject or brief}")[:SUBJECT_MOST], body + footer)
 
 
-def _why(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return f"they took longer than {DETAILS_S:.0f} s; this host may be overloaded"
     return str(error) if isinstance(error, CorolistenerError) else type(error).__name__
 
 
-def cut(text: str, most: int) -> str:
+def truncate_with_note(text: str, most: int) -> str:
     """Return at most `most` characters of a text, with a note if some are left out."""
     note = "\n(the rest is left out)"
     return text if len(text) <= most else text[: most - len(note)] + note
 
 
-def _cluster(config: str | None) -> str:
-    def read() -> str:
-        path = session.load(config).cluster.corosync_conf
+def _read_cluster_name(config: str | None) -> str:
+    def read_name() -> str:
+        path = session.load_settings(config).cluster.corosync_conf
         return read_facts(parse(files.read(Path(path), TEXT_MOST)[0], path)).cluster_name
 
     try:
-        return one_line(started(read).result(NAME_S) or "corolistener")
+        return one_line(started(read_name).result(NAME_S) or "corolistener")
     except (CorolistenerError, OSError):
         return "corolistener"
 
 
-def _kind(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequence[str]], Iterator[str]], str]:
+def _topic_parts(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequence[str]], Iterator[str]], str]:
     """Return a short subject, the function for the details, and the command that shows more.
 
     The function yields a better subject or '', and then the lines of the body.
@@ -98,23 +98,27 @@ def _kind(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequence[str]
     names, count = vm_text.enumerated(job.subjects, 3), len(job.subjects)
     codes = vm_text.enumerated(sorted({Key.parsed(each).code for each in job.subjects}), 3)
     kinds = {
-        OVER: (f"incident {names} is over" if count == 1 else f"incidents {names} are over", _incidents, "incident list"),
-        OPEN: (f"incident {names} is not over", _incidents, "incident list"),
-        NO_QUORUM: (f"no quorum on {node}", _quorum, "status"),
-        VMS_WAIT: (f"{vm_text.count(count)} should run and cannot: {names}", _vms, "vm list"),
-        REPLICATION: ("the replication of the database is broken", _replication, "database status"),
-        PROBLEM: (f"a problem lasts: {codes}", _lasting, "status"),
-        PROBLEM_OVER: (f"no longer a problem: {codes}", _mended, "status"),
+        OVER: (
+            f"incident {names} is over" if count == 1 else f"incidents {names} are over",
+            _incident_details,
+            "incident list",
+        ),
+        OPEN: (f"incident {names} is not over", _incident_details, "incident list"),
+        NO_QUORUM: (f"no quorum on {node}", _no_quorum_details, "status"),
+        VMS_WAIT: (f"{vm_text.count(count)} should run and cannot: {names}", _waiting_vm_details, "vm list"),
+        REPLICATION: ("the replication of the database is broken", _replication_details, "database status"),
+        PROBLEM: (f"a problem lasts: {codes}", _lasting_problem_details, "status"),
+        PROBLEM_OVER: (f"no longer a problem: {codes}", _ended_problem_details, "status"),
     }
-    return kinds.get(job.topic, (f"test message from {node}", _test, "status"))
+    return kinds.get(job.topic, (f"test message from {node}", _test_details, "status"))
 
 
-def _test(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
+def _test_details(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
     yield from ("", "This is a test. Notifications about incidents and lasting problems arrive in this way.")
 
 
-def _incidents(config: str | None, ids: Sequence[str]) -> Iterator[str]:
-    headings, reports = incident.described(Stores(session.load(config)), ids, INCIDENTS_MOST)
+def _incident_details(config: str | None, ids: Sequence[str]) -> Iterator[str]:
+    headings, reports = incident.describe_incidents(Stores(session.load_settings(config)), ids, INCIDENTS_MOST)
     yield headings[-1] + f"; and {len(headings) - 1} more" * (len(headings) > 1)
     if len(headings) > 1:
         yield from (*headings, "")
@@ -122,8 +126,8 @@ def _incidents(config: str | None, ids: Sequence[str]) -> Iterator[str]:
         yield from (*lines, "")
 
 
-def _quorum(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
-    with session.reader(config) as daemon:
+def _no_quorum_details(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
+    with session.open_reader(config) as daemon:
         status = daemon.status()
     names, me = vm_text.names_of(status["nodes"]), status["node"]["id"]
     here = [names[each["id"]] for each in status["nodes"] if each["member"] or each["id"] == me]
@@ -138,28 +142,28 @@ def _quorum(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
         yield "If the other nodes have a quorum, they go on."
 
 
-def _lasting(config: str | None, keys: Sequence[str]) -> Iterator[str]:
-    with session.reader(config) as daemon:
+def _lasting_problem_details(config: str | None, keys: Sequence[str]) -> Iterator[str]:
+    with session.open_reader(config) as daemon:
         status = diagnosed(daemon.request)
     yield subject_of(status["problems"], keys)
     yield "These problems are new, and last:"
     yield from named(keys, vm_text.names_of(status["nodes"]))
 
 
-def _mended(config: str | None, keys: Sequence[str]) -> Iterator[str]:
+def _ended_problem_details(config: str | None, keys: Sequence[str]) -> Iterator[str]:
     yield ""
     yield "These problems are over:"
-    yield from named(keys, session.node_names(config))
+    yield from named(keys, session.fetch_node_names(config))
 
 
-def _problems(config: str | None) -> list[str]:
-    with session.reader(config) as daemon:
+def _fetch_problem_lines(config: str | None) -> list[str]:
+    with session.open_reader(config) as daemon:
         return listed(diagnosed(daemon.request)["problems"])
 
 
-def _vms(config: str | None, waiting: Sequence[str]) -> Iterator[str]:
+def _waiting_vm_details(config: str | None, waiting: Sequence[str]) -> Iterator[str]:
     shown = sorted(waiting)[:VMS_MOST]
-    with session.reader(config) as daemon:
+    with session.open_reader(config) as daemon:
         names, found = vm_text.names_of(daemon.status()["nodes"]), daemon.request("vms", {"names": shown})
     yield ""
     rows = [(vm["name"], vm_text.called(names, vm["node"]), "; ".join(vm_text.reasons(vm, names))) for vm in found["vms"]]
@@ -168,8 +172,8 @@ def _vms(config: str | None, waiting: Sequence[str]) -> Iterator[str]:
         yield f"and {len(waiting) - len(shown)} more"
 
 
-def _replication(config: str | None, nodes: Sequence[str]) -> Iterator[str]:
-    with session.reader(config) as daemon:
+def _replication_details(config: str | None, nodes: Sequence[str]) -> Iterator[str]:
+    with session.open_reader(config) as daemon:
         status = daemon.status()
     yield "; ".join(status["database"]["warnings"]) if status["database"] else ""
     yield from database_text.lines(status, warnings=False)

@@ -21,7 +21,7 @@ TYPO = 0.75
 """An unknown option that is at least this similar to a missing option is refused. Agents ignore other unknown options."""
 
 
-def facts_of(agent: Agent) -> Facts:
+def fetch_metadata(agent: Agent) -> Facts:
     """Return the agent's metadata. Raises RequestRefused or ConfigError if the daemon would never use the program."""
     for objection in trust.objections([agent.program]):
         raise objection
@@ -34,11 +34,11 @@ def facts_of(agent: Agent) -> Facts:
     return facts
 
 
-def vet(agent: Agent, names: Mapping[int, str]) -> list[str]:
+def validate_agent(agent: Agent, names: Mapping[int, str]) -> list[str]:
     """Return remarks about the options. Raises RequestRefused if the agent cannot work. `names`: the nodelist's names by id."""
-    facts = facts_of(agent)
+    facts = fetch_metadata(agent)
     listing = f"`corolistener fence agent options {shlex.quote(agent.program)}` lists the options"
-    unknown = _unknown(agent, facts, listing)
+    unknown = _find_unknown_options(agent, facts, listing)
     try:
         asyncio.run(trial.validate(agent, names, facts))
     except EffectError as error:
@@ -50,7 +50,7 @@ def vet(agent: Agent, names: Mapping[int, str]) -> list[str]:
     return remarks
 
 
-def _unknown(agent: Agent, facts: Facts, listing: str) -> list[str]:
+def _find_unknown_options(agent: Agent, facts: Facts, listing: str) -> list[str]:
     """Return the options that the metadata lacks. Raises RequestRefused for a mistyped or a missing option."""
     given = {plain(name) for name, _ in agent.options}
     known = {name for each in facts.parameters for name in each.names}
@@ -65,7 +65,7 @@ def _unknown(agent: Agent, facts: Facts, listing: str) -> list[str]:
     return unknown
 
 
-def unused(agent: Agent, settings: Settings, names: Mapping[int, str]) -> Iterator[str]:
+def reasons_not_used(agent: Agent, settings: Settings, names: Mapping[int, str]) -> Iterator[str]:
     """Yield why the settings do not use an agent that they contain. A later command can change that."""
     if ProofKind.AGENT not in settings.fencing.proofs:
         yield "no fence agent is used until fencing.proofs contains `agent`"

@@ -7,7 +7,7 @@ from typing import Any
 
 from corolistener.cli.common import modules, session
 from corolistener.cli.common.outputs import ListedAgent
-from corolistener.cli.common.parser import Parser, complain, optional, seconds, some_nodes
+from corolistener.cli.common.parser import Parser, complain, parse_node_list, parse_optional_name, parse_seconds
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.settings import agent_vetting, changing
 from corolistener.cli.settings.changing import Version
@@ -24,18 +24,20 @@ from corolistener.text import render
 ACTIONS = ("add", "list", "remove", "programs", "options")
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `fence agent`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     add = verbs.add_parser("add", help="add a fence agent on all nodes; it is tried after the present agents")
-    add.add_argument("nodes", metavar="NODE,...", type=some_nodes, help="the nodes that it can switch off")
+    add.add_argument("nodes", metavar="NODE,...", type=parse_node_list, help="the nodes that it can switch off")
     add.add_argument("program", metavar="PROGRAM", help=f"a path, or the name of a program in {kinds.AGENTS}")
     words = "its options, with {node} or {name} for the node; a password is given as NAME=- (prompt or stdin) or NAME=@FILE"
     # With nargs="*", argparse would refuse these words after an option.
     add.add_argument("options", metavar="NAME=VALUE", nargs="+", default=[], help=words).required = False
-    add.add_argument("--timeout", type=seconds, metavar="SECONDS", help="how long one call may take (default: 60)")
+    add.add_argument("--timeout", type=parse_seconds, metavar="SECONDS", help="how long one call may take (default: 60)")
     add.add_argument("--then", choices=("on", "off"), help="whether the node is switched on again (default: on)")
-    add.add_argument("--group", type=optional, metavar="NAME", help="agents of one group switch a node off only together")
+    add.add_argument(
+        "--group", type=parse_optional_name, metavar="NAME", help="agents of one group switch a node off only together"
+    )
     listed = verbs.add_parser("list", help="list this node's fence agents in the order in which they are tried")
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     remove = verbs.add_parser("remove", help="remove a fence agent on all nodes")
@@ -47,32 +49,32 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    return dict(zip(ACTIONS, (_add, _list, _remove, _programs, _describe), strict=True))[args.action](args)
+    return dict(zip(ACTIONS, (_run_add, _run_list, _run_remove, _run_programs, _run_options), strict=True))[args.action](args)
 
 
-def _add(args: argparse.Namespace) -> int:
+def _run_add(args: argparse.Namespace) -> int:
     if "=" in args.program:
         raise RequestRefused("bad-request", "the program is missing: `fence agent add NODE,... PROGRAM NAME=VALUE ...`")
-    nodes = session.node_ids(args.config, args.nodes)
+    nodes = session.resolve_nodes(args.config, args.nodes)
     given = {"timeout_s": args.timeout, "then": args.then, "group": args.group or None}
-    given["options"] = _options(args.options) or None
+    given["options"] = _parse_agent_options(args.options) or None
     agent = {"nodes": nodes, "program": args.program} | {key: value for key, value in given.items() if value is not None}
-    made, names = _made(agent), _nodelist(args.config)
-    remarks = agent_vetting.vet(made, names)
+    made, names = _agent_from_table(agent), _fetch_nodelist_names(args.config)
+    remarks = agent_vetting.validate_agent(made, names)
 
-    def edited(base: Version) -> str:
+    def with_agent_added(base: Version) -> str:
         present = showing.agents(base.tables)
         return base.text if agent in present else editing.with_agents(base.text, [*present, agent])
 
-    session.tell_names(args.config, args.nodes)
-    changing.change(args.config, edited, [showing.AGENTS])
-    for remark in (*remarks, *agent_vetting.unused(made, session.load(args.config), names)):
+    session.print_node_names(args.config, args.nodes)
+    changing.apply_edit(args.config, with_agent_added, [showing.AGENTS])
+    for remark in (*remarks, *agent_vetting.reasons_not_used(made, session.load_settings(args.config), names)):
         complain(remark)
     print(f"`corolistener fence --test {commands.node_argument(nodes[0], names)}` tests the agent")
     return 0
 
 
-def _made(table: dict[str, Any]) -> Agent:
+def _agent_from_table(table: dict[str, Any]) -> Agent:
     """Return the agent that this table of the settings describes. Raises RequestRefused."""
     reading = schema.read_alone(editing.with_agents("", [table]).encode(errors="replace"), "")
     for problem in reading.problems:
@@ -81,47 +83,47 @@ def _made(table: dict[str, Any]) -> Agent:
     return agent
 
 
-def _nodelist(config: str | None) -> dict[int, str]:
+def _fetch_nodelist_names(config: str | None) -> dict[int, str]:
     """Return the names of the nodes by id; '' for a node without a name."""
-    with session.reader(config) as daemon:
+    with session.open_reader(config) as daemon:
         return {node["id"]: node["name"] for node in daemon.status()["nodes"]}
 
 
-def _programs(args: argparse.Namespace) -> int:
+def _run_programs(args: argparse.Namespace) -> int:
     found = sorted(path.name for path in Path(kinds.AGENTS).glob("fence_*") if not is_powerless(agent_facts.real(str(path))))
-    print_lines(found or [f"{kinds.AGENTS} has no fence agents: {modules.advice('fence-agents')}"])
+    print_lines(found or [f"{kinds.AGENTS} has no fence agents: {modules.install_command('fence-agents')}"])
     return 0
 
 
-def _describe(args: argparse.Namespace) -> int:
-    agent = _made({"nodes": [1], "program": args.program})
-    if not (parameters := agent_vetting.facts_of(agent).parameters):
+def _run_options(args: argparse.Namespace) -> int:
+    agent = _agent_from_table({"nodes": [1], "program": args.program})
+    if not (parameters := agent_vetting.fetch_metadata(agent).parameters):
         raise RequestRefused("refused", f"{agent.program} has no metadata, so its options are neither listed nor checked")
     rows = [(each.names[0], each.kind, "required" if each.required else each.default or "-", each.text) for each in parameters]
     print_lines(render.table([("option", "value", "default", "meaning"), *rows]))
     return 0
 
 
-def _options(words: list[str]) -> dict[str, Any]:
+def _parse_agent_options(words: list[str]) -> dict[str, Any]:
     options: dict[str, Any] = {}
     for position, (name, equals, given) in enumerate((word.partition("=") for word in words), 1):
         if not equals or not kinds.OPTION_FORM.fullmatch(name):
             raise RequestRefused("bad-request", f"option {position} of the agent: expected NAME=VALUE")
         if name in options:
             raise RequestRefused("bad-request", f"the option {name} is given twice")
-        read = changing.indirect(name, given)
+        read = changing.read_indirect_value(name, given)
         if read is None and showing.is_secret_option(name, given):
-            raise changing.exposed(name)
+            raise changing.exposed_secret_error(name)
         options[name] = read or {"true": True, "false": False}.get(given, given)
     return options
 
 
-def _list(args: argparse.Namespace) -> int:
+def _run_list(args: argparse.Namespace) -> int:
     """List the agents of this node's own file, which have no number, and then the shared agents."""
-    session.head_listing(args.config)
-    shared_text = changing.installed(args.config).text
+    session.warn_of_panic_if_running(args.config)
+    shared_text = changing.read_version(args.config).text
     shared = schema.read_alone(shared_text.encode(), "").made_elements(showing.AGENTS)
-    settings = session.load(args.config)
+    settings = session.load_settings(args.config)
     own = settings.own_agents()
     numbered: list[tuple[int | None, Agent]] = [*((None, each) for each in own), *enumerate(shared, 1)]
     rows = [
@@ -143,27 +145,27 @@ def _list(args: argparse.Namespace) -> int:
     else:
         names = {str(node.id): node.name for node in Versions(settings.cluster.corosync_conf).load()[0].nodes}
         head = ("number", "nodes", "program", "timeout", "then", "group", "options")
-        print_lines(render.table([head, *(_row(each, names) for each in rows)]))
+        print_lines(render.table([head, *(_agent_row(each, names) for each in rows)]))
     return 0
 
 
-def _row(agent: ListedAgent, names: dict[str, str]) -> tuple[str, ...]:
+def _agent_row(agent: ListedAgent, names: dict[str, str]) -> tuple[str, ...]:
     nodes = ",".join(names.get(node) or node for node in agent["nodes"])
     options = " ".join(f"{name}={value}" for name, value in agent["options"].items())
     calls = (agent["program"], f"{agent['timeout_s']:g} s", agent["then"], agent["group"] or "-")
     return (str(agent["number"] or "own file"), nodes, *calls, options or "-")
 
 
-def _remove(args: argparse.Namespace) -> int:
-    listed = showing.agents(changing.installed(args.config).tables)
+def _run_remove(args: argparse.Namespace) -> int:
+    listed = showing.agents(changing.read_version(args.config).tables)
     if not 1 <= args.number <= len(listed):
-        own = f"an agent without a number is in {changing.own_path(args.config)}"
+        own = f"an agent without a number is in {changing.own_settings_path(args.config)}"
         raise RequestRefused("bad-request", f"`corolistener fence agent list` has no agent {args.number}; {own}")
     agent = listed[args.number - 1]  # a concurrent change may renumber the agents
 
-    def edited(base: Version) -> str:
+    def with_agent_removed(base: Version) -> str:
         return editing.with_agents(base.text, [each for each in showing.agents(base.tables) if each != agent])
 
-    changing.change(args.config, edited, [showing.AGENTS])
+    changing.apply_edit(args.config, with_agent_removed, [showing.AGENTS])
     print(f"removed {showing.agent_line(agent)}")
     return 0

@@ -30,7 +30,7 @@ class Version(NamedTuple):
     tables: dict[str, Any]
 
 
-def parsed(data: bytes, path: str) -> Version:
+def parse_version(data: bytes, path: str) -> Version:
     """Check a text of shared settings by itself. Raises ConfigError."""
     for problem in schema.read_alone(data, path).problems:
         raise problem
@@ -38,9 +38,9 @@ def parsed(data: bytes, path: str) -> Version:
     return Version(shared.identity(data), shared.origin(data), text, toml_text.parse(text, path))
 
 
-def installed(config: str | None, version: int | None = None) -> Version:
+def read_version(config: str | None, version: int | None = None) -> Version:
     """Return the version that this node uses, or an earlier version. Raises ConfigError, RequestRefused."""
-    store = SharedStore(session.load(config))
+    store = SharedStore(session.load_settings(config))
     try:
         data = store.installed() if version is None else store.kept(version)
         if version and not data:
@@ -49,15 +49,15 @@ def installed(config: str | None, version: int | None = None) -> Version:
     except OSError as error:
         why = "only root may read the shared settings" if isinstance(error, PermissionError) else error.strerror
         raise ConfigError(str(error.filename or store.path), 0, why or str(error)) from None
-    return parsed(data, str(store.path))
+    return parse_version(data, str(store.path))
 
 
-def change(config: str | None, edited: Callable[[Version], str], keys: Collection[str]) -> None:
+def apply_edit(config: str | None, edited: Callable[[Version], str], keys: Collection[str]) -> None:
     """Apply `edited` to the settings in force, and print the result for these keys. Start again after a concurrent change."""
     for left in reversed(range(TRIES)):
-        base = installed(config)
+        base = read_version(config)
         try:
-            return submit(config, edited(base), base, keys)
+            return submit_text(config, edited(base), base, keys)
         except RequestRefused as refused:
             if refused.code != "conflict":
                 raise
@@ -68,7 +68,7 @@ def change(config: str | None, edited: Callable[[Version], str], keys: Collectio
     return None
 
 
-def submit(config: str | None, text: str, base: Version | None, keys: Collection[str] | None = None) -> None:
+def submit_text(config: str | None, text: str, base: Version | None, keys: Collection[str] | None = None) -> None:
     """Replace the shared settings, if `base` is None or still in force, and print the result. Raises RequestRefused."""
     state: SharedSettings = session.request(config, "settings-status", {})
     if base is not None and text == base.text and state["version"] == base.id.version:
@@ -79,22 +79,22 @@ def submit(config: str | None, text: str, base: Version | None, keys: Collection
         users = sum(bool(node["current"]) for node in state["nodes"])
         print(f"version {state['version']} of the shared settings is in force on {users} of {len(state['nodes'])} nodes")
     sys.stdout.flush()
-    for _, line in settings_text.remarks(state, own_path(config), keys):
+    for _, line in settings_text.remarks(state, own_settings_path(config), keys):
         complain(line)
 
 
-def own_path(config: str | None) -> str:
+def own_settings_path(config: str | None) -> str:
     """Return the path of the node's own settings file."""
     return os.path.abspath(config or schema.PATH)
 
 
-def indirect(name: str, given: str) -> str | None:
+def read_indirect_value(name: str, given: str) -> str | None:
     """Return the value for which `-` (a prompt, or a line of stdin) or `@FILE` stands. Return None for any other argument."""
     if given.startswith("@"):
         data = text_files.read(given[1:], SECRET_MOST, "one value")
         text = "\n".join(line for line in text_files.decode(data, given[1:]).split("\n") if line.strip())
     elif given == "-":
-        text = _typed(name)
+        text = _read_secret(name)
     else:
         return None
     if not text or not text.isprintable():
@@ -103,7 +103,7 @@ def indirect(name: str, given: str) -> str | None:
     return text
 
 
-def _typed(name: str) -> str:
+def _read_secret(name: str) -> str:
     try:
         line = getpass.getpass(f"{name}: ") if sys.stdin.isatty() else sys.stdin.readline(SECRET_MOST + 1)
     except (EOFError, UnicodeDecodeError):
@@ -113,6 +113,6 @@ def _typed(name: str) -> str:
     return line.removeprefix("\ufeff").rstrip("\r\n")
 
 
-def exposed(name: str) -> RequestRefused:
+def exposed_secret_error(name: str) -> RequestRefused:
     """Return the error for a secret that was given as an argument."""
     return RequestRefused("bad-request", f"{name} is secret, and other users can see arguments: give {name}=- or {name}=@FILE")

@@ -33,14 +33,14 @@ WATCHED = ("duty-doubtful", "node-takes-no-vms", "heartbeat-missing")
 """The warnings that count as trouble, besides all errors."""
 
 
-def offer(args: argparse.Namespace) -> int:
+def offer_restart(args: argparse.Namespace) -> int:
     """After a change, restart with --restart, or if the user at the terminal agrees. Returns the exit status."""
-    if not (args.restart or session.terminal()):
+    if not (args.restart or session.is_interactive()):
         return 0
-    if not (due := _due(session.request(args.config, "settings-status", {}))):
+    if not (due := _nodes_needing_restart(session.request(args.config, "settings-status", {}))):
         return 0
-    question = f"Restart the daemon on {_listed(due)} now, one after the other? VMs and service keep running."
-    if args.restart or countdown.answer(question):
+    question = f"Restart the daemon on {_join_names(due)} now, one after the other? VMs and service keep running."
+    if args.restart or countdown.ask_yes_no(question):
         return run(args)
     return 0
 
@@ -48,30 +48,30 @@ def offer(args: argparse.Namespace) -> int:
 def run(args: argparse.Namespace) -> int:
     """Restart the daemons, the master's last. Returns the exit status. Raises RequestRefused, ConfigError, ClientError."""
     state: SharedSettings = session.request(args.config, "settings-status", {})
-    if not (due := _due(state)):
+    if not (due := _nodes_needing_restart(state)):
         by_hand = [line for topic, line in settings_text.remarks(state, "") if topic == "restart"]
         print("\n".join(by_hand) or "no daemon waits for a restart")
         return int(bool(by_hand))
     cluster = _Cluster(args)
-    if why := cluster.objection(cluster.before):
-        raise RequestRefused("not-now", f"nothing is restarted: {why}; by hand, {BY_HAND.format(_listed(due))}")
+    if why := cluster.find_restart_obstacle(cluster.before):
+        raise RequestRefused("not-now", f"nothing is restarted: {why}; by hand, {BY_HAND.format(_join_names(due))}")
     for node in sorted(due, key=lambda node: node == cluster.before["master"]):
-        if why := cluster.ask(node, now=True):
+        if why := cluster.request_restart(node, now=True):
             raise RequestRefused("not-now", f"{due[node]} is not restarted: {why}; {AGAIN}")
         print(f"restarting the daemon on {due[node]}", flush=True)
-        if status := waiting.until(BACK_S, partial(cluster.look, node), AGAIN):
+        if status := waiting.poll_until_done(BACK_S, partial(cluster.poll_restarted_node, node), AGAIN):
             return status
     print("the settings are in effect")
     return 0
 
 
-def _due(state: SharedSettings) -> dict[int, str]:
+def _nodes_needing_restart(state: SharedSettings) -> dict[int, str]:
     """Return the names of the nodes on which a restart would apply a setting, by id."""
     due = (node for node in state["nodes"] if settings_text.by_restart(node["restart"]))
     return {node["id"]: node["name"] or f"node {node['id']}" for node in due}
 
 
-def _listed(due: dict[int, str]) -> str:
+def _join_names(due: dict[int, str]) -> str:
     return vm_text.enumerated(list(due.values()))
 
 
@@ -79,18 +79,18 @@ class _Cluster:
     """Asks the nodes, and compares the cluster with its state `before` the first restart."""
 
     def __init__(self, args: argparse.Namespace) -> None:
-        self._config, settings = args.config, session.load(args.config)
+        self._config, settings = args.config, session.load_settings(args.config)
         conf, keys = Path(settings.cluster.corosync_conf), (Path(settings.cluster.key_file), AUTHKEY)
         self._pull = pull.Pull(conf, keys, settings.cluster.pull_port)
         self._addresses = {int(node.nodeid): node.addresses for node in read_facts(parse(Versions(conf).read())).nodes}
-        self.before = self._diagnosed()
+        self.before = self._fetch_diagnosis()
         self._names = vm_text.names_of(self.before["nodes"])
 
-    def _diagnosed(self) -> Diagnosed:
-        with session.reader(self._config) as daemon:
+    def _fetch_diagnosis(self) -> Diagnosed:
+        with session.open_reader(self._config) as daemon:
             return problems.diagnosed(daemon.request)
 
-    def ask(self, node: int, now: bool) -> str:
+    def request_restart(self, node: int, now: bool) -> str:
         """Ask a node whether its daemon can be restarted, or with `now` to do that. Returns the objection, or ''."""
         why = "it is not in this node's corosync.conf"
         for address in self._addresses.get(node, ()):  # not in parallel, because each request is carried out
@@ -106,32 +106,34 @@ class _Cluster:
                 return "it does not know this request, and may run an earlier release"
         return why
 
-    def objection(self, found: Diagnosed) -> str:
+    def find_restart_obstacle(self, found: Diagnosed) -> str:
         """Return why no daemon should be restarted now, or ''."""
-        for why in troubles(self.before, found):
+        for why in new_troubles(self.before, found):
             return why
-        with session.reader(self._config) as daemon:
-            if moving := [each["name"] for each in session.vms(daemon)["vms"] if each["to"] is not None]:
+        with session.open_reader(self._config) as daemon:
+            if moving := [each["name"] for each in session.fetch_vms(daemon)["vms"] if each["to"] is not None]:
                 return f"{moving[0]} is moving"
         for node, name in self._names.items():
-            if why := self.ask(node, now=False):
+            if why := self.request_restart(node, now=False):
                 return f"{name} is not ready: {why}"
         return ""
 
-    def look(self, node: int) -> Seen:
+    def poll_restarted_node(self, node: int) -> Seen:
         """Return whether the node is back with the new settings, and the cluster is as well as before."""
         name = self._names[node]
         try:
             state: SharedSettings = session.request(self._config, "settings-status", {})
-            if node in _due(state) or not any(each["id"] == node and each["current"] for each in state["nodes"]):
+            if node in _nodes_needing_restart(state) or not any(
+                each["id"] == node and each["current"] for each in state["nodes"]
+            ):
                 return Seen(f"waiting for {name}")
-            why = self.objection(self._diagnosed())
+            why = self.find_restart_obstacle(self._fetch_diagnosis())
         except (ClientError, RequestRefused):
             return Seen(f"waiting for {name}")  # this node's own daemon is restarting
         return Seen(why) if why else Seen(f"{name} is back", 0)
 
 
-def troubles(before: Diagnosed, found: Diagnosed) -> Iterator[str]:
+def new_troubles(before: Diagnosed, found: Diagnosed) -> Iterator[str]:
     """Yield what is in motion, or worse than before. An error that was there before may be what the setting repairs."""
     names = vm_text.names_of(found["nodes"])
     yield from (f"{names[each['id']]} is not a member" for each in found["nodes"] if not each["member"])

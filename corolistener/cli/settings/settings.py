@@ -12,7 +12,7 @@ from pathlib import Path
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ShownSettings
-from corolistener.cli.common.parser import Parser, complain, nearest
+from corolistener.cli.common.parser import Parser, complain, did_you_mean
 from corolistener.cli.settings import changing
 from corolistener.cli.settings.changing import Version
 from corolistener.core.model.config import NO_SERVICE
@@ -29,11 +29,11 @@ EMPTY = "# The settings of all nodes. corolistener.toml(5) explains the keys.\n"
 SERVICE = ("service.unit", "service.hook")
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `settings`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     show = verbs.add_parser("show", help="print the shared settings without secrets, and where they are not in effect")
-    show.add_argument("version", metavar="VERSION", nargs="?", type=_version, help="an earlier version")
+    show.add_argument("version", metavar="VERSION", nargs="?", type=_parse_version_number, help="an earlier version")
     show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     get = verbs.add_parser("get", help="print the value that this node has for a key")
     get.add_argument("key", metavar="KEY", help="such as vms.tolerate")
@@ -51,7 +51,7 @@ def arguments(parser: Parser) -> None:
         changes.add_argument("--restart", action="store_true", help="then run `settings restart` without asking")
 
 
-def _version(text: str) -> int:
+def _parse_version_number(text: str) -> int:
     if not _is_version(text):
         raise argparse.ArgumentTypeError(f"expected the number of a version, found {text!r}")
     return int(text)
@@ -63,22 +63,24 @@ def _is_version(text: str) -> bool:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    status = dict(zip(ACTIONS, (_show, _get, _set, _unset, _edit, _diff, _restart), strict=True))[args.action](args)
-    return _restart(args) if "restart" in args and not status else status
+    status = dict(zip(ACTIONS, (_run_show, _run_get, _run_set, _run_unset, _run_edit, _run_diff, _run_restart), strict=True))[
+        args.action
+    ](args)
+    return _run_restart(args) if "restart" in args and not status else status
 
 
-def _restart(args: argparse.Namespace) -> int:
+def _run_restart(args: argparse.Namespace) -> int:
     from corolistener.cli.settings import restarting
 
-    return restarting.run(args) if args.action == "restart" else restarting.offer(args)
+    return restarting.run(args) if args.action == "restart" else restarting.offer_restart(args)
 
 
 # -- reading
 
 
-def _show(args: argparse.Namespace) -> int:
-    found = changing.installed(args.config, args.version)
-    state = _state(args.config) if args.version is None else None
+def _run_show(args: argparse.Namespace) -> int:
+    found = changing.read_version(args.config, args.version)
+    state = _fetch_settings_status(args.config) if args.version is None else None
     if args.json:
         listed = showing.agents(found.tables)
         agents: list[object] = [each | {"options": showing.masked_options(each.get("options", {}))} for each in listed]
@@ -89,18 +91,18 @@ def _show(args: argparse.Namespace) -> int:
     if found.id.sha256:
         print(f"# version {found.id.version}" + (f", {found.origin}" if found.origin else ""))
     else:
-        print(f"# no shared settings yet: this node has only its own file, {changing.own_path(args.config)}")
-    for line, _ in _entries(found):
+        print(f"# no shared settings yet: this node has only its own file, {changing.own_settings_path(args.config)}")
+    for line, _ in _lines_with_values(found):
         print(line)
-    for _, line in settings_text.remarks(state, changing.own_path(args.config)) if state else ():
+    for _, line in settings_text.remarks(state, changing.own_settings_path(args.config)) if state else ():
         print(f"# {line}")
     return 0
 
 
-def _state(config: str | None) -> SharedSettings | None:
+def _fetch_settings_status(config: str | None) -> SharedSettings | None:
     try:
-        with session.reader(config) as daemon:
-            session.tell_state(daemon.status(), as_json=True)
+        with session.open_reader(config) as daemon:
+            session.warn_of_state(daemon.status(), as_json=True)
             state: SharedSettings = daemon.request("settings-status", {})
     except CorolistenerError as error:
         complain(f"{error}; showing only this node's copy")
@@ -108,17 +110,17 @@ def _state(config: str | None) -> SharedSettings | None:
     return state
 
 
-def _entries(version: Version) -> list[tuple[str, object]]:
+def _lines_with_values(version: Version) -> list[tuple[str, object]]:
     """Return the line for each key and agent, with its real value. Two passwords have the same line."""
     values = dict(sorted(showing.flat(version.tables).items()))
     lines = [(f"{key} = {showing.toml(shown)}", values[key]) for key, shown in showing.masked(values).items()]
     return [*lines, *((showing.agent_line(agent), agent) for agent in showing.agents(version.tables))]
 
 
-def _get(args: argparse.Namespace) -> int:
-    _kind(args.key)
-    changing.installed(args.config)  # a user who cannot read the shared settings would get the default
-    settings, (table, key) = session.load(args.config), args.key.split(".")
+def _run_get(args: argparse.Namespace) -> int:
+    _require_key_type(args.key)
+    changing.read_version(args.config)  # a user who cannot read the shared settings would get the default
+    settings, (table, key) = session.load_settings(args.config), args.key.split(".")
     value = getattr(getattr(settings, table), key)
     if value is None:
         complain(f"{args.key} is not set")
@@ -129,39 +131,39 @@ def _get(args: argparse.Namespace) -> int:
     return 0
 
 
-def _diff(args: argparse.Namespace) -> int:
-    present = changing.installed(args.config)
+def _run_diff(args: argparse.Namespace) -> int:
+    present = changing.read_version(args.config)
     if args.other is None or _is_version(args.other):
         since = max(present.id.version - 1, 0) if args.other is None else int(args.other)
-        old, new = _entries(changing.installed(args.config, since)), _entries(present)
+        old, new = _lines_with_values(changing.read_version(args.config, since)), _lines_with_values(present)
     else:
-        old, new = _entries(present), _entries(_file(args.other))
+        old, new = _lines_with_values(present), _lines_with_values(_read_settings_file(args.other))
     changes = [*((each[0], "-") for each in old if each not in new), *((each[0], "+") for each in new if each not in old)]
     for line, sign in sorted(changes, key=lambda each: each[0].split()[0]):
         print(sign, line)
     return 0
 
 
-def _file(path: str) -> Version:
-    return changing.parsed(text_files.read(path, shared.MOST, "shared settings"), path)
+def _read_settings_file(path: str) -> Version:
+    return changing.parse_version(text_files.read(path, shared.MOST, "shared settings"), path)
 
 
 # -- changing
 
 
-def _kind(key: str) -> Kind:
+def _require_key_type(key: str) -> Kind:
     """Return the type of a key. Raises RequestRefused if there is no such key."""
     known = showing.keys()
     if key.startswith(showing.AGENTS):
         raise RequestRefused("bad-request", "fence agents have their own commands: see `corolistener fence agent --help`")
     if key not in known:
         short = next((f"; did you mean {each!r}?" for each in known if each.partition(".")[2] == key), "")
-        hint = short or nearest(key, known) or "; corolistener.toml(5) lists them, and they are written as TABLE.KEY"
+        hint = short or did_you_mean(key, known) or "; corolistener.toml(5) lists them, and they are written as TABLE.KEY"
         raise RequestRefused("bad-request", f"there is no setting {redact.message(repr(key))[:82]}{hint}")
     return known[key]
 
 
-def _set(args: argparse.Namespace) -> int:
+def _run_set(args: argparse.Namespace) -> int:
     words = args.words
     if len(words) == 2 and "=" not in words[0]:
         words = ["=".join(words)]
@@ -169,22 +171,22 @@ def _set(args: argparse.Namespace) -> int:
         raise RequestRefused("bad-request", "expected KEY=VALUE in each argument: put a value with blanks in quotes")
     values: dict[str, object] = {}
     for key, equals, given in (word.partition("=") for word in words):
-        kind = _kind(key)
+        kind = _require_key_type(key)
         if key in schema.KNOWN.keys(LOCAL):
-            raise RequestRefused("bad-request", f"{key} cannot be shared: set it in {changing.own_path(args.config)}")
+            raise RequestRefused("bad-request", f"{key} cannot be shared: set it in {changing.own_settings_path(args.config)}")
         if key in values or not (equals or showing.is_secret(kind)):
             raise RequestRefused("bad-request", f"{key} needs exactly one value, as in {key}=VALUE: expected {kind.expected}")
-        values[key] = _value(key, kind, given if equals else "-")
-    return _changed(args, values)
+        values[key] = _parse_value(key, kind, given if equals else "-")
+    return _apply_values(args, values)
 
 
-def _value(key: str, kind: Kind, given: str) -> object:
+def _parse_value(key: str, kind: Kind, given: str) -> object:
     """Return the value that an argument means for the key; None removes the key. Raises RequestRefused."""
     if clears(given):
-        return _cleared(key, kind)
-    read = changing.indirect(key, given)
+        return _cleared_value(key, kind)
+    read = changing.read_indirect_value(key, given)
     if read is None and (showing.is_secret(kind) or showing.has_password(given)):
-        raise changing.exposed(key)
+        raise changing.exposed_secret_error(key)
     value = meanings.meant(key, kind, json.dumps(read, ensure_ascii=False) if showing.is_secret(kind) else read or given)
     if value is None:
         found = "something else" if kind.secret or read else redact.message(repr(given))[:200]
@@ -192,7 +194,7 @@ def _value(key: str, kind: Kind, given: str) -> object:
     return value
 
 
-def _cleared(key: str, kind: Kind) -> object:
+def _cleared_value(key: str, kind: Kind) -> object:
     """Return the value of KEY=none. Raises RequestRefused if the key always has a value."""
     table, name = key.split(".")
     value = meanings.meant(key, kind, NONE)
@@ -202,50 +204,52 @@ def _cleared(key: str, kind: Kind) -> object:
     return value
 
 
-def _unset(args: argparse.Namespace) -> int:
+def _run_unset(args: argparse.Namespace) -> int:
     for key in args.keys:
-        _kind(key)
-    _changed(args, dict.fromkeys(args.keys))
-    settings = session.load(args.config)
+        _require_key_type(key)
+    _apply_values(args, dict.fromkeys(args.keys))
+    settings = session.load_settings(args.config)
     for key in args.keys:
         if key in settings.lines and key not in settings.shared.keys:
             complain("{}:{} still sets {}".format(*settings.place(key), key))
     return 0
 
 
-def _changed(args: argparse.Namespace, values: dict[str, object]) -> int:
-    before = changing.installed(args.config)
+def _apply_values(args: argparse.Namespace, values: dict[str, object]) -> int:
+    before = changing.read_version(args.config)
 
-    def edited(base: Version) -> str:
+    def with_changed_values(base: Version) -> str:
         present = showing.flat(base.tables)
         changes = {key: value for key, value in values.items() if present.get(key) != value}
         return editing.with_values(base.text, changes) if changes else base.text
 
-    changing.change(args.config, edited, values)
-    _tell_service(args.config, before)
+    changing.apply_edit(args.config, with_changed_values, values)
+    _warn_of_former_service(args.config, before)
     return 0
 
 
-def _tell_service(config: str | None, before: Version) -> None:
+def _warn_of_former_service(config: str | None, before: Version) -> None:
     """Warn if another service is now watched. As after a reload, the daemon does not stop the former service."""
-    old, new = showing.flat(before.tables), showing.flat(changing.installed(config).tables)
+    old, new = showing.flat(before.tables), showing.flat(changing.read_version(config).tables)
     for key in SERVICE:
         if old.get(key, NO_SERVICE) not in (NO_SERVICE, new.get(key)):
             complain(f"{old[key]} is no longer controlled: if it still runs on the master, stop it there")
 
 
-def _edit(args: argparse.Namespace) -> int:
+def _run_edit(args: argparse.Namespace) -> int:
     if args.file is not None:
-        changing.submit(args.config, _filled(args.file), None)
+        changing.submit_text(args.config, _read_nonempty_settings(args.file), None)
         return 0
-    base = changing.installed(args.config)
+    base = changing.read_version(args.config)
     session.request(args.config, "settings-status", {})  # fail before the user has typed anything
-    path = Path(tempfile.mkdtemp(prefix="edit-", dir=session.load(args.config).paths.run), "shared.toml")
+    path = Path(tempfile.mkdtemp(prefix="edit-", dir=session.load_settings(args.config).paths.run), "shared.toml")
     path.touch(0o600)
     path.write_text(shown := base.text or EMPTY, encoding="utf-8")
     try:
         _run_editor(path)
-        changing.submit(args.config, base.text if path.read_bytes() == shown.encode() else _filled(str(path)), base)
+        changing.submit_text(
+            args.config, base.text if path.read_bytes() == shown.encode() else _read_nonempty_settings(str(path)), base
+        )
     except BaseException:
         if path.exists() and path.read_bytes() != shown.encode():
             complain(f"your text is kept in {path}: `settings diff FILE` compares it, `settings edit --file FILE` applies it")
@@ -253,14 +257,14 @@ def _edit(args: argparse.Namespace) -> int:
             shutil.rmtree(path.parent)
         raise
     shutil.rmtree(path.parent)
-    _tell_service(args.config, base)
+    _warn_of_former_service(args.config, base)
     return 0
 
 
-def _filled(path: str) -> str:
+def _read_nonempty_settings(path: str) -> str:
     """Return the text of a file. An empty file is refused, because it would remove the cloud IP and all fence agents."""
-    found = _file(path)
-    if not _entries(found):
+    found = _read_settings_file(path)
+    if not _lines_with_values(found):
         raise RequestRefused("bad-request", f"{path} sets nothing; `settings unset` and `fence agent remove` remove settings")
     return found.text
 

@@ -35,11 +35,11 @@ TEXT_MOST = 512 * 1024
 """The maximum file size for `config push`, in bytes. The base64-encoded file must fit into one request to the daemon."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `config`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     show = verbs.add_parser("show", help="print corosync.conf, or a saved version of it")
-    show.add_argument("version", metavar="VERSION", nargs="?", type=_version)
+    show.add_argument("version", metavar="VERSION", nargs="?", type=_parse_version_number)
     diff = verbs.add_parser("diff", help="show the last change, all changes since VERSION, or what pushing FILE would change")
     diff.add_argument("other", metavar="FILE|VERSION", nargs="?")
     log = verbs.add_parser("log", help="list the versions saved on this node")
@@ -59,7 +59,7 @@ def arguments(parser: Parser) -> None:
     push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
     push.add_argument("file", metavar="FILE", help="- reads stdin")
     revert = verbs.add_parser("revert", help="restore a saved version on every node, under a new version number")
-    revert.add_argument("version", metavar="VERSION", type=_version)
+    revert.add_argument("version", metavar="VERSION", type=_parse_version_number)
     keygen = verbs.add_parser("keygen", help="generate the shared key that authenticates nodes in `config pull`")
     how = keygen.add_mutually_exclusive_group()
     how.add_argument("--force", action="store_true", help="replace the current key, on this node only")
@@ -69,17 +69,17 @@ def arguments(parser: Parser) -> None:
     which = qdevice.add_mutually_exclusive_group(required=True)
     which.add_argument("host", metavar="HOST", nargs="?", help="the machine outside the cluster that runs corosync-qnetd")
     which.add_argument("--remove", action="store_true", help="remove the device; two nodes get two_node again")
-    qdevice.add_argument("--port", type=_port, metavar="N", help="the TCP port of corosync-qnetd (default: 5403)")
+    qdevice.add_argument("--port", type=_parse_port, metavar="N", help="the TCP port of corosync-qnetd (default: 5403)")
     qdevice.add_argument("--no-tls", action="store_true", help="use no certificates; only for a trusted network")
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 2**16):
         raise argparse.ArgumentTypeError(f"expected a port from 1 to 65535, found {text!r}")
     return int(text)
 
 
-def _version(text: str) -> int:
+def _parse_version_number(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"{text!r} is not a version: `corolistener config log` lists them")
     return int(text)
@@ -87,14 +87,18 @@ def _version(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    actions = dict(zip(ACTIONS, (_show, _diff, _log, _pull, _push, _revert, _keygen, _qdevice), strict=True))
+    actions = dict(
+        zip(
+            ACTIONS, (_run_show, _run_diff, _run_log, _run_pull, _run_push, _run_revert, _run_keygen, _run_qdevice), strict=True
+        )
+    )
     return actions[args.action](args)
 
 
-def _show(args: argparse.Namespace) -> int:
+def _run_show(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
-    versions = Versions(session.load(args.config).cluster.corosync_conf)
+    versions = Versions(session.load_settings(args.config).cluster.corosync_conf)
     text = versions.read() if args.version is None else versions.kept(args.version)
     if sys.stdout.isatty():
         print(text.decode(errors="replace").replace("\r\n", "\n"), end="")
@@ -103,37 +107,37 @@ def _show(args: argparse.Namespace) -> int:
     return 0
 
 
-def _diff(args: argparse.Namespace) -> int:
+def _run_diff(args: argparse.Namespace) -> int:
     from corolistener.coroconf.successor import diff
     from corolistener.host.corosync_conf import Versions
 
-    path = session.load(args.config).cluster.corosync_conf
+    path = session.load_settings(args.config).cluster.corosync_conf
     versions, other = Versions(path), args.other
     if other is None:
-        kept = [version for version in _listed(versions) if not version.current]
+        kept = [version for version in _list_versions(versions) if not version.current]
         if not kept:
             raise RequestRefused("nothing-kept", f"no earlier version of {path} is kept here")
         other = str(kept[-1].id.version)
     if other.isascii() and other.isdigit():
-        sides = (versions.kept(int(other)), _present(versions), f"{path}.{other}", path)
+        sides = (versions.kept(int(other)), _read_current_or_warn(versions), f"{path}.{other}", path)
     else:
-        sides = (_present(versions), _read(other), path, other)
+        sides = (_read_current_or_warn(versions), _read_conf_argument(other), path, other)
     text = diff(*sides)
     print(text, end="\n" if text else "")
     return 0
 
 
-def _present(versions: "Versions") -> bytes:
+def _read_current_or_warn(versions: "Versions") -> bytes:
     """Return the content of corosync.conf, or b"" if the file cannot be read. Prints an error if it is
     unreadable or invalid."""
     try:
         versions.present()
     except ConfigError as error:
-        _complain_of(error)
-    return _text(versions.path)
+        _complain_with_pull_hint(error)
+    return _read_conf_or_empty(versions.path)
 
 
-def _listed(versions: "Versions") -> "list[Version]":
+def _list_versions(versions: "Versions") -> "list[Version]":
     """Return the saved versions of corosync.conf and the current file.
 
     If the current file is unusable, print an error and omit the file.
@@ -141,21 +145,21 @@ def _listed(versions: "Versions") -> "list[Version]":
     try:
         versions.present()
     except ConfigError as error:
-        _complain_of(error)
+        _complain_with_pull_hint(error)
         return versions.earlier()
     return versions.log()
 
 
-def _complain_of(error: ConfigError) -> None:
+def _complain_with_pull_hint(error: ConfigError) -> None:
     complain(f"{error}; `corolistener config pull --from ADDRESS` fetches the file of another node")
 
 
-def _log(args: argparse.Namespace) -> int:
+def _run_log(args: argparse.Namespace) -> int:
     from corolistener.confchange.apply import cluster_of
     from corolistener.host.corosync_conf import Versions
 
-    here = Versions(session.load(args.config).cluster.corosync_conf)
-    versions, undone = _listed(here), _rolled_back(args, here)
+    here = Versions(session.load_settings(args.config).cluster.corosync_conf)
+    versions, undone = _list_versions(here), _fetch_rollbacks(args, here)
     if args.json:
         rows = [
             ConfigVersion(
@@ -180,7 +184,7 @@ def _log(args: argparse.Namespace) -> int:
     return 0
 
 
-def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, RolledBack]:
+def _fetch_rollbacks(args: argparse.Namespace, versions: "Versions") -> dict[int, RolledBack]:
     """Return the rollbacks of corosync.conf, keyed by the version that was rolled back.
 
     Completed rollbacks are read from disk. A rollback in progress is read from the daemon's status.
@@ -189,14 +193,14 @@ def _rolled_back(args: argparse.Namespace, versions: "Versions") -> dict[int, Ro
         each.version: {"version": each.version, "to": each.to, "lost": list(each.lost), "ms_ago": each.ms_ago, "done": True}
         for each in versions.undone()
     }
-    with contextlib.suppress(CorolistenerError), session.reader(args.config) as daemon:
-        session.tell_panic(status := daemon.status())
+    with contextlib.suppress(CorolistenerError), session.open_reader(args.config) as daemon:
+        session.warn_of_panic(status := daemon.status())
         if told := status["rolled_back"]:
             found[told["version"]] = told
     return found
 
 
-def _pull(args: argparse.Namespace) -> int:
+def _run_pull(args: argparse.Namespace) -> int:
     """Fetch corosync.conf from the other nodes, and return the exit status.
 
     If no node answers, the status is 0, because the whole cluster may be booting. However, if --from names a node and that node
@@ -209,34 +213,34 @@ def _pull(args: argparse.Namespace) -> int:
 
     if (args.token or args.token_file or args.force or args.settings) and not args.source:
         raise RequestRefused("bad-request", "--token, --force and --settings need --from, the node to ask")
-    token = join_token(args)
-    cluster = session.load(args.config).cluster
+    token = read_join_token(args)
+    cluster = session.load_settings(args.config).cluster
     keys = (Path(cluster.key_file), AUTHKEY)
     own = Path(args.config or PATH)
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
     wanted = replace(wanted, adapted=lambda copied: machine_keys.kept(own, copied))
-    before = _text(wanted.conf)
+    before = _read_conf_or_empty(wanted.conf)
     if not args.source:
         wanted = replace(wanted, connect_s=REACH_S)
-    found = _given_way(wanted, pull(wanted))
+    found = _adopt_majority_conf(wanted, pull(wanted))
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
-    _follow(wanted, found, before)
+    _renew_certificates_if_moved(wanted, found, before)
     return 1 if found.result is Pulled.REFUSED or (args.source and found.result is Pulled.UNANSWERED) else 0
 
 
-def _follow(wanted: "Pull", found: "PullResult", before: bytes) -> None:
+def _renew_certificates_if_moved(wanted: "Pull", found: "PullResult", before: bytes) -> None:
     """Renew this node's certificates if the pull has replaced the file `before`, and has changed the node's addresses."""
-    me, after = next(filter(None, (each.here for each in found.answers)), None), _text(wanted.conf)
+    me, after = next(filter(None, (each.here for each in found.answers)), None), _read_conf_or_empty(wanted.conf)
     if me is not None and after != before:
         from corolistener.cli.common import tls
 
-        tls.follow(wanted.key_paths, me, before, after)
+        tls.renew_for_new_addresses(wanted.key_paths, me, before, after)
 
 
-def _text(conf: Path) -> bytes:
+def _read_conf_or_empty(conf: Path) -> bytes:
     """Return the content of corosync.conf, or b"" if the file cannot be read."""
     from corolistener.host.corosync_conf import Versions
 
@@ -246,7 +250,7 @@ def _text(conf: Path) -> bytes:
         return b""
 
 
-def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":
+def _adopt_majority_conf(wanted: "Pull", found: "PullResult") -> "PullResult":
     """Replace the local file if most nodes have other ring settings under the same version. Return the updated report."""
     from corolistener.effects.config.outvoted import give_way
     from corolistener.effects.peer.pull import Pulled
@@ -274,10 +278,10 @@ def _report_pull(found: "PullResult") -> None:
     print(render.pulled(found.result.value, found.local, found.chosen))
 
 
-def join_token(args: argparse.Namespace) -> str:
+def read_join_token(args: argparse.Namespace) -> str:
     """Return the join token from `--token` or `--token-file`, or "" if neither is given. Raises ConfigError, RequestRefused."""
     if args.token_file:
-        return _token_in(Path(args.token_file))
+        return _read_token_file(Path(args.token_file))
     if args.token != "-":
         return str(args.token)
     try:
@@ -289,7 +293,7 @@ def join_token(args: argparse.Namespace) -> str:
     return text.lstrip("\ufeff").strip()
 
 
-def _token_in(path: Path) -> str:
+def _read_token_file(path: Path) -> str:
     from corolistener.host import files, text_files
 
     try:
@@ -302,23 +306,23 @@ def _token_in(path: Path) -> str:
     return text_files.decode(data, str(path), "replace").strip()
 
 
-def _push(args: argparse.Namespace) -> int:
-    pushed = _read(args.file)
-    _refuse_namesake(args, lambda _: pushed)
+def _run_push(args: argparse.Namespace) -> int:
+    pushed = _read_conf_argument(args.file)
+    _refuse_qnetd_namesake(args, lambda _: pushed)
     text = base64.b64encode(pushed).decode()
     try:
-        return _change(args, "config-push", {"text": text})
+        return _request_change(args, "config-push", {"text": text})
     except RequestRefused as refused:
         named = refused.why.startswith(f"{PUSHED}:") and args.file != "-"
         raise RequestRefused(refused.code, args.file + refused.why.removeprefix(PUSHED) if named else refused.why) from None
 
 
-def _revert(args: argparse.Namespace) -> int:
-    _refuse_namesake(args, lambda versions: versions.kept(args.version))
-    return _change(args, "config-revert", {"version": args.version})
+def _run_revert(args: argparse.Namespace) -> int:
+    _refuse_qnetd_namesake(args, lambda versions: versions.kept(args.version))
+    return _request_change(args, "config-revert", {"version": args.version})
 
 
-def _refuse_namesake(args: argparse.Namespace, wanted: "Callable[[Versions], bytes]") -> None:
+def _refuse_qnetd_namesake(args: argparse.Namespace, wanted: "Callable[[Versions], bytes]") -> None:
     """Refuse a file whose new quorum device serves another cluster of this name. The daemon reports an invalid file."""
     from corolistener.cli.setup import qnetd
     from corolistener.coroconf.facts import qnetd_of
@@ -326,23 +330,23 @@ def _refuse_namesake(args: argparse.Namespace, wanted: "Callable[[Versions], byt
     from corolistener.host.corosync_conf import Versions
 
     with contextlib.suppress(ConfigError):
-        versions = Versions(session.load(args.config).cluster.corosync_conf)
-        if why := qnetd.against_change(parse(versions.read()), qnetd_of(parse(wanted(versions)))):
+        versions = Versions(session.load_settings(args.config).cluster.corosync_conf)
+        if why := qnetd.objection_to_change(parse(versions.read()), qnetd_of(parse(wanted(versions)))):
             raise RequestRefused("refused", why)
 
 
-def _change(args: argparse.Namespace, verb: str, arguments: dict[str, object]) -> int:
-    session.change(args.config, verb, arguments)
+def _request_change(args: argparse.Namespace, verb: str, arguments: dict[str, object]) -> int:
+    session.change_corosync_conf(args.config, verb, arguments)
     return 0
 
 
-def _qdevice(args: argparse.Namespace) -> int:
+def _run_qdevice(args: argparse.Namespace) -> int:
     from corolistener.cli.setup import qdevice
 
     return qdevice.run(args)
 
 
-def _keygen(args: argparse.Namespace) -> int:
+def _run_keygen(args: argparse.Namespace) -> int:
     from corolistener.cli.common import tls
     from corolistener.cli.setup import rotate, steps
     from corolistener.effects.keys.keys import keygen
@@ -350,18 +354,18 @@ def _keygen(args: argparse.Namespace) -> int:
     if args.rotate:
         return rotate.run(args)
     if args.tls:
-        found = session.load(args.config)
-        if not tls.needed(found):
+        found = session.load_settings(args.config)
+        if not tls.needed_credentials(found):
             raise RequestRefused("no-vms", "the settings do not enable VM migration over TLS: set [vms] uri first")
-        tls.provide(found, steps.key_paths(found), steps.corosync_conf(args))
+        tls.set_up_certificates(found, steps.key_paths(found), steps.read_corosync_conf(args))
         return 0
-    path = session.load(args.config).cluster.key_file
+    path = session.load_settings(args.config).cluster.key_file
     keygen(Path(path), args.force)
     print(f"wrote {path}: copy it to every node, readable only by root, and restart corolistener there")
     return 0
 
 
-def _read(file: str) -> bytes:
+def _read_conf_argument(file: str) -> bytes:
     """Read a file named on the command line, or stdin for "-". Raises ConfigError."""
     from corolistener.host import text_files
 

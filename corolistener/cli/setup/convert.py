@@ -10,7 +10,7 @@ import sys
 
 from corolistener.cli.common.outputs import Converted
 from corolistener.cli.common.parser import Parser, complain
-from corolistener.cli.common.printing import unfiltered
+from corolistener.cli.common.printing import unfiltered_stream
 from corolistener.cli.common.run_directory import PATH
 from corolistener.coroconf.cman import convert
 from corolistener.host import text_files
@@ -19,7 +19,7 @@ from corolistener.wire.control.arguments import one_line
 BYTES_MOST = 1 << 22
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments FILE, --only, --json."""
     parser.add_argument("file", metavar="FILE", help="usually /etc/cluster/cluster.conf; - is standard input")
     form = parser.add_mutually_exclusive_group()
@@ -29,8 +29,8 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print the converted files and return 0. Raises ConfigError if the file cannot be read or converted."""
-    converted = convert(_read(args.file), args.file)
-    exact = unfiltered(sys.stdout)  # the settings must keep their passwords
+    converted = convert(_read_cluster_conf(args.file), args.file)
+    exact = unfiltered_stream(sys.stdout)  # the settings must keep their passwords
     if args.json:
         shown = Converted(corosync=converted.corosync, settings=converted.settings, notes=list(converted.notes))
         print(json.dumps(shown, indent=2), file=exact)
@@ -45,7 +45,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _read(path: str) -> bytes | str:
+def _read_cluster_conf(path: str) -> bytes | str:
     """Return the file's text, or its bytes if only the XML declaration can tell their encoding."""
     data = text_files.read(path, BYTES_MOST, "a cluster.conf")
     marked = b"\0" in data[:4] or data.startswith(codecs.BOM_UTF8)  # editors do not update the declaration

@@ -32,46 +32,46 @@ BEATS = 3
 """The value of `init --disk` for a cluster without a heartbeat disk."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands format, status and dump."""
     verbs = parser.add_subparsers(dest="action", metavar="format|status|dump", required=True)
     new = verbs.add_parser("format", help="make DEVICE the heartbeat disk of this cluster; run it on one node")
     what = "a block device that all nodes reach, whose data is lost; or a directory or file on a share"
-    new.add_argument("device", metavar="DEVICE", type=device, help=what)
-    new.add_argument("--slots", type=_slots, default=SLOTS, metavar="N", help=f"room for N nodes (default: {SLOTS})")
+    new.add_argument("device", metavar="DEVICE", type=parse_device, help=what)
+    new.add_argument("--slots", type=_parse_slot_count, default=SLOTS, metavar="N", help=f"room for N nodes (default: {SLOTS})")
     new.add_argument("--force", action="store_true", help="also overwrite a file system, another signature or an idle disk")
     new.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    new.set_defaults(perform=_format)
+    new.set_defaults(perform=_run_format)
     for name, perform, words in (
-        ("status", _status, "show each node's slot, and whether its heartbeat moves"),
-        ("dump", _dump, "show every cell that is not empty"),
+        ("status", _run_status, "show each node's slot, and whether its heartbeat moves"),
+        ("dump", _run_dump, "show every cell that is not empty"),
     ):
         verb = verbs.add_parser(name, help=words)
-        verb.add_argument("device", metavar="DEVICE", nargs="?", type=device, help="default: [disk] device")
+        verb.add_argument("device", metavar="DEVICE", nargs="?", type=parse_device, help="default: [disk] device")
         verb.add_argument("--json", action="store_true", help="print JSON; keys are stable")
         verb.set_defaults(perform=perform)
 
 
-def device(text: str) -> str:
+def parse_device(text: str) -> str:
     """Return the absolute path for an argument that names a device."""
     if not text or not text.isprintable():
         raise argparse.ArgumentTypeError(f"expected the path of a block device or file, found {text!r}")
     return str(Path(text).absolute())
 
 
-def device_or_none(text: str) -> str:
+def parse_device_or_none(text: str) -> str:
     """Return the value of `init --disk`."""
-    return NONE if text.lower() == NONE else device(text)
+    return NONE if text.lower() == NONE else parse_device(text)
 
 
-def named(path: str, present: str | None) -> str:
+def resolve_heartbeat_path(path: str, present: str | None) -> str:
     """Return the path itself, or for a directory the heartbeat file in it. That is `present`, the setting, if it lies there."""
     if storage_probe.names_devices(path) or not in_time(path, lambda: os.path.isdir(path)):
         return path
     return present if present is not None and Path(present).parent == Path(path, HIDDEN) else file_in(path)
 
 
-def _slots(text: str) -> int:
+def _parse_slot_count(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) < 9 and 1 <= int(text) <= SLOTS_MOST):
         raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {SLOTS_MOST}, found {text[:60]!r}")
     return int(text)
@@ -79,24 +79,24 @@ def _slots(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return the exit status. Raises RequestRefused, ConfigError, EffectError."""
-    status: int = args.perform(args, session.load(args.config))
+    status: int = args.perform(args, session.load_settings(args.config))
     return status
 
 
-def _format(args: argparse.Namespace, settings: Settings) -> int:
+def _run_format(args: argparse.Namespace, settings: Settings) -> int:
     conf = settings.cluster.corosync_conf
-    if steps.cluster_here(Path(conf)) is None:
+    if steps.read_local_cluster(Path(conf)) is None:
         raise RequestRefused("no-cluster", "this machine is in no cluster: `corolistener init --disk DEVICE` makes both")
     cluster, _ = Versions(conf).load()
     if len(cluster.nodes) > args.slots:
         raise RequestRefused("bad-request", f"--slots {args.slots} is too few for {len(cluster.nodes)} nodes")
-    args.device = named(args.device, settings.disk.device)
+    args.device = resolve_heartbeat_path(args.device, settings.disk.device)
     with Formatting(args.device, Layout(args.slots)) as formatting:
         formatting.examine(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
         if not (args.yes or formatting.new):
-            if not session.terminal():
-                raise _unconfirmed(formatting)
-            if steps.prompt(f"This will {plan(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
+            if not session.is_interactive():
+                raise _unconfirmed_error(formatting)
+            if steps.prompt(f"This will {describe_formatting(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
                 raise RequestRefused("cancelled", "cancelled; nothing was changed")
         formatting.write(cluster)
     print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
@@ -104,13 +104,13 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
         restart = ", then `corolistener settings restart`" if settings.disk.device is None else ""
         print(f"Type this on one node{restart}:")
         print(f"  corolistener settings set {shlex.quote(f'disk.device={args.device}')}")
-    if why := disk_checks.unstable(args.device):
+    if why := disk_checks.unstable_name_warning(args.device):
         complain(why)
     return 0
 
 
 @contextlib.contextmanager
-def for_init(
+def prepare_for_init(
     args: argparse.Namespace, found: Settings, storages: Iterable[str]
 ) -> Iterator[tuple[Formatting | None, list[str]]]:
     """Examine and hold the heartbeat disk of a new cluster, if it gets one. Also provide the lines for the plan.
@@ -120,18 +120,18 @@ def for_init(
     if args.disk in (None, NONE):
         if args.force:
             raise RequestRefused("bad-request", "--force needs --disk, the device to overwrite")
-        formatting, lines = _on_a_share(storages if args.disk is None and found.disk.device is None else ())
+        formatting, lines = _choose_heartbeat_share(storages if args.disk is None and found.disk.device is None else ())
         with formatting or contextlib.nullcontext():
             yield formatting, lines
         return
-    with Formatting(named(args.disk, found.disk.device), Layout(SLOTS)) as formatting:
+    with Formatting(resolve_heartbeat_path(args.disk, found.disk.device), Layout(SLOTS)) as formatting:
         formatting.examine(args.force)
-        if formatting.found and not (args.yes or args.dry_run or session.terminal()):
-            raise _unconfirmed(formatting)
-        yield formatting, [plan(formatting)]
+        if formatting.found and not (args.yes or args.dry_run or session.is_interactive()):
+            raise _unconfirmed_error(formatting)
+        yield formatting, [describe_formatting(formatting)]
 
 
-def _on_a_share(storages: Iterable[str]) -> tuple[Formatting | None, list[str]]:
+def _choose_heartbeat_share(storages: Iterable[str]) -> tuple[Formatting | None, list[str]]:
     """Choose the first directory that can hold a heartbeat file. A cluster works without one, so obstacles are only named."""
     lines = []
     for directory in (each for each in storages if each.startswith("/") and not storage_probe.names_devices(each)):
@@ -141,15 +141,17 @@ def _on_a_share(storages: Iterable[str]) -> tuple[Formatting | None, list[str]]:
         except (RequestRefused, EffectError) as error:
             lines.append(f"make no heartbeat file in {directory}: {error.why}")
         else:
-            return formatting, [f"{plan(formatting)}; `--disk none` makes none"]
+            return formatting, [f"{describe_formatting(formatting)}; `--disk none` makes none"]
     return None, [*lines, "  `corolistener disk format DIRECTORY` adds one later"] if lines else []
 
 
-def _unconfirmed(formatting: Formatting) -> RequestRefused:
-    return RequestRefused("unconfirmed", f"there is no terminal to confirm this: give --yes to {plan(formatting)}")
+def _unconfirmed_error(formatting: Formatting) -> RequestRefused:
+    return RequestRefused(
+        "unconfirmed", f"there is no terminal to confirm this: give --yes to {describe_formatting(formatting)}"
+    )
 
 
-def plan(formatting: Formatting) -> str:
+def describe_formatting(formatting: Formatting) -> str:
     """Return what formatting will do, for the question to the user."""
     if formatting.new:
         return f"create the heartbeat file {formatting.path}"
@@ -157,20 +159,20 @@ def plan(formatting: Formatting) -> str:
     return f"format {formatting.path} as the heartbeat disk{lost}"
 
 
-def _path(args: argparse.Namespace, settings: Settings) -> str:
+def _require_device_path(args: argparse.Namespace, settings: Settings) -> str:
     path: str | None = args.device or settings.disk.device
     if path is None:
         raise RequestRefused("not-used", "this node has no heartbeat disk: set [disk] device, or name a DEVICE")
     return path
 
 
-def _status(args: argparse.Namespace, settings: Settings) -> int:
-    session.head_listing(args.config)
-    path = _path(args, settings)
+def _run_status(args: argparse.Namespace, settings: Settings) -> int:
+    session.warn_of_panic_if_running(args.config)
+    path = _require_device_path(args, settings)
     with survey.opened(path, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
         found, moved = survey.watched(raw, BEATS * settings.disk.beat_ms / 1000)
-    nodes = [_slot(each, each.node in moved) for each in found.slots]
-    table, problem = found.table, disk_checks.foreign(settings, found.table)
+    nodes = [_slot_output(each, each.node in moved) for each in found.slots]
+    table, problem = found.table, disk_checks.why_foreign(settings, found.table)
     cells = [each.cell for each in found.slots if each.cell is not None]
     winners, without = winners_and_left_out(cells)
     if args.json:
@@ -187,7 +189,7 @@ def _status(args: argparse.Namespace, settings: Settings) -> int:
         print(json.dumps(shown, indent=2))
     else:
         names = {slot["id"]: slot["name"] for slot in nodes if slot["name"]}
-        rows = [_row(slot, names) for slot in nodes]
+        rows = [_slot_row(slot, names) for slot in nodes]
         print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
         print_lines(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *rows]))
         if any(cell.claim is not None for cell in cells):
@@ -198,7 +200,7 @@ def _status(args: argparse.Namespace, settings: Settings) -> int:
     return int(bool(problem))
 
 
-def _slot(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
+def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
     cell, record = slot.cell, None
     if cell is not None:
         record = outputs.DiskRecord(
@@ -225,7 +227,7 @@ def _slot(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
     )
 
 
-def _row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
+def _slot_row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
     record, written, says = slot["record"], "-", []
     if record is not None:
         written = "-" if record["time"] is None else time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(record["time"]))
@@ -238,8 +240,8 @@ def _row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
     return str(slot["slot"]), str(slot["id"]), slot["name"], slot["heartbeat"], written, ", ".join(says)
 
 
-def _dump(args: argparse.Namespace, settings: Settings) -> int:
-    with survey.opened(_path(args, settings), settings.paths.run, settings.disk.stale_ms / 1000) as raw:
+def _run_dump(args: argparse.Namespace, settings: Settings) -> int:
+    with survey.opened(_require_device_path(args, settings), settings.paths.run, settings.disk.stale_ms / 1000) as raw:
         cells = [
             outputs.DiskCell(offset=each.number * CELL, purpose=each.purpose, intact=each.intact, text=each.text)
             for each in survey.dump(raw)

@@ -19,14 +19,14 @@ TAKEOVER = ("busy", "master-changed")
 Send = Callable[[str | None, str, dict[str, Any]], Changed]
 
 
-def everywhere(config: str | None, edit: Callable[[bytes], bytes], send: Send = session.request) -> Changed:
+def apply_on_all_nodes(config: str | None, edit: Callable[[bytes], bytes], send: Send = session.request) -> Changed:
     """Push the result of `edit`, which gets the current file. Return the daemon's answer.
 
     The master refuses a file that is based on an outdated version. The edit is then applied to the newer file. `edit` must be
     idempotent, because the next master may complete a change that was reported as failed.
     Raises RequestRefused, ConfigError, ClientError.
     """
-    file, end = Versions(session.load(config).cluster.corosync_conf), time.monotonic() + AGAIN_S
+    file, end = Versions(session.load_settings(config).cluster.corosync_conf), time.monotonic() + AGAIN_S
     while True:
         base, text = file.load()
         edited = edit(text)

@@ -27,7 +27,7 @@ def refuse_if_listed(places: Iterable[str], address: str, first_step: str = "") 
 
     `address` is this host's ring address. `first_step` is a command that must precede a join.
     """
-    for path in _heartbeat_disks(places):
+    for path in _find_heartbeat_disks(places):
         with contextlib.suppress(EffectError), contextlib.closing(RawDevice(path, "read", LIMIT_S)) as device:
             if not _slots_of_this_host(survey.survey(device), moved=set()):
                 continue
@@ -37,7 +37,7 @@ def refuse_if_listed(places: Iterable[str], address: str, first_step: str = "") 
                 raise RequestRefused("exists", one_line(f"{path}: {remedy}"))
 
 
-def _heartbeat_disks(places: Iterable[str]) -> Iterator[str]:
+def _find_heartbeat_disks(places: Iterable[str]) -> Iterator[str]:
     """Yield what may be a heartbeat disk. A share that does not answer is skipped, because it may return."""
     for place in places:
         if place.startswith("/"):

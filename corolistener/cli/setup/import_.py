@@ -35,9 +35,9 @@ PROXMOX = Path("/etc/pve/corosync.conf")
 AGAIN = "run `corolistener import` again to continue"
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments --dry-run, --yes, --timeout."""
-    steps.arguments(parser)
+    steps.add_common_options(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -45,29 +45,32 @@ def run(args: argparse.Namespace) -> int:
 
     Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
     """
-    found = steps.settings(args)
+    found = steps.load_settings(args)
     conf = Path(found.cluster.corosync_conf)
-    facts, me = _cluster(conf)
-    steps.corosync_version()
-    document, first = startable(steps.corosync_conf(args))
+    facts, me = _require_local_cluster(conf)
+    steps.require_corosync_version()
+    document, first = startable(steps.read_corosync_conf(args))
     _, changes = imported(document, me, socket.gethostname())
-    status = _status(args)
+    status = _fetch_status(args)
     if status is None:
-        look_for_rivals()
+        refuse_other_vm_managers()
         _refuse_vms(found)
     fresh = status is None or bool(first)
-    plan = [*(_plan(args, found, first) if fresh else vmmanager_link.plan()), *_later(conf, facts, changes)]
-    if not steps.confirmed(args, plan or ["nothing to do: corolistener runs here, and corosync.conf needs no change"]):
+    plan = [
+        *(_setup_plan_lines(args, found, first) if fresh else vmmanager_link.plan_lines()),
+        *_conf_change_plan_lines(conf, facts, changes),
+    ]
+    if not steps.confirm_plan(args, plan or ["nothing to do: corolistener runs here, and corosync.conf needs no change"]):
         return 0 if args.dry_run else 1
     if fresh:
         new = (steps.settings_file(args), Path(found.cluster.key_file), conf)
-        steps.carry_out(args, lambda: _write(args, document if first else None, me), new, corosync=bool(first))
+        steps.set_up_or_roll_back(args, lambda: _write_files(args, document if first else None, me), new, corosync=bool(first))
     else:
         steps.link_for_vmmanager()
-    return _finish(args, conf, me)
+    return _await_nodes_and_update_conf(args, conf, me)
 
 
-def look_for_rivals() -> None:
+def refuse_other_vm_managers() -> None:
     """Raise RequestRefused if another program on this machine manages VMs. Warn about IP addresses that Pacemaker manages."""
     for rival in rivals():
         raise RequestRefused("other-manager", str(rival))
@@ -76,7 +79,7 @@ def look_for_rivals() -> None:
         complain(f"Pacemaker holds {address} and will keep it: {mend}")
 
 
-def arrived(status: Status, others: bool) -> Seen:
+def join_progress(status: Status, others: bool) -> Seen:
     """Report whether this node has joined.
 
     Joining is complete when this node is a member. If `others` is set, at least one other node must be a member too.
@@ -87,9 +90,9 @@ def arrived(status: Status, others: bool) -> Seen:
     return Seen(f"corolistener runs on {len(members)} of {len(status['nodes'])} nodes", 0)
 
 
-def _cluster(conf: Path) -> tuple[Facts, NodeId]:
+def _require_local_cluster(conf: Path) -> tuple[Facts, NodeId]:
     """Return the values from corosync.conf and the local node id. Raises RequestRefused if this machine is in no cluster."""
-    facts = steps.cluster_here(conf)
+    facts = steps.read_local_cluster(conf)
     if facts is None:
         raise RequestRefused("no-cluster", f"{conf} defines no cluster to import: `corolistener init` makes a new one")
     me = node_here(facts.nodes)
@@ -98,9 +101,9 @@ def _cluster(conf: Path) -> tuple[Facts, NodeId]:
     return facts, me
 
 
-def _status(args: argparse.Namespace) -> Status | None:
+def _fetch_status(args: argparse.Namespace) -> Status | None:
     """Return the status of the local daemon, or None if the daemon is not running."""
-    with contextlib.suppress(ClientError), session.reader(args.config) as daemon:
+    with contextlib.suppress(ClientError), session.open_reader(args.config) as daemon:
         return daemon.status()
     return None
 
@@ -115,17 +118,17 @@ def _refuse_vms(found: Settings) -> None:
         raise RequestRefused("vms", f"{found.path}: {why}: set it after the import, on all nodes, and restart corolistener")
 
 
-def _plan(args: argparse.Namespace, found: Settings, first: Sequence[str]) -> Sequence[str]:
+def _setup_plan_lines(args: argparse.Namespace, found: Settings, first: Sequence[str]) -> Sequence[str]:
     path = steps.settings_file(args)
     return [
         f"keep {path}" if path.exists() else f"write {path}: defaults",
         "keep the key" if steps.has_key(found) else f"make the key {found.cluster.key_file}",
         *(f"in {found.cluster.corosync_conf}: {change}" for change in first),
-        *steps.start_plan(vms=None, corosync=bool(first)),
+        *steps.start_plan_lines(vms=None, corosync=bool(first)),
     ]
 
 
-def _later(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
+def _conf_change_plan_lines(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
     """Return lines that tell the user how the import will change corosync.conf."""
     if not changes:
         return []
@@ -133,41 +136,41 @@ def _later(conf: Path, facts: Facts, changes: Sequence[str]) -> Sequence[str]:
     return [when, *(f"  {change}" for change in changes)]
 
 
-def _write(args: argparse.Namespace, document: Document | None, me: NodeId) -> None:
+def _write_files(args: argparse.Namespace, document: Document | None, me: NodeId) -> None:
     """Write the settings and the key, and `document` as corosync.conf unless it is None."""
     if document is not None:
         Versions(document.path).install(config_id(document.to_bytes()), document.to_bytes(), me, True)
         print(f"wrote {document.path}")
     steps.write_settings(args)
-    found = steps.settings(args)
+    found = steps.load_settings(args)
     if not steps.has_key(found):
         keys.keygen(Path(found.cluster.key_file))
         print(f"wrote {found.cluster.key_file}")
     keys.load_keys(steps.key_paths(found))  # fail now if the daemon would reject the key
 
 
-def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
+def _await_nodes_and_update_conf(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
     """Wait until the daemon runs on all nodes, then update corosync.conf on all nodes."""
-    if status := steps.until(args, lambda seen: arrived(seen, others=False), AGAIN):
+    if status := steps.poll_status_until_done(args, lambda seen: join_progress(seen, others=False), AGAIN):
         return status
-    seen = _status(args)
-    if seen is None or _everywhere(seen).status is None:
-        steps.tell_join(args)
-    if status := steps.until(args, _everywhere, AGAIN):
+    seen = _fetch_status(args)
+    if seen is None or _all_nodes_progress(seen).status is None:
+        steps.print_join_instructions(args)
+    if status := steps.poll_status_until_done(args, _all_nodes_progress, AGAIN):
         return status
 
-    def adapted(text: bytes) -> bytes:
+    def with_import_changes(text: bytes) -> bytes:
         return imported(parse(text, str(conf)), me, socket.gethostname())[0].to_bytes()
 
-    if adapted(text := Versions(conf).read()) == text:  # the file may have changed while the other nodes joined
+    if with_import_changes(text := Versions(conf).read()) == text:  # the file may have changed while the other nodes joined
         return 0
-    edits.everywhere(args.config, adapted, session.change)
+    edits.apply_on_all_nodes(args.config, with_import_changes, session.change_corosync_conf)
     if PROXMOX.exists():
         complain(f"Proxmox has a copy of this file: before the next `pvecm` command, copy {conf} to {PROXMOX}")
     return 0
 
 
-def _everywhere(status: Status) -> Seen:
+def _all_nodes_progress(status: Status) -> Seen:
     names = vm_text.names_of(status["nodes"])
     if absent := [names[node["id"]] for node in status["nodes"] if not node["member"]]:
         return Seen(f"corolistener does not run yet on {', '.join(absent)}")

@@ -60,9 +60,9 @@ WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
 ISOLATION = ("fencing", "isolation_watchdog_ms")
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the options of `init`."""
-    init_options.arguments(parser)
+    init_options.add_arguments(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -70,42 +70,42 @@ def run(args: argparse.Namespace) -> int:
 
     Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
     """
-    found = steps.settings(args)
+    found = steps.load_settings(args)
     conf = Path(found.cluster.corosync_conf)
-    present = steps.cluster_here(conf)
+    present = steps.read_local_cluster(conf)
     if present is not None:
-        return _again(args, found, present)
-    steps.corosync_version()
-    wanted = _with_watchdog(init_options.asked(args, found), found)
+        return _run_in_existing_cluster(args, found, present)
+    steps.require_corosync_version()
+    wanted = _choose_watchdog_timeouts(init_options.read_or_prompt(args, found), found)
     former_cluster.refuse_if_listed(_shared_places(args, wanted, found), wanted.addresses[0])
     example = Path(shipped(TIMERS[wanted.timers])).read_bytes()
     text = first_file(example, wanted.cluster, socket.gethostname(), wanted.addresses, str(conf), nodeid=1)
     if args.qdevice:
-        if why := qdevice_client.lack(args.qdevice, QNETD_PORT):
+        if why := qdevice_client.why_unusable(args.qdevice, QNETD_PORT):
             raise RequestRefused("unfit", why)
-        if why := qnetd.against_founding(args.qdevice, QNETD_PORT, wanted.cluster):
+        if why := qnetd.objection_to_new_cluster(args.qdevice, QNETD_PORT, wanted.cluster):
             raise RequestRefused("unfit", why)
         text = with_device(text, args.qdevice, QNETD_PORT, tls=False, path=str(conf))
-    with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
+    with disk.prepare_for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
-        new_settings = steps.shared_text(args, wanted.settings)
-        obstacles.refuse(steps.settings_file(args), new_settings, parse(text))
-        plan += [*_plan(args, conf, wanted, found), *_outages(wanted, found, read_facts(parse(text)))]
-        if not steps.confirmed(args, plan):
+        new_settings = steps.first_shared_settings(args, wanted.settings)
+        obstacles.refuse_for_cluster(steps.settings_file(args), new_settings, parse(text))
+        plan += [*_plan_lines(args, conf, wanted, found), *_outage_plan_lines(wanted, found, read_facts(parse(text)))]
+        if not steps.confirm_plan(args, plan):
             return 0 if args.dry_run else 1
         replaced = [steps.settings_file(args), shared_of(steps.settings_file(args)), keys.AUTHKEY, conf]
         try:
-            steps.carry_out(args, lambda: _write(args, conf, text, new_settings, formatting), replaced)
+            steps.set_up_or_roll_back(args, lambda: _write_files(args, conf, text, new_settings, formatting), replaced)
         except BaseException:
             if formatting is not None:
                 formatting.discard()
             raise
-    return _finish(args, read_facts(parse(text)), new=True)
+    return _await_and_print_next_steps(args, read_facts(parse(text)), new=True)
 
 
 def _shared_places(args: argparse.Namespace, wanted: Wanted, found: Settings) -> list[str]:
     """Return the storages and the heartbeat disk that the new cluster would use."""
-    return [*_vms(wanted, found).shared_storage, *filter(None, [args.disk, found.disk.device])]
+    return [*_effective_vms_table(wanted, found).shared_storage, *filter(None, [args.disk, found.disk.device])]
 
 
 def _with_disk(wanted: Wanted, formatting: Formatting | None) -> Wanted:
@@ -114,7 +114,7 @@ def _with_disk(wanted: Wanted, formatting: Formatting | None) -> Wanted:
     return wanted._replace(settings={**wanted.settings, ("disk", "device"): formatting.path})
 
 
-def _vms(wanted: Wanted, found: Settings) -> Vms:
+def _effective_vms_table(wanted: Wanted, found: Settings) -> Vms:
     """Return the table [vms] with the hypervisor and the storages that it will have."""
     return replace(
         found.vms,
@@ -124,15 +124,15 @@ def _vms(wanted: Wanted, found: Settings) -> Vms:
     )
 
 
-def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
+def _choose_watchdog_timeouts(wanted: Wanted, found: Settings) -> Wanted:
     """Add a watchdog timeout that outlasts the reboot of a switch, if that takes ring and storage together.
 
     A node is reset in such an outage, unless it can isolate its VMs. So add the short timeout too, for the nodes that can.
     Mirrors can always be isolated, so they need no long timeout. A timeout of the user's stays.
     """
-    vms = _vms(wanted, found)
+    vms = _effective_vms_table(wanted, found)
     storages = vms.shared_storage
-    init_options.mount_idle(storages)
+    init_options.trigger_automounts(storages)
     suitable = outages.could_isolate(vms)
     if suitable:
         try:
@@ -154,14 +154,14 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
     return wanted._replace(settings=settings)
 
 
-def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
+def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
     """Return the part of the plan that says what the watchdog's timeout means for VMs."""
     given, token_ms = wanted.settings, facts.effective_token_ms
     if ("vms", "uri") not in given:
         return []
     settings = replace(
         found.with_least_lease(),
-        vms=_vms(wanted, found),
+        vms=_effective_vms_table(wanted, found),
         disk=replace(found.disk, device=given.get(("disk", "device"), found.disk.device)),
     )
     timeout_ms = given.get(WATCHDOG, found.fencing.watchdog_timeout_ms)
@@ -170,43 +170,45 @@ def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
     settings = replace(settings, fencing=fencing)
     has_qnetd = facts.qdevice and not facts.arbiter
     timing = settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if has_qnetd else 0)
-    figures = outages.expected(settings, timing, able=not wanted.slow, qnetd=has_qnetd)
+    figures = outages.predict_endurance(settings, timing, able=not wanted.slow, qnetd=has_qnetd)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
     if short_ms is not None and short_ms < timeout_ms and not has_qnetd:
         usual = f"{timeout_ms / 1000:g} s while a node cannot isolate its VMs"
         use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []
-    lines = [*soft, use, *(f"  {it}" for it in outages.sentences(figures, settings))]
+    lines = [*soft, use, *(f"  {it}" for it in outages.describe_endurance(figures, settings))]
     if wanted.slow:
         lines.append(f"  these are the times without isolation, because {wanted.slow}")
     return lines
 
 
-def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
+def _run_in_existing_cluster(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     """Handle a machine that is already in a cluster: start the stopped units, and print the join command."""
     if node_here(present.nodes) is None or args.name not in (None, present.cluster_name):
-        raise steps.other_cluster(Path(found.cluster.corosync_conf), present)
-    if not steps.set_up(args, found):
+        raise steps.other_cluster_error(Path(found.cluster.corosync_conf), present)
+    if not steps.is_set_up(args, found):
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
-    added = init_options.added(args, found)
+    added = init_options.new_vm_settings(args, found)
     alone = len(present.nodes) == 1
     if found.vms.mirror_group is not None and args.mirror not in (None, found.vms.mirror_group):
         why = f"this node keeps its mirrors in {found.vms.mirror_group}"
         raise RequestRefused("exists", f"{why}: while it holds none, change mirror_group in {steps.settings_file(args)}")
-    for_mirrors = mirroring.shared(args, found, added if alone else {})
-    repeated.judge(args, found, present, added | for_mirrors)
+    for_mirrors = mirroring.needed_shared_settings(args, found, added if alone else {})
+    repeated.warn_of_ignored_options(args, found, present, added | for_mirrors)
     wanted = Wanted(present.cluster_name, present.nodes[0].addresses, "", for_mirrors)
     if added and alone:
         places = _shared_places(args, wanted._replace(settings=added), found)
         former_cluster.refuse_if_listed(places, wanted.addresses[0], "corolistener leave --forget")
-        return _add(args, found, present, _with_watchdog(wanted._replace(settings=added | for_mirrors), found))
+        return _add_settings_and_restart(
+            args, found, present, _choose_watchdog_timeouts(wanted._replace(settings=added | for_mirrors), found)
+        )
     if added:
-        complain(f"the cluster has other nodes, so {_shown(added)} is not applied: see docs/reference/install.md")
+        complain(f"the cluster has other nodes, so {_format_settings(added)} is not applied: see docs/reference/install.md")
     if for_mirrors or mirroring.is_unfinished(args, found):
         return _add_mirrors(args, found, present, wanted)
-    return _resume(args, found, present)
+    return _start_without_changes(args, found, present)
 
 
 def _add_mirrors(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted) -> int:
@@ -214,11 +216,13 @@ def _add_mirrors(args: argparse.Namespace, found: Settings, facts: Facts, wanted
     if args.disk not in (None, NONE):
         raise RequestRefused("exists", f"the cluster exists: `corolistener disk format {args.disk}` adds a heartbeat disk")
     args.disk = NONE
-    return _add(args, found, facts, wanted if found.vms.shared_storage else _with_watchdog(wanted, found))
+    return _add_settings_and_restart(
+        args, found, facts, wanted if found.vms.shared_storage else _choose_watchdog_timeouts(wanted, found)
+    )
 
 
-def _resume(args: argparse.Namespace, found: Settings, present: Facts) -> int:
-    if args.disk not in (None, NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
+def _start_without_changes(args: argparse.Namespace, found: Settings, present: Facts) -> int:
+    if args.disk not in (None, NONE) and disk.resolve_heartbeat_path(args.disk, found.disk.device) != found.disk.device:
         why = f"this machine is in cluster {present.cluster_name} already"
         raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
@@ -226,46 +230,48 @@ def _resume(args: argparse.Namespace, found: Settings, present: Facts) -> int:
         return 0
     if systemd.systemd():
         systemd.restart(only_start=True)
-    return _finish(args, present)
+    return _await_and_print_next_steps(args, present)
 
 
-def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted) -> int:
+def _add_settings_and_restart(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted) -> int:
     """Add VMs or softdog to a running cluster of one node, or mirrors to any member. The nodes that join get the same."""
     obstacles.refuse_for_vms(wanted.settings.get(("vms", "uri")), wanted.settings.get(("vms", "shared_storage"), ()))
-    with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
+    with disk.prepare_for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
         if wanted.settings:
-            plan.append(f"change the shared settings: {_shown(wanted.settings)}")
-        plan += [*mirroring.plan(args), *_outages(wanted, found, facts)]
-        plan += steps.start_plan(wanted.settings.get(("vms", "uri"), found.vms.uri), corosync=False)
+            plan.append(f"change the shared settings: {_format_settings(wanted.settings)}")
+        plan += [*mirroring.plan_lines(args), *_outage_plan_lines(wanted, found, facts)]
+        plan += steps.start_plan_lines(wanted.settings.get(("vms", "uri"), found.vms.uri), corosync=False)
         steps.show_plan(args, plan)
         if args.dry_run:
             return 0
-        if session.terminal() and not args.yes:
-            agreed = countdown.answer("Continue?", enter=True)
+        if session.is_interactive() and not args.yes:
+            agreed = countdown.ask_yes_no("Continue?", enter=True)
             if agreed is None:
-                raise session.unanswered()
+                raise session.no_answer_error()
             if not agreed:
                 return 1
         if formatting is not None:
             formatting.write(Versions(found.cluster.corosync_conf).load()[0])
-    values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.installed(args.config)
+    values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.read_version(args.config)
     with contextlib.redirect_stderr(io.StringIO()):  # the remarks ask for the restart that follows
-        changing.change(args.config, lambda base: editing.with_values(base.text, values), values)
+        changing.apply_edit(args.config, lambda base: editing.with_values(base.text, values), values)
     try:
-        steps.carry_out(args, lambda: _write_group(args), [steps.settings_file(args)], corosync=False)
+        steps.set_up_or_roll_back(args, lambda: _write_mirror_group(args), [steps.settings_file(args)], corosync=False)
     except BaseException:
-        changing.submit(args.config, before.text, None, ())
+        changing.submit_text(args.config, before.text, None, ())
         raise
-    if status := waiting.until(args.timeout, lambda: _restarted(args.config, node_here(facts.nodes)), steps.HINT):
+    if status := waiting.poll_until_done(
+        args.timeout, lambda: _poll_daemon_restart(args.config, node_here(facts.nodes)), steps.HINT
+    ):
         return status
     if len(facts.nodes) == 1:
-        return _finish(args, facts)
+        return _await_and_print_next_steps(args, facts)
     print("This node can hold mirrors. Each host needs this command, and other nodes need `corolistener settings restart`")
     return 0
 
 
-def _restarted(config: str | None, me: int | None) -> Seen:
+def _poll_daemon_restart(config: str | None, me: int | None) -> Seen:
     """Report whether the daemon uses the new settings. Without systemd, the user has to restart it."""
     with contextlib.suppress(ClientError):
         state: SharedSettings = session.request(config, "settings-status", {})
@@ -274,49 +280,49 @@ def _restarted(config: str | None, me: int | None) -> Seen:
     return Seen("waiting until you restart corolistener")
 
 
-def _finish(args: argparse.Namespace, facts: Facts, new: bool = False) -> int:
+def _await_and_print_next_steps(args: argparse.Namespace, facts: Facts, new: bool = False) -> int:
     """Wait until this node is a member, and print the join command for the other nodes and the verdict."""
     me = node_here(facts.nodes)
     assert me is not None, "the caller has checked that this machine is in the nodelist"
-    if status := _wait(args, facts, me, new):
+    if status := _await_membership(args, facts, me, new):
         return status
-    closing = [steps.tell_join, steps.tell_failover]
+    closing = [steps.print_join_instructions, steps.print_failover_verdict]
     for tell in closing if sys.stdout.isatty() else reversed(closing):  # scripts take the last word for the token
         tell(args)
     return 0
 
 
-def _wait(args: argparse.Namespace, facts: Facts, me: int, new: bool) -> int:
+def _await_membership(args: argparse.Namespace, facts: Facts, me: int, new: bool) -> int:
     """Wait for the membership. A first client of qnetd that gets no vote is stopped: it would wait for a namesake's place.
 
     A client that was set up before stays, because the cluster needs it when qnetd is back.
     """
-    server = qnetd_of(steps.corosync_conf(args))
+    server = qnetd_of(steps.read_corosync_conf(args))
     if server is None or len(facts.nodes) > 1 or not (new or qdevice_client.is_withdrawn()):
-        return steps.wait(args, facts.cluster_name, me, others=False)
-    if not new and qnetd.ask(*server, facts.cluster_name) is qnetd.Reply.TAKEN:
+        return steps.await_membership(args, facts.cluster_name, me, others=False)
+    if not new and qnetd.probe_cluster_name(*server, facts.cluster_name) is qnetd.Reply.TAKEN:
         mend = "run `corolistener leave --forget`, and then `init` with another --name"
-        raise RequestRefused("unfit", f"{qnetd.taken(server[0], facts.cluster_name)}: {mend}")
+        raise RequestRefused("unfit", f"{qnetd.describe_name_clash(server[0], facts.cluster_name)}: {mend}")
     status = 1
     try:
-        status = steps.wait(args, facts.cluster_name, me, others=False)
+        status = steps.await_membership(args, facts.cluster_name, me, others=False)
     finally:
         if status and not qdevice_client.has_vote():
-            qdevice_client.withdraw()
+            qdevice_client.stop_and_disable()
     return status
 
 
 # -- writing the configuration files
 
 
-def _shown(settings: Mapping[tuple[str, str], Any]) -> str:
+def _format_settings(settings: Mapping[tuple[str, str], Any]) -> str:
     values = {key: " and ".join(value) if isinstance(value, list) else value for (_, key), value in settings.items()}
     values = {key: "true" if value is True else value for key, value in values.items()}
     return ", ".join(f"{key} {value or 'none'}" for key, value in values.items())
 
 
-def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Settings) -> Sequence[str]:
-    path, shown = steps.settings_file(args), _shown(wanted.settings)
+def _plan_lines(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Settings) -> Sequence[str]:
+    path, shown = steps.settings_file(args), _format_settings(wanted.settings)
     before = " (the distribution's default file is kept as a backup)" if conf.exists() else ""
     return [
         f"keep {path}" if path.exists() else f"write {path}: defaults",
@@ -324,16 +330,16 @@ def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Settings)
         f"keep the key {keys.AUTHKEY}" if keys.AUTHKEY.exists() else f"make the key {keys.AUTHKEY}",
         f"write {conf}{before}: cluster {wanted.cluster}, this node at {', '.join(wanted.addresses)}, {wanted.timers} timers",
         *([f"let corosync-qnetd on {args.qdevice} break ties, without TLS, and start its client"] if args.qdevice else []),
-        *mirroring.plan(args),
-        *steps.start_plan(wanted.settings.get(("vms", "uri"), found.vms.uri)),
+        *mirroring.plan_lines(args),
+        *steps.start_plan_lines(wanted.settings.get(("vms", "uri"), found.vms.uri)),
     ]
 
 
-def _write(
+def _write_files(
     args: argparse.Namespace, conf: Path, text: bytes, new_settings: bytes | None, formatting: Formatting | None
 ) -> None:
     steps.write_settings(args, new_settings)
-    _write_group(args)
+    _write_mirror_group(args)
     if not keys.AUTHKEY.exists():
         keys.keygen(keys.AUTHKEY)
         print(f"wrote {keys.AUTHKEY}")
@@ -345,6 +351,6 @@ def _write(
         print(f"formatted {formatting.path}")
 
 
-def _write_group(args: argparse.Namespace) -> None:
-    if mirroring.asked(args):
-        steps.set_own(args, {mirroring.GROUP: args.mirror})
+def _write_mirror_group(args: argparse.Namespace) -> None:
+    if mirroring.is_requested(args):
+        steps.set_own_settings(args, {mirroring.GROUP: args.mirror})

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from corolistener.cli.common import countdown, session
-from corolistener.cli.common.parser import Parser, complain, some_words
+from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import disk, mirroring, qdevice_client, steps
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.coroconf.addresses import is_loopback
@@ -37,7 +37,7 @@ SOFTDOG = {("fencing", "watchdog_module"): "softdog", ("fencing", "weak_watchdog
 CAVEAT = "softdog is a timer of the kernel: if the kernel hangs and later goes on, a VM can run twice"
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add an option for each interactive prompt of `init`, and the options --dry-run, --yes and --timeout."""
     parser.add_argument("--name", help=f"cluster name (default: {CLUSTER}; with --qdevice, one that no other cluster has)")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
@@ -53,16 +53,16 @@ def arguments(parser: Parser) -> None:
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
     mirror = "with --vms: the local volume group for disks that are mirrored between two hosts"
-    parser.add_argument("--mirror", metavar="GROUP", type=mirroring.group_or_none, help=mirror)
+    parser.add_argument("--mirror", metavar="GROUP", type=mirroring.parse_group_or_none, help=mirror)
     network = "with --mirror: the network for the mirrors' traffic (default: that of the ring)"
-    parser.add_argument("--mirror-network", metavar="NETWORK", type=mirroring.network, help=network)
+    parser.add_argument("--mirror-network", metavar="NETWORK", type=mirroring.parse_network, help=network)
     qdevice = "a third machine with corosync-qnetd, which breaks the ties of two nodes"
-    parser.add_argument("--qdevice", metavar="HOST", type=qdevice_client.host_or_none, help=qdevice)
+    parser.add_argument("--qdevice", metavar="HOST", type=qdevice_client.parse_host_or_none, help=qdevice)
     parser.add_argument("--softdog", action="store_true", help=f"with --vms, on nodes without a watchdog; {CAVEAT}")
     heartbeat = "format this device or file as the heartbeat disk, or 'none' (default: a file on the shared storage)"
-    parser.add_argument("--disk", metavar="DEVICE", type=disk.device_or_none, help=heartbeat)
+    parser.add_argument("--disk", metavar="DEVICE", type=disk.parse_device_or_none, help=heartbeat)
     parser.add_argument("--force", action="store_true", help="with --disk: also overwrite a file system or another signature")
-    steps.arguments(parser)
+    steps.add_common_options(parser)
 
 
 class Wanted(NamedTuple):
@@ -78,53 +78,55 @@ class Wanted(NamedTuple):
     slow: str = ""
 
 
-def asked(args: argparse.Namespace, found: Settings) -> Wanted:
+def read_or_prompt(args: argparse.Namespace, found: Settings) -> Wanted:
     """Read the options. On a terminal, prompt for missing values. Raises RequestRefused for an unusable value."""
-    asks = session.terminal() and not args.yes
+    asks = session.is_interactive() and not args.yes
 
-    def answer(name: str, question: str, usual: str) -> str:
+    def option_or_prompt(name: str, question: str, usual: str) -> str:
         given = getattr(args, name)
         if given is None and asks:
             given = steps.prompt(f"{question} [{usual}]: ")
         return NONE if given and clears(given) and name != "name" else str(given or usual)
 
     manager = os.path.exists(found.vmmgr.mgrctl)
-    cluster = answer("name", "Name of the cluster", _usual_name(args, asks and not manager))
-    storages = storages_in(args.shared_storage or NONE) or found.vms.shared_storage
-    mount_idle(storages)
-    usual = _usual(args.device or BRIDGE, storages)
-    addresses = _ring(answer("address", "Ring address of this node, or a comma-separated list, one per link", usual))
-    vms = _vms(args, answer, "qemu:///system" if asks and LIBVIRT.exists() else "none")
-    vms |= mirroring.shared(args, found, vms)
-    softdog = _softdog(args, found, vms, asks)
-    ip = answer("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
-    cloud = {} if ip == "none" else _cloud(ip, answer("device", "Bridge for the cloud IP", BRIDGE))
+    cluster = option_or_prompt("name", "Name of the cluster", _default_cluster_name(args, asks and not manager))
+    storages = parse_storages(args.shared_storage or NONE) or found.vms.shared_storage
+    trigger_automounts(storages)
+    usual = _default_ring_address(args.device or BRIDGE, storages)
+    addresses = _parse_ring_addresses(
+        option_or_prompt("address", "Ring address of this node, or a comma-separated list, one per link", usual)
+    )
+    vms = _ask_vm_settings(args, option_or_prompt, "qemu:///system" if asks and LIBVIRT.exists() else "none")
+    vms |= mirroring.needed_shared_settings(args, found, vms)
+    softdog = _ask_softdog_settings(args, found, vms, asks)
+    ip = option_or_prompt("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
+    cloud = {} if ip == "none" else _cloud_ip_settings(ip, option_or_prompt("device", "Bridge for the cloud IP", BRIDGE))
     if args.device and not cloud and args.device not in devices_with(addresses[0]):
         complain(f"--device {args.device} is not used, because there is no --cloud-ip")
-    service = _service(args, found, answer, MANAGER if manager else NO_SERVICE)
-    timers = answer("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
+    service = _ask_service_settings(args, found, option_or_prompt, MANAGER if manager else NO_SERVICE)
+    timers = option_or_prompt("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
     if timers not in TIMERS:
         raise RequestRefused("bad-request", f"timers: expected one of {', '.join(TIMERS)}, found {timers!r}")
     return Wanted(cluster, addresses, timers, {**cloud, **service, **vms, **softdog})
 
 
-def _usual_name(args: argparse.Namespace, plain: bool) -> str:
+def _default_cluster_name(args: argparse.Namespace, plain: bool) -> str:
     if args.qdevice:  # qnetd tells its clusters apart only by their names, and host names repeat
         return f"cluster-{socket.gethostname().partition('.')[0]}-{secrets.token_hex(3)}"
     return "cluster" if plain else CLUSTER
 
 
-def _service(
+def _ask_service_settings(
     args: argparse.Namespace, found: Settings, answer: Callable[[str, str, str], str], usual: str
 ) -> dict[tuple[str, str], Any]:
     if args.hook is not None and not clears(args.hook):
         return {("service", "hook"): str(Path(args.hook).absolute())}
     if args.unit is None and (found.service.unit or "service.hook" in found.lines):
         return {}
-    return _unit(answer("unit", "systemd unit that runs only on the master", usual))
+    return _unit_setting(answer("unit", "systemd unit that runs only on the master", usual))
 
 
-def _unit(text: str) -> dict[tuple[str, str], Any]:
+def _unit_setting(text: str) -> dict[tuple[str, str], Any]:
     """Return the setting for the service. Raises RequestRefused if the text is not the name of a unit."""
     if text == MANAGER:
         return {}
@@ -137,25 +139,27 @@ def _unit(text: str) -> dict[tuple[str, str], Any]:
     return {("service", "unit"): text}
 
 
-def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str], usual: str = "none") -> dict[tuple[str, str], Any]:
+def _ask_vm_settings(
+    args: argparse.Namespace, answer: Callable[[str, str, str], str], usual: str = "none"
+) -> dict[tuple[str, str], Any]:
     uri = answer("vms", "Hypervisor whose VMs the cluster manages, e.g. qemu:///system, or none", usual)
     if uri == "none":
         if args.shared_storage:
             raise RequestRefused("bad-request", "--shared-storage needs --vms, the hypervisor")
         return {}
     storage = answer("shared_storage", "Storage shared by all nodes, e.g. /srv/vms, comma-separated", "none")
-    listed = storages_in(storage)
+    listed = parse_storages(storage)
     return {("vms", "uri"): uri, ("vms", "shared_storage"): listed, ("vms", "return_after_maintenance"): True}
 
 
-def storages_in(text: str) -> list[str]:
+def parse_storages(text: str) -> list[str]:
     try:
         return kinds.storages_in(text)
     except ValueError as error:
         raise RequestRefused("bad-request", f"--shared-storage: {error}") from None
 
 
-def mount_idle(storages: Iterable[str]) -> None:
+def trigger_automounts(storages: Iterable[str]) -> None:
     """Have the automounts among the storages mounted, because only then are their servers and options known."""
     for path in storages:
         if path.startswith("/") and storage_probe.mount_of(path).idle:
@@ -163,7 +167,7 @@ def mount_idle(storages: Iterable[str]) -> None:
                 in_time(path, partial(storage_probe.reached, path))
 
 
-def _softdog(
+def _ask_softdog_settings(
     args: argparse.Namespace, found: Settings, vms: Mapping[tuple[str, str], Any], asks: bool
 ) -> dict[tuple[str, str], Any]:
     """Return the settings for softdog if the user wants it. It is offered only on real hardware without a watchdog."""
@@ -176,10 +180,10 @@ def _softdog(
         return dict(SOFTDOG) if args.softdog else {}
     print("This machine has no watchdog. Without a watchdog or fence agents, the VMs of a dead node wait for an operator.")
     print(f"Proxmox uses softdog in that case. But {CAVEAT}.")
-    return dict(SOFTDOG) if countdown.answer("Use softdog?") else {}
+    return dict(SOFTDOG) if countdown.ask_yes_no("Use softdog?") else {}
 
 
-def _usual(device: str, storages: Iterable[str]) -> str:
+def _default_ring_address(device: str, storages: Iterable[str]) -> str:
     """Return the default ring address: that of the bridge `device`, or else that of the route to the storage or the world.
 
     Without such a route, return the lowest address that may lead to other machines, or "".
@@ -196,12 +200,12 @@ def _usual(device: str, storages: Iterable[str]) -> str:
     return main_address(storages) or next(outward, "") or next(iter(devices), "")
 
 
-def _ring(text: str) -> tuple[str, ...]:
+def _parse_ring_addresses(text: str) -> tuple[str, ...]:
     """Parse and check a comma-separated list of this machine's ring addresses. Raises RequestRefused.
 
     Host names are resolved to IP addresses, so that corosync needs no name server.
     """
-    given = some_words(text)
+    given = split_nonempty_list(text)
     found, own = resolved(given), own_addresses()
     for name in given:
         shown = ", ".join(sorted(map(str, found[name]))) or "no address"
@@ -216,7 +220,7 @@ def _ring(text: str) -> tuple[str, ...]:
     return tuple(str(min(found[name] & own, key=str)) for name in given)
 
 
-def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
+def _cloud_ip_settings(text: str, device: str) -> dict[tuple[str, str], Any]:
     """Return the settings for the cloud IP. Raises RequestRefused if the address is invalid or in use, or
     `device` is missing."""
     try:
@@ -241,10 +245,10 @@ def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
     return {("cloud", "ip"): ip, ("cloud", "device"): device, ("cloud", "mask"): str(interface.network.prefixlen)}
 
 
-def added(args: argparse.Namespace, found: Settings) -> dict[tuple[str, str], Any]:
+def new_vm_settings(args: argparse.Namespace, found: Settings) -> dict[tuple[str, str], Any]:
     """Return the settings for VMs that the options give and the cluster lacks."""
     lacks = found.vms.uri is None or not found.vms.shared_storage
-    vms = _vms(args, lambda name, *_: getattr(args, name) or "none") if lacks else {}
+    vms = _ask_vm_settings(args, lambda name, *_: getattr(args, name) or "none") if lacks else {}
     if found.vms.uri is not None and not vms.get(("vms", "shared_storage")):
         vms = {}
-    return vms | (_softdog(args, found, vms, asks=False) if found.fencing.watchdog_module is None else {})
+    return vms | (_ask_softdog_settings(args, found, vms, asks=False) if found.fencing.watchdog_module is None else {})

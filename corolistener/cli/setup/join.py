@@ -6,8 +6,8 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 
-from corolistener.cli.checks.patience import remote_s
-from corolistener.cli.common.parser import Parser, complain, some_words
+from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import config, import_, mirroring, steps, terms
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
@@ -43,7 +43,7 @@ ASK_S = ADMIT_S + 10
 LISTED = "the member may have added this machine to the nodelist: to undo that, run `corolistener node remove {}` on the member"
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments ADDRESS, --token-file, --address, --mirror, --vms, --old-protocol, --dry-run, --yes and --timeout."""
     parser.add_argument("source", metavar="ADDRESS", help="a ring address of a running cluster node")
     parser.add_argument(
@@ -51,10 +51,10 @@ def arguments(parser: Parser) -> None:
     )
     parser.add_argument("--address", metavar="A,...", default="", help="this node's ring addresses, one for each link")
     mirror = "this node's volume group for mirrors, or 'none' (default: the name that the member uses)"
-    parser.add_argument("--mirror", metavar="GROUP", type=mirroring.group_or_none, help=mirror)
+    parser.add_argument("--mirror", metavar="GROUP", type=mirroring.parse_group_or_none, help=mirror)
     parser.add_argument("--vms", choices=(NONE,), help="run no VMs on this node, which then needs no libvirt")
     parser.add_argument("--old-protocol", action="store_true", help=config.OLD_PROTOCOL)
-    steps.arguments(parser)
+    steps.add_common_options(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -62,56 +62,56 @@ def run(args: argparse.Namespace) -> int:
 
     Raises RequestRefused, ConfigError, EffectError. A failed setup leaves this machine unchanged.
     """
-    found = steps.settings(args)
+    found = steps.load_settings(args)
     conf = Path(found.cluster.corosync_conf)
-    present = steps.cluster_here(conf)
-    terms.refuse_options(args)
+    present = steps.read_local_cluster(conf)
+    terms.refuse_unusable_options(args)
     if present is not None:
-        _require_same(args, conf, present)
-        return _again(args, present) if steps.set_up(args, found) else _follow(args, found)
-    newcomer = Newcomer(_ring(args.address), socket.gethostname(), steps.corosync_version())
+        _require_same_cluster(args, conf, present)
+        return _start_without_changes(args, present) if steps.is_set_up(args, found) else _join_imported_cluster(args, found)
+    newcomer = Newcomer(_parse_ring_addresses(args.address), socket.gethostname(), steps.require_corosync_version())
     plan = [
         f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
         f"write {conf}, {steps.settings_file(args)} and the key; existing files are backed up",
-        *(f"if the cluster manages VMs: {line}" for line in steps.vms_plan() if args.vms != NONE),
+        *(f"if the cluster manages VMs: {line}" for line in steps.vm_plan_lines() if args.vms != NONE),
         "if the cluster has mirrors, hide them from this machine's LVM; if it has a quorum device, start its client",
-        *steps.start_plan(vms=None),
+        *steps.start_plan_lines(vms=None),
     ]
-    if not steps.confirmed(args, plan):
+    if not steps.confirm_plan(args, plan):
         return 0 if args.dry_run else 1
-    wanted, fetched = _wanted(args, found, newcomer), list[Answered]()
+    wanted, fetched = _prepare_pull(args, found, newcomer), list[Answered]()
     try:
-        steps.carry_out(args, lambda: _enter(args, wanted, fetched), _replaced(wanted))
+        steps.set_up_or_roll_back(args, lambda: _meet_terms_and_fetch(args, wanted, fetched), _files_to_replace(wanted))
     except BaseException as error:
         if fetched and fetched[0].here is not None:
-            _undo(wanted, fetched[0].here, fetched[0].text)
+            _undo_join(wanted, fetched[0].here, fetched[0].text)
         elif not isinstance(error, RequestRefused):  # the message of RequestRefused already tells the user what to do
             complain(LISTED.format(shlex.quote(newcomer.name)))
         raise
-    facts = steps.cluster_here(conf)
+    facts = steps.read_local_cluster(conf)
     assert facts is not None, "the pull has installed corosync.conf"
-    return _wait(args, facts)
+    return _await_membership(args, facts)
 
 
-def _enter(args: argparse.Namespace, wanted: Pull, fetched: list[Answered]) -> None:
+def _meet_terms_and_fetch(args: argparse.Namespace, wanted: Pull, fetched: list[Answered]) -> None:
     """Meet the cluster's terms, and fetch its files. The answer is added to `fetched`, for the undo after a failure."""
-    group = args.mirror if mirroring.asked(args) else None
+    group = args.mirror if mirroring.is_requested(args) else None
     print(f"asking {wanted.source}", flush=True)
     try:
-        fetched.append(_fetch(replace(wanted, asks_terms=True)))
+        fetched.append(_fetch_cluster_files(replace(wanted, asks_terms=True)))
     except TermsFirst as first:
-        group = terms.accept(args, first.terms) or group
-        fetched.append(_fetch(wanted))
+        group = terms.check_and_choose_group(args, first.terms) or group
+        fetched.append(_fetch_cluster_files(wanted))
     # The own file is a copy of the member's, and these keys describe one machine.
-    steps.set_own(args, {mirroring.GROUP: group, "vms.enabled": False if args.vms == NONE else None})
+    steps.set_own_settings(args, {mirroring.GROUP: group, "vms.enabled": False if args.vms == NONE else None})
     if group is not None:
         print(f"this node keeps its copies of mirrors in the volume group {group}")
 
 
-def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None) -> Pull:
+def _prepare_pull(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None) -> Pull:
     """Read the join token, and return the parameters for fetching the cluster's files. Raises ConfigError, RequestRefused."""
     args.token = "" if args.token_file else "-"
-    token = config.join_token(args)
+    token = config.read_join_token(args)
     token_of(token)  # reject a malformed token before anything is changed
     return Pull(
         Path(found.cluster.corosync_conf),
@@ -125,7 +125,7 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
     )
 
 
-def _undo(wanted: Pull, place: NodeId, text: bytes) -> None:
+def _undo_join(wanted: Pull, place: NodeId, text: bytes) -> None:
     """Undo a failed join: ask the member at ADDRESS to remove this machine from the nodelist. `place` is its node id.
 
     If the request fails, print the command that removes the node manually. `text` is the cluster's corosync.conf.
@@ -139,8 +139,8 @@ def _undo(wanted: Pull, place: NodeId, text: bytes) -> None:
         complain(f"this machine is still in the nodelist ({error}): {mend}")
 
 
-def _replaced(wanted: Pull) -> tuple[Path, ...]:
-    """Return the files that `_fetch` may write."""
+def _files_to_replace(wanted: Pull) -> tuple[Path, ...]:
+    """Return the files that `_fetch_cluster_files` may write."""
     assert wanted.settings is not None
     return (
         wanted.conf,
@@ -150,36 +150,38 @@ def _replaced(wanted: Pull) -> tuple[Path, ...]:
     )
 
 
-def _follow(args: argparse.Namespace, found: Settings) -> int:
+def _join_imported_cluster(args: argparse.Namespace, found: Settings) -> int:
     """Set up corolistener on a machine that is already in the corosync cluster, after `corolistener import` on another node."""
-    import_.look_for_rivals()
-    steps.corosync_version()
-    restart = bool(startable(steps.corosync_conf(args))[1])  # the fetched file has the lines that corosync 3 needs
+    import_.refuse_other_vm_managers()
+    steps.require_corosync_version()
+    restart = bool(startable(steps.read_corosync_conf(args))[1])  # the fetched file has the lines that corosync 3 needs
     plan = [
         f"fetch the key and the settings from {args.source}, and its corosync.conf if it differs; earlier files are kept",
-        *steps.start_plan(vms=None, corosync=restart),
+        *steps.start_plan_lines(vms=None, corosync=restart),
     ]
-    if not steps.confirmed(args, plan):
+    if not steps.confirm_plan(args, plan):
         return 0 if args.dry_run else 1
-    wanted = _wanted(args, found, None)
-    steps.carry_out(args, lambda: _enter(args, wanted, []), _replaced(wanted), corosync=restart)
-    return steps.until(args, lambda status: import_.arrived(status, others=True), steps.HINT)
+    wanted = _prepare_pull(args, found, None)
+    steps.set_up_or_roll_back(
+        args, lambda: _meet_terms_and_fetch(args, wanted, []), _files_to_replace(wanted), corosync=restart
+    )
+    return steps.poll_status_until_done(args, lambda status: import_.join_progress(status, others=True), steps.HINT)
 
 
-def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
+def _require_same_cluster(args: argparse.Namespace, conf: Path, present: Facts) -> None:
     """Raise RequestRefused unless the local nodelist contains both this machine and the member at ADDRESS."""
     members = {address for node in present.nodes for address in node.addresses}
     if node_here(present.nodes) is None:
-        raise steps.other_cluster(conf, present)
+        raise steps.other_cluster_error(conf, present)
     source_ips = resolved([args.source])[args.source]
     if not any(source_ips & ips for ips in resolved(members).values()):
-        raise steps.other_cluster(conf, present)
+        raise steps.other_cluster_error(conf, present)
 
 
-def _again(args: argparse.Namespace, present: Facts) -> int:
+def _start_without_changes(args: argparse.Namespace, present: Facts) -> int:
     """Handle a machine that already has the cluster's files: start the stopped units, and wait until the node is a member."""
     print(f"this machine already has the files of cluster {present.cluster_name}: no file is changed")
-    vms = steps.settings(args).vms
+    vms = steps.load_settings(args).vms
     if args.mirror not in (None, vms.mirror_group or NONE):
         complain("--mirror is not applied, because this node has joined: `corolistener init --mirror GROUP` adds a group")
     if args.vms == NONE and vms.uri is not None:
@@ -188,43 +190,45 @@ def _again(args: argparse.Namespace, present: Facts) -> int:
         return 0
     if systemd.systemd():
         systemd.restart(only_start=True)
-    return _wait(args, present)
+    return _await_membership(args, present)
 
 
-def _wait(args: argparse.Namespace, facts: Facts) -> int:
+def _await_membership(args: argparse.Namespace, facts: Facts) -> int:
     me = node_here(facts.nodes)
     assert me is not None, "the file was installed for this node"
-    if status := steps.wait(args, facts.cluster_name, me, others=True, hopeless=lambda: _dropped(args, facts, me)):
+    if status := steps.await_membership(
+        args, facts.cluster_name, me, others=True, hopeless=lambda: _ask_whether_removed(args, facts, me)
+    ):
         return status
-    steps.tell_failover(args)
+    steps.print_failover_verdict(args)
     return 0
 
 
-def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
+def _ask_whether_removed(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
     """Ask the member at ADDRESS whether this machine was removed from the nodelist. Return an error message if so, else ""."""
-    found, node = steps.settings(args), facts.node(me)
+    found, node = steps.load_settings(args), facts.node(me)
     wanted = Pull(Path(found.cluster.corosync_conf), steps.key_paths(found), found.cluster.pull_port, args.source)
-    asked = compare(replace(wanted, timeout_s=remote_s()))
+    asked = compare(replace(wanted, timeout_s=remote_timeout_s()))
     if node is None or asked.chosen is None or asked.answers[0].here is not None:
         return ""
     mend = f"`corolistener node add {','.join(node.addresses)} --id {me}` on a member, then `systemctl restart corosync` here"
     return f"this node is no longer in the cluster's nodelist, perhaps because another node was lost while it joined: {mend}"
 
 
-def _ring(text: str) -> tuple[str, ...]:
+def _parse_ring_addresses(text: str) -> tuple[str, ...]:
     """Parse the value of --address. Raises RequestRefused if any of the addresses does not belong to this machine."""
-    given, own = some_words(text) if text.strip() else [], own_addresses()
+    given, own = split_nonempty_list(text) if text.strip() else [], own_addresses()
     for each in given:
         if address_of(each) not in own:
             raise RequestRefused("bad-address", f"--address: this machine does not have {each!r}")
     return tuple(given)
 
 
-def _fetch(wanted: Pull) -> Answered:
+def _fetch_cluster_files(wanted: Pull) -> Answered:
     """Fetch the cluster's files, print the written paths, and return the answer. Raises RequestRefused without a file."""
     found = pull(wanted)
     if found.result not in (Pulled.INSTALLED, Pulled.CURRENT):
-        raise RequestRefused("no-file", _why(wanted, found))
+        raise RequestRefused("no-file", _explain_failed_fetch(wanted, found))
     for warning in found.warnings:
         complain(warning)
     for path in (*found.keys, *found.settings):
@@ -233,7 +237,7 @@ def _fetch(wanted: Pull) -> Answered:
     return found.answers[0]
 
 
-def _why(wanted: Pull, found: PullResult) -> str:
+def _explain_failed_fetch(wanted: Pull, found: PullResult) -> str:
     """Return a message that explains why corosync.conf could not be fetched, and what to do."""
     if not found.failures:
         return "; ".join(found.warnings)

@@ -10,9 +10,9 @@ WORTHLESS = ("behind", "kept", "failed", "missing")
 """The states of a copy on which no VM could run."""
 
 
-def objection(mirrors: Sequence[MirroredDisk], node: int, name: str) -> str:
+def why_host_is_needed(mirrors: Sequence[MirroredDisk], node: int, name: str) -> str:
     """Return why the mirrors need this host, or ''."""
-    needed = [each["name"] for each in _on(mirrors, node) if _needs(each, node)]
+    needed = [each["name"] for each in _mirrors_on_node(mirrors, node) if _needs_node(each, node)]
     if not needed:
         return ""
     why = f"no host but {name} is known to have a current copy of {vm_text.enumerated(needed)}"
@@ -20,19 +20,19 @@ def objection(mirrors: Sequence[MirroredDisk], node: int, name: str) -> str:
     return f"{why}: {mend}; --force leaves these disks unusable"
 
 
-def remains(mirrors: Sequence[MirroredDisk], node: int, name: str) -> str:
+def describe_leftover_data(mirrors: Sequence[MirroredDisk], node: int, name: str) -> str:
     """Return what stays on the disks of a removed host, or ''."""
-    held = [each["name"] for each in _on(mirrors, node)]
+    held = [each["name"] for each in _mirrors_on_node(mirrors, node)]
     if not held:
         return ""
     return f"the data of {vm_text.enumerated(held)} stays on {name}, in the logical volumes {PREFIX}*: `lvremove` deletes them"
 
 
-def _on(mirrors: Sequence[MirroredDisk], node: int) -> list[MirroredDisk]:
+def _mirrors_on_node(mirrors: Sequence[MirroredDisk], node: int) -> list[MirroredDisk]:
     return [mirror for mirror in mirrors if any(copy["node"] == node for copy in mirror["copies"])]
 
 
-def _needs(mirror: MirroredDisk, node: int) -> bool:
+def _needs_node(mirror: MirroredDisk, node: int) -> bool:
     if mirror["stage"] in ("creating", "removing"):
         return False
     if mirror["sole"] is not None:

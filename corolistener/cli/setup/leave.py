@@ -15,7 +15,7 @@ from corolistener.answers.members import Left, Members
 from corolistener.answers.status import Status
 from corolistener.cli.checks import ring
 from corolistener.cli.common import dry_runs, session, waiting
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.setup import last_copies, originals, steps
 from corolistener.client import Client, ClientError
@@ -37,7 +37,7 @@ from corolistener.settings.schema import Settings
 from corolistener.text import render, vm_text
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the options --remove, --forget, --force, --wait, --no-wait, --dry-run, --yes and --timeout."""
     remove = parser.add_argument(
         "--remove", action="store_true", help="remove this node from the nodelist, and disable its systemd units"
@@ -56,8 +56,8 @@ def arguments(parser: Parser) -> None:
     at_once = parser.add_argument(
         "--no-wait", dest="wait", action="store_false", help="return as soon as the local programs have voted yes"
     )
-    exclude(parser, at_once, wait, remove)
-    steps.arguments(parser)
+    forbid_combination(parser, at_once, wait, remove)
+    steps.add_common_options(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -65,30 +65,30 @@ def run(args: argparse.Namespace) -> int:
 
     If the operation fails, this node stays in the cluster. Raises RequestRefused, ConfigError, EffectError, ClientError.
     """
-    if args.forget and _is_last(args):
-        return _dissolve(args)
+    if args.forget and _is_last_node(args):
+        return _dissolve_cluster(args)
     if args.forget and not args.remove:
         complain("--forget needs --remove")
         return EX_USAGE
-    found = steps.settings(args)
-    with session.reader(args.config) as daemon:
+    found = steps.load_settings(args)
+    with session.open_reader(args.config) as daemon:
         status = daemon.status()
         me = NodeId(status["node"]["id"])
         session.warn_of_resets(daemon, [me])
-        if not args.force and (why := objection(daemon, status)):
+        if not args.force and (why := find_leave_obstacle(daemon, status)):
             raise RequestRefused("needed", why)
-        unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
-        _warn(args, daemon, me)
-    remains = last_copies.remains(status.get("mirrors", ()), me, "this machine")
-    if not steps.confirmed(args, _plan(args, found, unmanaged, remains)):
+        unmanaged = [each["name"] for each in session.fetch_vm_summary(daemon)["unmanaged"] if each["node"] in (None, me)]
+        _print_warnings(args, daemon, me)
+    remains = last_copies.describe_leftover_data(status.get("mirrors", ()), me, "this machine")
+    if not steps.confirm_plan(args, _plan_lines(args, found, unmanaged, remains)):
         return 0 if args.dry_run else 1
-    if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
+    if failed := _leave_ring(args, found, me, vm_text.names_of(status["nodes"])):
         return failed
     if args.remove:
         _disable_units()
-        _end_mirrors(found)
+        _take_mirrors_down(found)
     if args.forget:
-        _forget(args, found, last=False)
+        _undo_setup(args, found, last=False)
     return 0
 
 
@@ -98,42 +98,44 @@ def _disable_units() -> None:
             systemd.disable(unit)
 
 
-def _end_mirrors(found: Settings) -> None:
+def _take_mirrors_down(found: Settings) -> None:
     """A daemon that ends leaves its copies up. They would receive writes for ever, and keep their volumes open."""
     if found.vms.mirror_group is not None:
         for line in asyncio.run(teardown.all_down()):
             complain(line)
 
 
-def _is_last(args: argparse.Namespace) -> bool:
+def _is_last_node(args: argparse.Namespace) -> bool:
     with contextlib.suppress(ConfigError):
-        facts = steps.cluster_here(Path(steps.settings(args).cluster.corosync_conf))
+        facts = steps.read_local_cluster(Path(steps.load_settings(args).cluster.corosync_conf))
         return facts is not None and len(facts.nodes) == 1
     return False
 
 
-def _dissolve(args: argparse.Namespace) -> int:
+def _dissolve_cluster(args: argparse.Namespace) -> int:
     """End a cluster of one node. That works without a daemon too, because the ring's address may be gone."""
-    found = steps.settings(args)
+    found = steps.load_settings(args)
     plan = ["end the cluster, because this is its last node; its VMs go on under libvirt alone"]
     plan.append("stop and disable corolistener and corosync")
     if found.vms.mirror_group is not None:
         _refuse_for_mirrors(args, found.vms.mirror_group)
         plan.append(f"keep the data of each mirror as the raw disk {volume_path(found.vms.mirror_group, 'NAME')}")
         plan.append("leave these volumes inactive after a boot, until you run `lvchange -kn -ay` on them")
-    if not steps.confirmed(args, [*plan, *_forget_plan(args, found)]):
+    if not steps.confirm_plan(args, [*plan, *_forget_plan_lines(args, found)]):
         return 0 if args.dry_run else 1
     with contextlib.suppress(ClientError):
-        _release_vms(args)
+        _disarm_if_vms_run(args)
         if not systemd.systemd():
             session.request(args.config, "leave", {"removed": False, "forced": True, "drain": True})
     if systemd.systemd():
         systemd.leave()
-    if status := waiting.until(args.timeout, lambda: _stopped(args, found), "stop both, and repeat the command"):
+    if status := waiting.poll_until_done(
+        args.timeout, lambda: _poll_shutdown(args, found), "stop both, and repeat the command"
+    ):
         return status
     _disable_units()
-    _end_mirrors(found)
-    _forget(args, found, last=True)
+    _take_mirrors_down(found)
+    _undo_setup(args, found, last=True)
     if found.disk.device:
         print(f"the heartbeat disk {found.disk.device} is no longer used")
     return 0
@@ -142,17 +144,17 @@ def _dissolve(args: argparse.Namespace) -> int:
 def _refuse_for_mirrors(args: argparse.Namespace, group: str) -> None:
     """Without the daemon, nothing brings a mirror up. Raises RequestRefused."""
     names = []
-    with contextlib.suppress(ClientError), session.reader(args.config) as daemon:
+    with contextlib.suppress(ClientError), session.open_reader(args.config) as daemon:
         names = [each["name"] for each in daemon.status().get("mirrors", ())]
     if names and not args.force:
         mend = f"stop their VMs, give --force, and then use {volume_path(group, 'NAME')} as their disks"
         raise RequestRefused("needed", f"mirrors end with the cluster ({vm_text.enumerated(names)}): {mend}")
 
 
-def _release_vms(args: argparse.Namespace) -> None:
+def _disarm_if_vms_run(args: argparse.Namespace) -> None:
     """Disarm the node, so that its VMs keep running when the daemon ends. Raises RequestRefused, ClientError."""
-    with session.admin(args.config) as daemon:
-        vms = session.vms(daemon)["vms"]
+    with session.open_admin(args.config) as daemon:
+        vms = session.fetch_vms(daemon)["vms"]
         me = daemon.status()["node"]["id"]
         if not any(vm["on"] and vm["node"] == me for vm in vms):
             return
@@ -167,14 +169,14 @@ def _release_vms(args: argparse.Namespace) -> None:
                 raise RequestRefused(refused.code, f"{refused.why}; --force leaves nevertheless") from None
 
 
-def _forget(args: argparse.Namespace, found: Settings, last: bool) -> None:
-    put_aside(belongings(args, found))
+def _undo_setup(args: argparse.Namespace, found: Settings, last: bool) -> None:
+    rename_aside(cluster_files(args, found))
     for path in certificates.remove():
         print(f"deleted {path}")
     originals.restore(found, last)
 
 
-def objection(daemon: Client, status: Status) -> str:
+def find_leave_obstacle(daemon: Client, status: Status) -> str:
     """Return the reason why this node must not leave the cluster now, or "" if it may leave.
 
     Raises ClientError, RequestRefused.
@@ -187,9 +189,9 @@ def objection(daemon: Client, status: Status) -> str:
         return "this is the only node: to shut the cluster down, stop corolistener and corosync; `leave --forget` undoes `init`"
     if not status["quorate"]:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {word}` on a quorate node"
-    if why := last_copies.objection(status.get("mirrors", ()), me, vm_text.called(names, me)):
+    if why := last_copies.why_host_is_needed(status.get("mirrors", ()), me, vm_text.called(names, me)):
         return why
-    planned = session.plan(daemon, lose=[me])
+    planned = session.fetch_plan(daemon, lose=[me])
     if not planned["quorate"]:
         others = [commands.node_argument(node, names) for node in names if node != me]
         mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
@@ -199,26 +201,26 @@ def objection(daemon: Client, status: Status) -> str:
     return ""
 
 
-def _warn(args: argparse.Namespace, daemon: Client, me: NodeId) -> None:
+def _print_warnings(args: argparse.Namespace, daemon: Client, me: NodeId) -> None:
     if args.dry_run:
-        dry_runs.warn_of_drain(args.config, daemon, me)
+        dry_runs.warn_of_failing_drain(args.config, daemon, me)
     if args.remove:
-        _warn_of_margin(args, daemon.request("nodes", {}), me)
+        _warn_of_quorum_margin(args, daemon.request("nodes", {}), me)
 
 
-def _warn_of_margin(args: argparse.Namespace, members: Members, me: NodeId) -> None:
+def _warn_of_quorum_margin(args: argparse.Namespace, members: Members, me: NodeId) -> None:
     """Print a warning if the other nodes, and the quorum device, have no vote to spare. Say what two nodes need."""
     rest = [each for each in members["nodes"] if each["id"] != me]
     votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
     needed, nodes = votes // 2 + 1, [each["votes"] for each in rest if each["id"]]
     device = len(nodes) < len(rest)
-    if told := session.tie(args.config, read_facts(steps.corosync_conf(args)), len(nodes)):
+    if told := session.tie_breaker_advice(args.config, read_facts(steps.read_corosync_conf(args)), len(nodes)):
         print(f"once this node is removed, {told}")
     if votes > 1 and here <= needed and (device or nodes != [1, 1]):  # two such nodes get two_node
         complain(f"{render.narrow(here, needed)} once this node is removed")
 
 
-def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
+def cluster_files(args: argparse.Namespace, found: Settings) -> list[Path]:
     """Return the paths of the cluster's files and directories on this machine."""
     places = [
         Path(found.cluster.corosync_conf),
@@ -230,7 +232,7 @@ def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
     return [place for place in places if place.exists()]
 
 
-def put_aside(places: Sequence[Path]) -> None:
+def rename_aside(places: Sequence[Path]) -> None:
     """Move files and directories aside by renaming them, and print their new names. Raises EffectError."""
     suffix = time.strftime("left-%Y%m%d-%H%M%S")
     for place in places:
@@ -242,7 +244,7 @@ def put_aside(places: Sequence[Path]) -> None:
         print(f"kept {place} as {kept.name}")
 
 
-def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str], remains: str) -> Sequence[str]:
+def _plan_lines(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str], remains: str) -> Sequence[str]:
     lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
     lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
     lines += [f"leave {vm_text.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
@@ -253,18 +255,18 @@ def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str], r
         if remains:
             lines.append(remains)
     if args.forget:
-        lines += _forget_plan(args, found)
+        lines += _forget_plan_lines(args, found)
     return lines
 
 
-def _forget_plan(args: argparse.Namespace, found: Settings) -> list[str]:
-    lines = [f"rename {', '.join(map(str, belongings(args, found)))}"]
+def _forget_plan_lines(args: argparse.Namespace, found: Settings) -> list[str]:
+    lines = [f"rename {', '.join(map(str, cluster_files(args, found)))}"]
     if certificates.ours():
         lines.append("delete the certificates for live migration, and close libvirt's TLS port")
     return [*lines, "delete libvirt's hook, and restore the earlier corosync.conf"]
 
 
-def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[int, str]) -> int:
+def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[int, str]) -> int:
     """Leave the ring and return the exit status. With --remove, also remove this node from the nodelist.
 
     If that removal fails on a machine with systemd, corosync and corolistener are started again.
@@ -272,14 +274,14 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[in
     before = systemd.observe() if systemd.systemd() else None
     name, word = vm_text.called(names, me), commands.node_argument(me, names)
     later = f"afterwards, type `corolistener node remove {word}` on a member" if args.remove else "see `corolistener status`"
-    if not _shut_down(args, names):
+    if not _request_shutdown(args, names):
         complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")
         return waiting.EX_NOT_YET
     if not args.wait:
         return 0
     if before is not None:
         systemd.leave()
-    if (status := waiting.until(args.timeout, lambda: _stopped(args, found), later)) or not args.remove:
+    if (status := waiting.poll_until_done(args.timeout, lambda: _poll_shutdown(args, found), later)) or not args.remove:
         return status
     try:
         conf, keys = Path(found.cluster.corosync_conf), steps.key_paths(found)
@@ -295,14 +297,14 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[in
     return 0
 
 
-def _shut_down(args: argparse.Namespace, names: dict[int, str]) -> bool:
+def _request_shutdown(args: argparse.Namespace, names: dict[int, str]) -> bool:
     """Ask the daemon for an orderly shutdown.
 
     Return True on success, False on a timeout. Raises RequestRefused, ClientError.
     """
     wanted = {"removed": args.remove, "forced": args.force, "drain": True, "wait": args.wait}
     ends = time.monotonic() + args.timeout
-    with session.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:
+    with session.open_admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:
         try:
             answer: Left = daemon.request("leave", wanted, render.Progress(names))
         except ClientError:
@@ -314,14 +316,14 @@ def _shut_down(args: argparse.Namespace, names: dict[int, str]) -> bool:
     return True
 
 
-def _stopped(args: argparse.Namespace, found: Settings) -> Seen:
+def _poll_shutdown(args: argparse.Namespace, found: Settings) -> Seen:
     """Check whether corolistener and corosync have exited on this node."""
     if state_lock.is_owned(found.paths.state):
         return Seen("corolistener is shutting down")
-    with contextlib.suppress(ClientError), session.reader(args.config):  # not every file system has locks
+    with contextlib.suppress(ClientError), session.open_reader(args.config):  # not every file system has locks
         return Seen("corolistener is shutting down")
     try:
-        started(ring.ask).result(steps.COROSYNC_S)
+        started(ring.query_corosync).result(steps.COROSYNC_S)
     except (LibraryUnavailable, NotExist):  # NotExist: libqb is set to use socket files
         return Seen("corolistener and corosync have ended", 0)
     except (CsError, TimeoutError):  # a hung corosync refuses clients once its backlog is full

@@ -9,14 +9,14 @@ from corolistener.errors import CorolistenerError
 from corolistener.text import vm_text
 
 
-def tell(config: str | None, node: int, name: str) -> None:
+def warn_of_stale_references(config: str | None, node: int, name: str) -> None:
     """Warn after a removal, which has succeeded even if this fails."""
     with contextlib.suppress(CorolistenerError):
-        if levels(session.load(config).agents, node, name):
+        if levels(session.load_settings(config).agents, node, name):
             harm = "would switch the wrong machine off for its successor"
             complain(f"a fence agent still names {name}, and {harm}: remove it; see `corolistener fence agent list`")
-        with session.reader(config) as daemon:
-            vms = session.vms(daemon)["vms"]
+        with session.open_reader(config) as daemon:
+            vms = session.fetch_vms(daemon)["vms"]
         allowing = {vm["name"] for vm in vms if node in (vm["nodes"] or ())}
         preferring = {vm["name"] for vm in vms for each in vm.get("prefer", ()) if each["node"] == node}
         if bound := sorted(allowing | preferring):

@@ -18,53 +18,55 @@ USED = ("vms", "mirrors")
 VERIFY_DAYS = 30
 
 
-def group_or_none(text: str) -> str:
+def parse_group_or_none(text: str) -> str:
     """Parse the value of --mirror."""
-    return NONE if clears(text) else _accepted(kinds.LVM_GROUP, text)
+    return NONE if clears(text) else _parse_as_kind(kinds.LVM_GROUP, text)
 
 
-def network(text: str) -> str:
+def parse_network(text: str) -> str:
     """Parse the value of --mirror-network."""
     meant = meanings.meant("mirror_network", kinds.NETWORK, text.strip())
-    return _accepted(kinds.NETWORK, str(meant or text))
+    return _parse_as_kind(kinds.NETWORK, str(meant or text))
 
 
-def _accepted(kind: kinds.Kind, text: str) -> str:
+def _parse_as_kind(kind: kinds.Kind, text: str) -> str:
     try:
         return str(kind.accept(text.strip()))
     except ValueError:
         raise argparse.ArgumentTypeError(f"expected {kind.expected}, found {text!r}") from None
 
 
-def asked(args: argparse.Namespace) -> bool:
+def is_requested(args: argparse.Namespace) -> bool:
     return args.mirror not in (None, NONE)
 
 
 def is_unfinished(args: argparse.Namespace, found: Settings) -> bool:
     """Return whether --mirror would change a file of this machine. Raises EffectError."""
-    return asked(args) and (found.vms.mirror_group is None or lvm_filter.can_add())
+    return is_requested(args) and (found.vms.mirror_group is None or lvm_filter.can_add())
 
 
-def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, str], Any]) -> dict[tuple[str, str], Any]:
+def needed_shared_settings(
+    args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, str], Any]
+) -> dict[tuple[str, str], Any]:
     """Return the shared settings that the options of `init` need besides those `given`.
 
     Raises RequestRefused if this machine can hold no mirrors, or EffectError.
     """
-    if not asked(args):
+    if not is_requested(args):
         if args.mirror_network:
             raise RequestRefused("bad-request", "--mirror-network needs --mirror, the volume group")
         return {}
     uri = given.get(("vms", "uri"), found.vms.uri)
     if uri is None:
         raise RequestRefused("bad-request", "--mirror needs --vms, the hypervisor")
-    for why in mirror_host.lacks(uri, args.mirror, found.vms.mirror_network or args.mirror_network):
+    for why in mirror_host.unmet_requirements(uri, args.mirror, found.vms.mirror_network or args.mirror_network):
         raise RequestRefused("unfit", why)
     if DIRECTORY in found.vms.shared_storage and not found.vms.has_mirrors():
         mend = "rename that group, and take it out of vms.shared_storage"
         raise RequestRefused("unfit", f"mirrors need {DIRECTORY}, which this cluster uses as a volume group: {mend}")
-    settings = _of_first_mirrors(found)
+    settings = _first_mirror_settings(found)
     storages = given.get(("vms", "shared_storage"), found.vms.shared_storage)
-    if found.vms.mirror_group is None and (why := mirror_host.not_own(args.mirror, storages)):
+    if found.vms.mirror_group is None and (why := mirror_host.why_group_not_own(args.mirror, storages)):
         raise RequestRefused("unfit", why)
     if DIRECTORY not in storages:
         settings["vms", "shared_storage"] = [*storages, DIRECTORY]
@@ -73,8 +75,9 @@ def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, 
     return settings
 
 
-def _of_first_mirrors(found: Settings) -> dict[tuple[str, str], Any]:
-    """A cluster that has mirrors already gets no schedule of scrubs unasked."""
+def _first_mirror_settings(found: Settings) -> dict[tuple[str, str], Any]:
+    """Return the settings that switch mirrors on, and schedule scrubs for the first mirrors. A cluster that has mirrors already
+    gets no schedule of scrubs unasked."""
     settings: dict[tuple[str, str], Any] = {}
     if not found.vms.mirrors:
         settings[USED] = True
@@ -83,9 +86,9 @@ def _of_first_mirrors(found: Settings) -> dict[tuple[str, str], Any]:
     return settings
 
 
-def plan(args: argparse.Namespace) -> list[str]:
+def plan_lines(args: argparse.Namespace) -> list[str]:
     """Return the lines for the plan of `init`. Raises EffectError."""
-    if not asked(args):
+    if not is_requested(args):
         return []
     lines = [f"keep this node's copies of mirrors in the volume group {args.mirror}"]
     if lvm_filter.can_add():

@@ -31,43 +31,43 @@ class Move:
     addresses: Sequence[str]
     before: bytes
 
-    def moved(self) -> bytes:
+    def conf_with_new_addresses(self) -> bytes:
         """Return `before` with the new addresses. Raises ConfigError."""
         return with_addresses(self.before, self.node, self.addresses, self.path)
 
-    def remove(self, text: bytes) -> bytes:
+    def remove_node(self, text: bytes) -> bytes:
         """Return `text` without the node. Raises ConfigError."""
         if read_facts(parse(text, self.path)).node(self.node) is None:
             return text
         self.before = text
         return with_node_removed(text, self.node, self.path)
 
-    def add(self, text: bytes) -> bytes:
+    def add_node_again(self, text: bytes) -> bytes:
         """Return the file that lists the node again. Raises RequestRefused if that file would undo another change."""
-        moved = _like(self.moved(), text)
-        if text not in (moved, _like(with_node_removed(self.before, self.node), text)):
+        moved = _with_version_and_arbiter_of(self.conf_with_new_addresses(), text)
+        if text not in (moved, _with_version_and_arbiter_of(with_node_removed(self.before, self.node), text)):
             raise RequestRefused("refused", f"another change of {self.path} came in between")
         return moved
 
 
-def give(config: str | None, node: int, addresses: Sequence[str]) -> None:
+def assign_to_node(config: str | None, node: int, addresses: Sequence[str]) -> None:
     """Change the node's addresses on all members, and print the next step. Raises RequestRefused, ConfigError, ClientError."""
-    path, shown = session.load(config).cluster.corosync_conf, ",".join(addresses)
+    path, shown = session.load_settings(config).cluster.corosync_conf, ",".join(addresses)
     move = Move(path, node, addresses, Versions(path).read())
     name = node_display_name(cluster_of(move.before, path).nodes, node)
-    if move.moved() == move.before:
+    if move.conf_with_new_addresses() == move.before:
         print(f"{name} already has the address {shown}")
         return
     _require_ready(config, move, name)
-    edits.everywhere(config, move.remove)
+    edits.apply_on_all_nodes(config, move.remove_node)
     try:
-        answer = edits.everywhere(config, move.add)
+        answer = edits.apply_on_all_nodes(config, move.add_node_again)
     except BaseException:
-        mend = f"`corolistener config revert {_version(move.before)}` lists it with its old address; then try again"
+        mend = f"`corolistener config revert {_config_version(move.before)}` lists it with its old address; then try again"
         complain(f"{name} was removed from the nodelist, and may not be back (`corolistener node list`): {mend}")
         raise
     print(f"{name} has the address {shown}" + "".join(f"; {told}" for told in [render.probation(answer)] if told))
-    if (entry := read_facts(parse(move.moved())).node(node)) is not None and entry.name in addresses:
+    if (entry := read_facts(parse(move.conf_with_new_addresses())).node(node)) is not None and entry.name in addresses:
         complain(f"{name} is now called {entry.name}: replace each agent that uses its name (`corolistener fence agent list`)")
     print(f"On {name}, give the machine this address, and reboot it. Without NFS mounts, this is enough instead:")
     print("  corolistener config pull")
@@ -76,7 +76,7 @@ def give(config: str | None, node: int, addresses: Sequence[str]) -> None:
 
 def _require_ready(config: str | None, move: Move, name: str) -> None:
     """Raise RequestRefused if the node still runs, or if the local file has an edit that the daemon does not know."""
-    with session.reader(config) as daemon:
+    with session.open_reader(config) as daemon:
         status = daemon.status()
     if any(each["id"] == move.node and each["status"] == "joined" for each in status["nodes"]):
         why = f"{name} is running, and corosync cannot change the address of a running node"
@@ -85,11 +85,11 @@ def _require_ready(config: str | None, move: Move, name: str) -> None:
             mend = f"stop corolistener and corosync, edit {move.path}, and run `corolistener config keygen --tls` if it has VMs"
         raise RequestRefused("running", f"{why}: {mend}")
     local_sha256 = hashlib.sha256(move.before).hexdigest()
-    if status["file"]["version"] == _version(move.before) and status["file"]["sha256"] != local_sha256:
+    if status["file"]["version"] == _config_version(move.before) and status["file"]["sha256"] != local_sha256:
         raise RequestRefused("refused", f"{move.path} has an edit that is not in force: see `corolistener config diff`")
 
 
-def _like(text: bytes, present: bytes) -> bytes:
+def _with_version_and_arbiter_of(text: bytes, present: bytes) -> bytes:
     """Return `text` with the version and the arbiter of the `present` file. The master switches the arbiter by itself."""
     facts = read_facts(parse(present))
     if read_facts(parse(text)).arbiter != facts.arbiter:
@@ -97,5 +97,5 @@ def _like(text: bytes, present: bytes) -> bytes:
     return with_version(text, facts.config_version)
 
 
-def _version(text: bytes) -> int:
+def _config_version(text: bytes) -> int:
     return read_facts(parse(text)).config_version

@@ -9,7 +9,7 @@ from corolistener.answers.changes import JoinToken
 from corolistener.answers.vms import Carrier
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedNode
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, optional, some_words
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, parse_optional_name, split_nonempty_list
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import last_copies
 from corolistener.errors import CorolistenerError, RequestRefused
@@ -22,94 +22,96 @@ LISTED = ("id", "name", "address", "priority", "replication")
 """The columns of `node list` that come from corosync.conf. The other columns come from the daemon."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `node`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     listed = verbs.add_parser("list", help="list the nodes, their memory, and whether they accept VMs")
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     add = verbs.add_parser("add", help="add nodes in one transaction, and print the join command for them")
     words = "the ring address of each node; with several links, one address per link: A,B"
-    add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_addresses, help=words)
-    add.add_argument("--address", type=_addresses, help="the same as one ADDRESS")
-    add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest unused id from 2)")
+    add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_parse_addresses, help=words)
+    add.add_argument("--address", type=_parse_addresses, help="the same as one ADDRESS")
+    add.add_argument(
+        "--id", type=_parse_node_id, help="node id when adding a single node (default: the lowest unused id from 2)"
+    )
     add.add_argument("--old-protocol", action="store_true", help="has no effect")
-    _facts(add)
+    _add_node_options(add)
     edit = verbs.add_parser("edit", help="change the name, priority, replication or address of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")
-    edit.add_argument("--address", type=_addresses, help="new ring address of a stopped node; with several links: A,B")
-    _facts(edit)
+    edit.add_argument("--address", type=_parse_addresses, help="new ring address of a stopped node; with several links: A,B")
+    _add_node_options(edit)
     remove = verbs.add_parser("remove", help="remove a node from the nodelist; it must not be a current member")
     remove.add_argument("node", metavar="NODE", help="id or name")
     remove.add_argument("--force", action="store_true", help="also if it has the only current copy of a mirror")
 
 
-def _facts(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--name", type=optional, help="the name of the node, or none")
-    parser.add_argument("--priority", type=_priority, metavar="N", help="the member with the highest priority is master")
+def _add_node_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--name", type=parse_optional_name, help="the name of the node, or none")
+    parser.add_argument("--priority", type=_parse_priority, metavar="N", help="the member with the highest priority is master")
     parser.add_argument("--replication", choices=("on", "off"), help="whether the node has a database replica")
 
 
-def _addresses(text: str) -> str:
+def _parse_addresses(text: str) -> str:
     """Validate and normalize the comma-separated IP addresses of one node."""
-    return ",".join(map(_address, some_words(text)))
+    return ",".join(map(_parse_address, split_nonempty_list(text)))
 
 
-def _address(text: str) -> str:
+def _parse_address(text: str) -> str:
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:
         raise argparse.ArgumentTypeError(f"expected an IPv4 or IPv6 address, found {text!r}") from None
 
 
-def _whole(text: str, least: int, most: int) -> int:
+def _parse_bounded_int(text: str, least: int, most: int) -> int:
     if not (text.isascii() and text.isdigit()) or not least <= int(text) <= most:
         raise argparse.ArgumentTypeError(f"expected a whole number from {least} to {most}, found {text!r}")
     return int(text)
 
 
-def _id(text: str) -> int:
-    return _whole(text, 1, NODEID_MOST)
+def _parse_node_id(text: str) -> int:
+    return _parse_bounded_int(text, 1, NODEID_MOST)
 
 
-def _priority(text: str) -> int:
-    return 0 if text.lower() == NONE else _whole(text, 0, PRIORITY_MOST)
+def _parse_priority(text: str) -> int:
+    return 0 if text.lower() == NONE else _parse_bounded_int(text, 0, PRIORITY_MOST)
 
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    return dict(zip(ACTIONS, (_list, _add, _edit, _remove), strict=True))[args.action](args)
+    return dict(zip(ACTIONS, (_run_list, _run_add, _run_edit, _run_remove), strict=True))[args.action](args)
 
 
-def _list(args: argparse.Namespace) -> int:
+def _run_list(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
-    cluster, _ = Versions(session.load(args.config).cluster.corosync_conf).load()
+    cluster, _ = Versions(session.load_settings(args.config).cluster.corosync_conf).load()
     listed = {int(node.id): {key: getattr(node, key) for key in LISTED} for node in cluster.nodes}
-    carriers = _carriers(args.config)
+    carriers = _fetch_carriers(args.config)
     merged = [{**dict.fromkeys(LISTED), **carriers.get(node, {}), **listed.get(node, {})} for node in {**listed, **carriers}]
     nodes = cast(list[ListedNode], merged)
     if args.json:
         print(json.dumps(nodes, indent=2))
     else:
-        print_lines(render.table([(*LISTED, "memory", "free", "VMs", "gets VMs"), *map(_row, nodes)]))
+        print_lines(render.table([(*LISTED, "memory", "free", "VMs", "gets VMs"), *map(_node_row, nodes)]))
     return 0
 
 
-def _carriers(config: str | None) -> dict[int, Carrier]:
+def _fetch_carriers(config: str | None) -> dict[int, Carrier]:
     """Return each node's VM capacity and whether it accepts VMs, by node id; {} if the daemon does not answer.
 
     The result includes nodes that were removed from the nodelist but may still have VMs.
     """
     try:
-        with session.reader(config) as daemon:
-            session.tell_state(daemon.status(), as_json=True)  # warn on stderr, because shell completion parses stdout
-            return {each["id"]: each for each in session.summary(daemon)["nodes"]}
+        with session.open_reader(config) as daemon:
+            session.warn_of_state(daemon.status(), as_json=True)  # warn on stderr, because shell completion parses stdout
+            return {each["id"]: each for each in session.fetch_vm_summary(daemon)["nodes"]}
     except CorolistenerError as error:
         complain(f"{error}; showing only the data from corosync.conf")
         return {}
 
 
-def _row(node: ListedNode) -> tuple[str, ...]:
+def _node_row(node: ListedNode) -> tuple[str, ...]:
     priority = "-" if node["priority"] is None else str(node["priority"])
     replication = {True: "on", False: "off", None: "-"}[node["replication"]]
     facts = (str(node["id"]), node["name"] or "-", node["address"] or "-", priority, replication)
@@ -120,25 +122,25 @@ def _row(node: ListedNode) -> tuple[str, ...]:
     return (*facts, vm_text.memory(node["memory_mib"]), vm_text.memory(node["free_mib"]), vms, takes)
 
 
-def _given(args: argparse.Namespace) -> dict[str, Any]:
+def _given_node_options(args: argparse.Namespace) -> dict[str, Any]:
     names = ("id", "name", "priority", "replication")
     return {name: getattr(args, name) for name in names if getattr(args, name, None) is not None}
 
 
-def _add(args: argparse.Namespace) -> int:
-    addresses, given = [*args.addresses, *filter(None, [args.address])], _given(args)
-    if mistake := _mistake(addresses, given):
+def _run_add(args: argparse.Namespace) -> int:
+    addresses, given = [*args.addresses, *filter(None, [args.address])], _given_node_options(args)
+    if mistake := _add_usage_error(addresses, given):
         complain(mistake)
         return EX_USAGE
-    waiting = _waiting(args.config, addresses)
+    waiting = _listed_but_absent(args.config, addresses)
     if new := [each for each in addresses if each not in waiting]:
         which = {"address": new[0]} if len(new) == 1 else {"addresses": new}
-        session.change(args.config, "node-add", {**which, **given})
-    _tell_next(args, addresses)
+        session.change_corosync_conf(args.config, "node-add", {**which, **given})
+    _print_join_instructions(args, addresses)
     return 0
 
 
-def _mistake(addresses: list[str], given: dict[str, Any]) -> str:
+def _add_usage_error(addresses: list[str], given: dict[str, Any]) -> str:
     """Return what is wrong with the arguments of `node add`, or ""."""
     if not addresses:
         return "the following arguments are required: ADDRESS"
@@ -151,17 +153,17 @@ def _mistake(addresses: list[str], given: dict[str, Any]) -> str:
     return ""
 
 
-def _waiting(config: str | None, addresses: list[str]) -> list[str]:
+def _listed_but_absent(config: str | None, addresses: list[str]) -> list[str]:
     """Return the addresses of the given nodes that are already in the nodelist but not in the ring.
 
     Such nodes are not added again. They only need a new join token.
     """
-    with session.reader(config) as daemon:
+    with session.open_reader(config) as daemon:
         absent = {node["ip"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
     return [each for each in addresses if each.partition(",")[0] in absent]
 
 
-def _tell_next(args: argparse.Namespace, addresses: list[str]) -> None:
+def _print_join_instructions(args: argparse.Namespace, addresses: list[str]) -> None:
     """Print the join command, and a separate join token for each node."""
     what = f"{args.name or addresses[0]} is" if len(addresses) == 1 else f"{vm_text.enumerated(addresses)} are"
     print(f"{what} in the nodelist. On {'the' if len(addresses) == 1 else 'each'} new machine, as root:")
@@ -181,34 +183,34 @@ def _tell_next(args: argparse.Namespace, addresses: list[str]) -> None:
         print(f"  on {address}: {answer['token']}")
 
 
-def _edit(args: argparse.Namespace) -> int:
+def _run_edit(args: argparse.Namespace) -> int:
     from corolistener.cli.setup import new_address
 
-    changes = _given(args)
+    changes = _given_node_options(args)
     if not changes and not args.address:
         raise RequestRefused("bad-request", "nothing to change: give --name, --priority, --replication or --address")
-    node = session.node_id(args.config, args.node)
-    session.tell_names(args.config, [args.node])
+    node = session.resolve_node(args.config, args.node)
+    session.print_node_names(args.config, [args.node])
     if args.address:
-        new_address.give(args.config, node, args.address.split(","))
+        new_address.assign_to_node(args.config, node, args.address.split(","))
     if changes:
-        session.change(args.config, "node-edit", {"id": node, **changes})
+        session.change_corosync_conf(args.config, "node-edit", {"id": node, **changes})
     return 0
 
 
-def _remove(args: argparse.Namespace) -> int:
+def _run_remove(args: argparse.Namespace) -> int:
     from corolistener.cli.setup import leftovers
 
-    session.tell_names(args.config, [args.node])
-    node = session.node_id(args.config, args.node)
-    with session.admin(args.config) as daemon:
+    session.print_node_names(args.config, [args.node])
+    node = session.resolve_node(args.config, args.node)
+    with session.open_admin(args.config) as daemon:
         status = daemon.status()
     mirrors = status.get("mirrors", ())
     name = vm_text.called(vm_text.names_of(status["nodes"]), node)
-    if not args.force and (why := last_copies.objection(mirrors, node, name)):
+    if not args.force and (why := last_copies.why_host_is_needed(mirrors, node, name)):
         raise RequestRefused("needed", f"{why}; if {name} is lost for good, see `corolistener mirror discard --help`")
-    session.change(args.config, "node-remove", {"id": node})
-    if remains := last_copies.remains(mirrors, node, name):
+    session.change_corosync_conf(args.config, "node-remove", {"id": node})
+    if remains := last_copies.describe_leftover_data(mirrors, node, name):
         print(remains)
-    leftovers.tell(args.config, node, name)
+    leftovers.warn_of_stale_references(args.config, node, name)
     return 0

@@ -19,7 +19,7 @@ from corolistener.host.hypervisor import libvirt_conf
 from corolistener.settings import schema
 
 
-def refuse(own_file: Path, shared: bytes | None, conf: Document) -> None:
+def refuse_for_cluster(own_file: Path, shared: bytes | None, conf: Document) -> None:
     """Raise ConfigError or RequestRefused if a cluster with these shared settings and this corosync.conf cannot be made."""
     examined = schema.examine(str(own_file), shared, optional=True)
     if examined.settings is None:
@@ -32,17 +32,17 @@ def refuse_for_vms(uri: str | None, storages: Iterable[str]) -> None:
     """Raise ConfigError or RequestRefused if no VM could be managed here."""
     if uri is None:
         return
-    hooks.refuse_obstacles(uri, Path(hooks.DIRECTORY))
-    user = _qemu_user()
+    hooks.require_installable(uri, Path(hooks.DIRECTORY))
+    user = _find_qemu_user()
     if user is None or kind_of(uri) is not QEMU or os.geteuid() != 0:
         return
     for path in storages:
         if path.startswith("/") and storage_probe.mount_of(path).remote:
             with contextlib.suppress(EffectError):  # a server that is away may return
-                in_time(path, partial(_refuse_closed, path, user))
+                in_time(path, partial(_refuse_inaccessible_share, path, user))
 
 
-def _refuse_closed(path: str, user: pwd.struct_passwd) -> None:
+def _refuse_inaccessible_share(path: str, user: pwd.struct_passwd) -> None:
     """Refuse a share that QEMU cannot enter, unless root can still change that from here."""
     if not os.path.isdir(path) or os.access(path, os.W_OK):
         return
@@ -54,7 +54,7 @@ def _refuse_closed(path: str, user: pwd.struct_passwd) -> None:
     raise RequestRefused("bad-request", f"{path}: root is squashed, and QEMU's user {user.pw_name} cannot enter it: {mend}")
 
 
-def _qemu_user() -> pwd.struct_passwd | None:
+def _find_qemu_user() -> pwd.struct_passwd | None:
     named = libvirt_conf.string(QEMU_CONF, "user").removeprefix("+")
     for name in [named] if named else storage_probe.QEMU_USERS:
         with contextlib.suppress(KeyError):

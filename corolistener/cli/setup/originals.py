@@ -19,14 +19,14 @@ from corolistener.settings.schema import Settings
 AUTOSTART = Path("/etc/libvirt/qemu/autostart")
 
 
-def paths(conf: Path) -> tuple[Path, Path]:
+def backup_paths(conf: Path) -> tuple[Path, Path]:
     """Return the copy of the distribution's corosync.conf, and the list of the VMs that libvirt started at boot."""
     return conf.with_name(f"{conf.name}.before-init"), conf.with_name("autostart.before-init")
 
 
-def keep(conf: Path) -> None:
+def save_backups(conf: Path) -> None:
     """Write both files. The saved versions of corosync.conf do not serve, because old ones are deleted. Raises EffectError."""
-    copy, listed = paths(conf)
+    copy, listed = backup_paths(conf)
     try:
         with contextlib.suppress(FileNotFoundError, ConfigError):
             if is_distributions(read_facts(parse(conf.read_bytes()))):
@@ -44,21 +44,21 @@ def restore(found: Settings, last: bool) -> None:
     Only the `last` node gets its autostart back: on any other, the VMs run elsewhere.
     """
     conf = Path(found.cluster.corosync_conf)
-    copy, listed = paths(conf)
+    copy, listed = backup_paths(conf)
     try:
-        hooks.remove(found.vms.uri)
+        hooks.remove_libvirt_hook(found.vms.uri)
         if copy.exists():
             copy.rename(conf)
             print(f"restored the earlier {conf}")
         if last and listed.exists():
-            _start_at_boot(os.fsdecode(listed.read_bytes()).split("\n"))
+            _restore_autostart(os.fsdecode(listed.read_bytes()).split("\n"))
         listed.unlink(missing_ok=True)
     except OSError as error:
         raise EffectError("restore", files.words(error, conf)) from None
-    qdevice_client.forget()
+    qdevice_client.remove_autostart()
     if lvm_filter.remove():
         print(f"removed the global_filter from {lvm_filter.CONF}")
-    earlier_release = libvirt_defaults.changed()
+    earlier_release = libvirt_defaults.has_earlier_setup_lines()
     libvirt_defaults.restore_ownership()
     if systemd.systemd() and found.vms.uri is not None:
         if earlier_release:
@@ -66,7 +66,7 @@ def restore(found: Settings, last: bool) -> None:
         systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
 
 
-def _start_at_boot(names: list[str]) -> None:
+def _restore_autostart(names: list[str]) -> None:
     for name in names:
         definition = AUTOSTART.with_name(f"{name}.xml")
         link = AUTOSTART / definition.name

@@ -26,7 +26,7 @@ CERTIFICATES = Path("/etc/corosync/qdevice/net/nssdb")
 CONNECT_S = 5.0
 
 
-def host_or_none(text: str) -> str | None:
+def parse_host_or_none(text: str) -> str | None:
     """Parse the value of --qdevice."""
     host = text.strip()
     if clears(host):
@@ -36,16 +36,16 @@ def host_or_none(text: str) -> str | None:
     return host
 
 
-def lack(host: str, port: int) -> str:
+def why_unusable(host: str, port: int) -> str:
     """Return why this machine cannot use the corosync-qnetd on `host`, or ''."""
     if is_loopback(host) or resolved([host])[host] & own_addresses():
         return f"{host} is this machine: corosync-qnetd must run on a machine outside the cluster"
     if shutil.which(PROGRAM) is None:
-        return f"the quorum device needs {PROGRAM} here: `{modules.advice(PROGRAM)}`"
-    return unreachable(host, port)
+        return f"the quorum device needs {PROGRAM} here: `{modules.install_command(PROGRAM)}`"
+    return why_unreachable(host, port)
 
 
-def unreachable(host: str, port: int) -> str:
+def why_unreachable(host: str, port: int) -> str:
     """Return why no connection to corosync-qnetd can be made, or ''."""
     try:
         socket.create_connection((host, port), CONNECT_S).close()
@@ -62,7 +62,7 @@ def start(conf: Document) -> None:
     if qnetd_of(conf) is None:
         return
     if shutil.which(PROGRAM) is None:
-        complain(f"the quorum device does not vote here: `{modules.advice(PROGRAM)}`, and repeat this command")
+        complain(f"the quorum device does not vote here: `{modules.install_command(PROGRAM)}`, and repeat this command")
     elif conf.get("quorum.device.net.tls") != "off" and not CERTIFICATES.is_dir():
         complain(f"the quorum device does not vote here: copy {CERTIFICATES} from a member, and repeat this command")
     elif not systemd.systemd():
@@ -80,20 +80,20 @@ def has_vote() -> bool:
     from corolistener.corosync.errors import CsError
     from corolistener.corosync.votequorum import Flag, VoteQuorum
 
-    def ask() -> bool:
+    def query_votequorum() -> bool:
         with VoteQuorum() as handle:
             return Flag.QDEVICE_CAST_VOTE in handle.getinfo(0).flags
 
     try:
-        return started(ask).result(CONNECT_S)
+        return started(query_votequorum).result(CONNECT_S)
     except (CsError, TimeoutError):
         return False
 
 
-def withdraw() -> None:
+def stop_and_disable() -> None:
     """Stop the client, also for the next boot. Raises EffectError."""
     if systemd.systemd():
-        forget()
+        remove_autostart()
         systemd.withdraw(systemd.Before(frozenset(), frozenset()), [UNIT])
         complain(f"the quorum device has not voted, so {PROGRAM} is stopped: see `journalctl -u {PROGRAM}`, and repeat `init`")
     else:
@@ -105,7 +105,7 @@ def is_withdrawn() -> bool:
     return systemd.systemd() and not LINK.is_symlink() and not any(systemd.observe([UNIT]))
 
 
-def forget() -> None:
+def remove_autostart() -> None:
     """Undo `start`. The client has stopped with corosync. Raises EffectError."""
     try:
         LINK.unlink(missing_ok=True)

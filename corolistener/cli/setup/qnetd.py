@@ -46,7 +46,7 @@ class Reply(enum.Enum):
     UNKNOWN = None
 
 
-def ask(host: str, port: int, cluster: str) -> Reply:
+def probe_cluster_name(host: str, port: int, cluster: str) -> Reply:
     """Return whether a cluster of this name is connected now."""
     greeting = {
         Option.NODE_ID: struct.pack(">I", NOBODY),
@@ -57,13 +57,13 @@ def ask(host: str, port: int, cluster: str) -> Reply:
     }
     with contextlib.suppress(OSError, OverflowError, ValueError, KeyError, struct.error):
         with socket.create_connection((host, port), LIMIT_S) as server:
-            _exchange(server, PREINIT, {Option.CLUSTER_NAME: cluster.encode()})
-            code = _exchange(server, INIT, greeting)[Option.ERROR]
+            _exchange_message(server, PREINIT, {Option.CLUSTER_NAME: cluster.encode()})
+            code = _exchange_message(server, INIT, greeting)[Option.ERROR]
         return Reply(int.from_bytes(code, "big"))
     return Reply.UNKNOWN
 
 
-def _exchange(server: socket.socket, kind: int, options: dict[Option, bytes]) -> dict[int, bytes]:
+def _exchange_message(server: socket.socket, kind: int, options: dict[Option, bytes]) -> dict[int, bytes]:
     body = b"".join(OPTION.pack(option, len(value)) + value for option, value in options.items())
     server.sendall(MESSAGE.pack(kind, len(body)) + body)
     with server.makefile("rb") as stream:
@@ -77,34 +77,34 @@ def _exchange(server: socket.socket, kind: int, options: dict[Option, bytes]) ->
     return found
 
 
-def against_founding(host: str, port: int, cluster: str) -> str:
+def objection_to_new_cluster(host: str, port: int, cluster: str) -> str:
     """Return why a new cluster without TLS cannot use this server, or ''."""
-    reply = ask(host, port, cluster)
+    reply = probe_cluster_name(host, port, cluster)
     if reply is Reply.NEEDS_TLS:
         return f"corosync-qnetd on {host} requires TLS: leave out --qdevice, and run `corolistener config qdevice {host}` later"
     if reply is Reply.TAKEN:
-        return f"{taken(host, cluster)}: give another --name, or none"
+        return f"{describe_name_clash(host, cluster)}: give another --name, or none"
     return ""
 
 
-def against_change(present: Document, server: tuple[str, int] | None) -> str:
+def objection_to_change(present: Document, server: tuple[str, int] | None) -> str:
     """Return why the cluster with the corosync.conf `present` cannot begin to use this server, or ''."""
-    if server is None or _is_same(server, qnetd_of(present)):
+    if server is None or _is_same_server(server, qnetd_of(present)):
         return ""
     host, port = server
     cluster = read_facts(present).cluster_name
-    if ask(host, port, cluster) is not Reply.TAKEN:
+    if probe_cluster_name(host, port, cluster) is not Reply.TAKEN:
         return ""
     own = "if that is this cluster, first stop corosync-qdevice on every node"
-    return f"{taken(host, cluster)}: use another corosync-qnetd; {own}"
+    return f"{describe_name_clash(host, cluster)}: use another corosync-qnetd; {own}"
 
 
-def _is_same(server: tuple[str, int], other: tuple[str, int] | None) -> bool:
+def _is_same_server(server: tuple[str, int], other: tuple[str, int] | None) -> bool:
     if other is None or other[1] != server[1]:
         return False
     addresses = resolved([server[0], other[0]])
     return server == other or bool(addresses[server[0]] & addresses[other[0]])
 
 
-def taken(host: str, cluster: str) -> str:
+def describe_name_clash(host: str, cluster: str) -> str:
     return f"corosync-qnetd on {host} serves a cluster named {cluster} already, and a namesake would end its failover"

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from corolistener.cli.common.parser import complain, some_words
+from corolistener.cli.common.parser import complain, split_nonempty_list
 from corolistener.cli.setup import steps
-from corolistener.cli.setup.init_options import TIMERS, storages_in
+from corolistener.cli.setup.init_options import TIMERS, parse_storages
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.errors import RequestRefused
@@ -17,11 +17,13 @@ from corolistener.settings.schema import Settings, shipped
 from corolistener.settings.words import NONE
 
 
-def judge(args: argparse.Namespace, found: Settings, facts: Facts, added: Mapping[tuple[str, str], Any]) -> None:
+def warn_of_ignored_options(
+    args: argparse.Namespace, found: Settings, facts: Facts, added: Mapping[tuple[str, str], Any]
+) -> None:
     """Warn about each option that has no effect. `added` are the settings that the caller handles. Raises RequestRefused."""
     if args.address:
-        _address(args.address, facts)
-    for option, key, present in _different(args, found):
+        _check_address_option(args.address, facts)
+    for option, key, present in _differing_options(args, found):
         if key not in added:
             mend = f"`corolistener settings set {'.'.join(key)}=VALUE` changes that"
             complain(f"{option} is not applied, because the cluster exists and has {present}: {mend}")
@@ -32,18 +34,19 @@ def judge(args: argparse.Namespace, found: Settings, facts: Facts, added: Mappin
     if args.qdevice and not facts.qdevice:
         mend = f"with two nodes, `corolistener config qdevice {args.qdevice} --no-tls` adds it"
         complain(f"--qdevice is not applied, because the cluster exists: {mend}")
-    elif args.qdevice and args.qdevice != steps.corosync_conf(args).get("quorum.device.net.host"):
+    elif args.qdevice and args.qdevice != steps.read_corosync_conf(args).get("quorum.device.net.host"):
         mend = f"`corolistener config qdevice {args.qdevice} --no-tls` replaces it"
         complain(f"--qdevice is not applied, because the cluster has another device: {mend}")
     if args.force and args.disk is None:
         complain("--force is not used, because there is no --disk")
 
 
-def _address(text: str, facts: Facts) -> None:
-    """A first node is refused another address, because the printed `join` would use the wrong network."""
+def _check_address_option(text: str, facts: Facts) -> None:
+    """Warn if --address differs from this node's ring addresses. A first node is refused another address, because the printed
+    `join` would use the wrong network."""
     me = node_here(facts.nodes)
     present = next(node.addresses for node in facts.nodes if node.nodeid == me)
-    given = some_words(text)
+    given = split_nonempty_list(text)
     ips = resolved([*given, *present])
     if all(any(ips[each] & ips[own] for own in present) for each in given):
         return
@@ -53,10 +56,10 @@ def _address(text: str, facts: Facts) -> None:
     complain(f"{why}: `corolistener node edit NODE --address ADDRESS` changes that")
 
 
-def _different(args: argparse.Namespace, found: Settings) -> Iterator[tuple[str, tuple[str, str], str]]:
+def _differing_options(args: argparse.Namespace, found: Settings) -> Iterator[tuple[str, tuple[str, str], str]]:
     """Yield each option that differs from its setting, with the setting's key and value."""
     cloud = found.address
-    storages = args.shared_storage and ",".join(storages_in(args.shared_storage))
+    storages = args.shared_storage and ",".join(parse_storages(args.shared_storage))
     declared = [each for each in found.vms.shared_storage if not (args.mirror and found.vms.is_mirrors(each))]
     rows = (
         ("--cloud-ip", args.cloud_ip, ("cloud", "ip"), cloud and f"{cloud.ip}/{cloud.prefix}"),

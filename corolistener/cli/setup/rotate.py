@@ -34,28 +34,30 @@ def run(args: argparse.Namespace) -> int:
 
     Raises RequestRefused, ConfigError, ClientError.
     """
-    found, document = steps.settings(args), steps.corosync_conf(args)
+    found, document = steps.load_settings(args), steps.read_corosync_conf(args)
     paths = steps.key_paths(found)
     new = keys.successors(paths)
-    _require_usual_place(document)
-    _require_all(args)
+    _require_default_keyfile(document)
+    _require_all_members(args)
     wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
     # The node with the lowest id stores the new key first, and deletes its rotation state last. This node can therefore
     # reject a concurrent rotation, and can always resume an interrupted rotation.
     nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
 
-    def everywhere(step: Step, order: Sequence[NodeFacts], done: str) -> None:
+    def run_step_on_nodes(step: Step, order: Sequence[NodeFacts], done: str) -> None:
         for node in order:
-            _tell(node, replace(wanted, rotation=Rotation(step, new)))
+            _request_rotation_step(node, replace(wanted, rotation=Rotation(step, new)))
         print(done, flush=True)
 
-    everywhere(Step.CHECK, nodes, "continuing the last rotation" if keys.rotating(paths) else "all nodes can take a new key")
+    run_step_on_nodes(
+        Step.CHECK, nodes, "continuing the last rotation" if keys.rotating(paths) else "all nodes can take a new key"
+    )
     try:
-        everywhere(Step.OFFER, nodes, "all nodes accept the old key and the new one")
-        _point_ring(args, keys.next_of(keys.AUTHKEY))
-        everywhere(Step.SWITCH, nodes, "all nodes use the new key")
-        _point_ring(args, None)
-        everywhere(Step.RETIRE, nodes[::-1], "no node accepts the old key, or certificates that were made from it")
+        run_step_on_nodes(Step.OFFER, nodes, "all nodes accept the old key and the new one")
+        _switch_ring_keyfile(args, keys.next_of(keys.AUTHKEY))
+        run_step_on_nodes(Step.SWITCH, nodes, "all nodes use the new key")
+        _switch_ring_keyfile(args, None)
+        run_step_on_nodes(Step.RETIRE, nodes[::-1], "no node accepts the old key, or certificates that were made from it")
     except BaseException:
         complain(f"the rotation is not finished, and both keys are valid: {AGAIN} continues it")
         raise
@@ -63,7 +65,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def _require_usual_place(document: Document) -> None:
+def _require_default_keyfile(document: Document) -> None:
     """Raise RequestRefused if corosync.conf specifies an inline key or a custom key file. A rotation cannot replace such
     keys."""
     if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
@@ -71,9 +73,9 @@ def _require_usual_place(document: Document) -> None:
         raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
 
 
-def _require_all(args: argparse.Namespace) -> None:
+def _require_all_members(args: argparse.Namespace) -> None:
     """Raise RequestRefused unless all nodes are members. A node that missed the new key could never rejoin."""
-    with session.reader(args.config) as daemon:
+    with session.open_reader(args.config) as daemon:
         status = daemon.status()
     nodes = status["nodes"]
     if absent := [node["id"] for node in nodes if not node["member"]]:
@@ -84,7 +86,7 @@ def _require_all(args: argparse.Namespace) -> None:
         raise RequestRefused("absent", f"{names[absent[0]]} is not a member, and a new key would lock it out: {mend}")
 
 
-def _tell(node: NodeFacts, wanted: Pull) -> None:
+def _request_rotation_step(node: NodeFacts, wanted: Pull) -> None:
     """Ask a node to perform one step of the key rotation. Tries each of the node's addresses. Raises RequestRefused."""
     reasons = list[str]()
     for address in node.addresses:
@@ -95,18 +97,18 @@ def _tell(node: NodeFacts, wanted: Pull) -> None:
     raise RequestRefused("rotation", f"{node.name or f'node {node.nodeid}'}: {'; '.join(reasons)}")
 
 
-def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:
+def _switch_ring_keyfile(args: argparse.Namespace, keyfile: Path | None) -> None:
     """Make corosync on all nodes read its key from `keyfile` (None: the default file).
 
     Blocks until this change can no longer be rolled back.
     """
-    document = steps.corosync_conf(args)
+    document = steps.read_corosync_conf(args)
     if ring_key(document) is None:
         return
-    wait_s = _set(args, KEYFILE, str(keyfile) if keyfile else None) / 1000 + MARGIN_S
+    wait_s = _set_totem_value(args, KEYFILE, str(keyfile) if keyfile else None) / 1000 + MARGIN_S
     print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, until the rollback window has passed", flush=True)
     time.sleep(wait_s)
-    _require_all(args)
+    _require_all_members(args)
 
 
 def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
@@ -114,11 +116,11 @@ def _restore_miss_count(args: argparse.Namespace, before: Document) -> None:
 
     The master lowers this value while the key is being changed (coroconf/rekey).
     """
-    if steps.corosync_conf(args).get(rekey.MISS_COUNT) != (value := before.get(rekey.MISS_COUNT)):
-        _set(args, rekey.MISS_COUNT, value)
+    if steps.read_corosync_conf(args).get(rekey.MISS_COUNT) != (value := before.get(rekey.MISS_COUNT)):
+        _set_totem_value(args, rekey.MISS_COUNT, value)
 
 
-def _set(args: argparse.Namespace, path: str, value: str | None) -> int:
+def _set_totem_value(args: argparse.Namespace, path: str, value: str | None) -> int:
     """Set or remove a totem setting in corosync.conf on all nodes. Return how long the change can be rolled back, in ms."""
-    answer = edits.everywhere(args.config, lambda text: rekey.with_totem(parse(text), path, value).to_bytes())
+    answer = edits.apply_on_all_nodes(args.config, lambda text: rekey.with_totem(parse(text), path, value).to_bytes())
     return int(answer.get("probation_ms", 0))

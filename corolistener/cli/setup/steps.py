@@ -69,11 +69,11 @@ STAGES = 5
 """The stages on the progress bar: the files are written, the daemon runs, a quorum, a master, equal settings."""
 
 
-def arguments(parser: Parser) -> None:
+def add_common_options(parser: Parser) -> None:
     """Add the arguments --dry-run, --yes, --timeout."""
     parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
     parser.add_argument("--yes", action="store_true", help="ask no questions: use the defaults")
-    waiting.limit(parser)
+    waiting.add_timeout_option(parser)
 
 
 def settings_file(args: argparse.Namespace) -> Path:
@@ -81,12 +81,12 @@ def settings_file(args: argparse.Namespace) -> Path:
     return Path(args.config or PATH)
 
 
-def settings(args: argparse.Namespace) -> Settings:
+def load_settings(args: argparse.Namespace) -> Settings:
     """Return the settings of this machine, or the defaults if there is no file yet. Raises ConfigError."""
     return settings_module.load(str(path)) if (path := settings_file(args)).exists() else Settings()
 
 
-def shared_text(args: argparse.Namespace, values: Mapping[tuple[str, str], Any]) -> bytes | None:
+def first_shared_settings(args: argparse.Namespace, values: Mapping[tuple[str, str], Any]) -> bytes | None:
     """Return the first version of the shared settings, or None without `values`. They map (table, key) to a value.
 
     The values are not written into the node's own file, because they would override every later `settings set`. Raises
@@ -118,13 +118,13 @@ def write_settings(args: argparse.Namespace, shared_settings: bytes | None = Non
         print(f"wrote {path}")
     for written in settings_files.install(path, b"", shared_settings) if shared_settings else ():
         print(f"wrote {written}")
-    settings(args)
+    load_settings(args)
 
 
-def set_own(args: argparse.Namespace, values: Mapping[str, object]) -> None:
+def set_own_settings(args: argparse.Namespace, values: Mapping[str, object]) -> None:
     """Set keys in the node's own file. None removes a key. Raises ConfigError, EffectError."""
     path = settings_file(args)
-    settings(args)
+    load_settings(args)
     before = ""
     if path.exists():
         before = text_files.decode(text_files.read(str(path), SETTINGS_MOST, "settings"), str(path))
@@ -147,12 +147,12 @@ def has_key(found: Settings) -> bool:
     return any(path.exists() for path in key_paths(found))
 
 
-def set_up(args: argparse.Namespace, found: Settings) -> bool:
+def is_set_up(args: argparse.Namespace, found: Settings) -> bool:
     """Return whether this machine has both a settings file and a shared key. corolistener needs both, besides corosync.conf."""
     return settings_file(args).exists() and has_key(found)
 
 
-def cluster_here(conf: Path) -> Facts | None:
+def read_local_cluster(conf: Path) -> Facts | None:
     """Read the local corosync.conf. Return None if it is missing or is the distribution's sample file. Raises ConfigError."""
     try:
         facts = read_facts(parse(Versions(conf).read(), str(conf)))
@@ -164,21 +164,21 @@ def cluster_here(conf: Path) -> Facts | None:
     return None if is_distributions(facts) else facts
 
 
-def other_cluster(conf: Path, facts: Facts) -> RequestRefused:
+def other_cluster_error(conf: Path, facts: Facts) -> RequestRefused:
     """Return the error to raise if this machine already belongs to another cluster."""
     why = f"{conf} belongs to cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
     mend = "`corolistener leave --remove --forget` takes this machine out of it"
     return RequestRefused("other-cluster", f"{why}: {mend}; if corolistener does not run, stop corosync and move {conf} away")
 
 
-def corosync_version() -> str:
+def require_corosync_version() -> str:
     """Return the version of the installed corosync. Raises RequestRefused if it is missing or too old."""
     try:
         version = corosync_check.version(VERSION_S)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RequestRefused("no-corosync", f"`corosync -v` does not work: {error}") from None
     if version is None:
-        raise RequestRefused("no-corosync", f"corosync is not installed: {modules.advice('corosync')}")
+        raise RequestRefused("no-corosync", f"corosync is not installed: {modules.install_command('corosync')}")
     if why := corosync_check.too_old(version):
         raise RequestRefused("old-corosync", why)
     return ".".join(map(str, version))
@@ -189,10 +189,10 @@ def show_plan(args: argparse.Namespace, plan: Iterable[str]) -> None:
     print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
 
 
-def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
+def confirm_plan(args: argparse.Namespace, plan: Iterable[str]) -> bool:
     """Print the plan, and return whether to continue. Prompts for confirmation on a terminal, unless --yes is given."""
     show_plan(args, plan)
-    if args.dry_run or args.yes or not session.terminal():
+    if args.dry_run or args.yes or not session.is_interactive():
         return not args.dry_run
     return prompt("Continue? [Y/n] ").lower() in ("", "y", "yes")
 
@@ -203,10 +203,10 @@ def prompt(question: str) -> str:
         return input(question).strip()
     except EOFError:
         print()
-        raise session.unanswered() from None
+        raise session.no_answer_error() from None
 
 
-def vms_plan() -> list[str]:
+def vm_plan_lines() -> list[str]:
     """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
@@ -214,18 +214,18 @@ def vms_plan() -> list[str]:
     ]
 
 
-def start_plan(vms: str | None, corosync: bool = True) -> list[str]:
-    """Return lines that tell the user how the setup (`carry_out`) will install and start the services.
+def start_plan_lines(vms: str | None, corosync: bool = True) -> list[str]:
+    """Return lines that tell the user how the setup (`set_up_or_roll_back`) will install and start the services.
 
     - `vms`: the hypervisor's URI, if this machine has VMs to manage.
     - `corosync`: True if corosync will be restarted along with the daemon.
     """
-    lines = vms_plan() if vms else []
-    lines += vmmanager_link.plan()
+    lines = vm_plan_lines() if vms else []
+    lines += vmmanager_link.plan_lines()
     if not systemd.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
         return [*lines, f"wait until you have started {what}: systemd does not run here"]
-    if missing := [str(place) for place in unpackaged() if not place.exists()]:
+    if missing := [str(place) for place in unpackaged_files() if not place.exists()]:
         lines.append(f"write {', '.join(missing)}")
     return [
         *lines,
@@ -233,12 +233,14 @@ def start_plan(vms: str | None, corosync: bool = True) -> list[str]:
     ]
 
 
-def unpackaged() -> dict[Path, Path]:
+def unpackaged_files() -> dict[Path, Path]:
     """Return the shipped files that were not installed by the Debian package, keyed by their target path in /etc."""
     return {Path("/etc", place): Path(shipped(name)) for name, place in PLACES.items() if not Path(PACKAGED, place).exists()}
 
 
-def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: Iterable[Path], corosync: bool = True) -> None:
+def set_up_or_roll_back(
+    args: argparse.Namespace, steps: Callable[[], object], replaced: Iterable[Path], corosync: bool = True
+) -> None:
     """Set up this machine: call `steps`, install libvirt's hook, the certificates and the units, and restart the daemon.
 
     - `steps`: a function that writes the configuration files.
@@ -248,25 +250,25 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
     If anything fails, the previous state is restored, and the exception is re-raised.
     """
     which = systemd.UNITS if corosync else systemd.DAEMON
-    shipped_files = unpackaged() if systemd.systemd() else {}
-    conf = Path(settings(args).cluster.corosync_conf)
-    replaced = [*originals.paths(conf), *replaced]
-    restorers, before, opened = [restorer(path) for path in (*replaced, *_own_files(shipped_files))], None, False
+    shipped_files = unpackaged_files() if systemd.systemd() else {}
+    conf = Path(load_settings(args).cluster.corosync_conf)
+    replaced = [*originals.backup_paths(conf), *replaced]
+    restorers, before, opened = [restorer(path) for path in (*replaced, *_other_setup_files(shipped_files))], None, False
     try:
-        originals.keep(conf)
+        originals.save_backups(conf)
         steps()
-        found = settings(args)
+        found = load_settings(args)
         if corosync:
-            ports.refuse_taken(found, corosync_conf(args))
+            ports.refuse_taken(found, read_corosync_conf(args))
         mirroring.hide_from_lvm(found)
-        new_hook = found.vms.uri is not None and hooks.install(found, Path(hooks.DIRECTORY))
-        opened = tls.provide(found, key_paths(found), corosync_conf(args))
+        new_hook = found.vms.uri is not None and hooks.install_libvirt_hook(found, Path(hooks.DIRECTORY))
+        opened = tls.set_up_certificates(found, key_paths(found), read_corosync_conf(args))
         if systemd.systemd():
             for line in systemd.install(shipped_files):
                 print(line)
             before = systemd.observe(which)
             print("restarting corosync and corolistener" if corosync else f"starting corolistener; {UNTOUCHED}", flush=True)
-            _restart(Path(found.cluster.corosync_conf), which)
+            _restart_units(Path(found.cluster.corosync_conf), which)
     except BaseException:
         _roll_back(restorers, which, before, opened)
         complain("setup failed and was rolled back: this machine is as it was before")
@@ -278,14 +280,14 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
 
 
 def link_for_vmmanager() -> None:
-    """A failure is only reported, because the node works without the link."""
+    """Create the link for VMmanager's scripts. A failure is only reported, because the node works without the link."""
     try:
-        vmmanager_link.make()
+        vmmanager_link.create_if_needed()
     except ConfigError as error:
         complain(f"{error}: VMmanager's scripts need a link to this program there")
 
 
-def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
+def _other_setup_files(shipped_files: Iterable[Path]) -> list[Path]:
     """Return the files that the setup may write besides the configuration: those of libvirt and LVM, units, certificates."""
     certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
     hook_files = [Path(hooks.DIRECTORY, kind.hook) for kind in (QEMU, XEN)]
@@ -310,7 +312,7 @@ def _roll_back(
         systemd.resume(before)
 
 
-def _restart(conf: Path, which: Sequence[str]) -> None:
+def _restart_units(conf: Path, which: Sequence[str]) -> None:
     try:
         systemd.restart(which)
     except EffectError as error:
@@ -319,54 +321,54 @@ def _restart(conf: Path, which: Sequence[str]) -> None:
         raise
 
 
-def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
+def await_membership(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:
     """Wait until node `me` is a member of the cluster, then print the findings of `check`. Return the exit status.
 
     - `others`: True to also wait until another node is a member.
     - `hopeless`: a function that returns a reason to give up, or "" to keep waiting.
     """
 
-    def judge(status: Status) -> Seen:
-        seen = judged(status, cluster, me, others)
+    def membership_progress(status: Status) -> Seen:
+        seen = startup_progress(status, cluster, me, others)
         if seen.status is not None:
             return seen
         if not status["quorate"] and (why := hopeless()):
             return Seen(why, 1)
-        return seen._replace(line=seen.line + _silent_ring(args))
+        return seen._replace(line=seen.line + _quorum_wait_hint(args))
 
-    qdevice_client.start(corosync_conf(args))
-    if status := until(args, judge, HINT):
+    qdevice_client.start(read_corosync_conf(args))
+    if status := poll_status_until_done(args, membership_progress, HINT):
         return status
-    _settled(args)
+    _await_settled_status(args)
     # Findings do not change the exit status: the node runs, and some findings disappear when the other nodes have joined.
-    wrong = [f"  {each}" for each in check.findings(args.config) if each.level in (WARNING, ERROR)]
+    wrong = [f"  {each}" for each in check.run_checks(args.config) if each.level in (WARNING, ERROR)]
     print("\n".join(["`corolistener check` finds:", *wrong]) if wrong else "`corolistener check` finds nothing wrong")
     return 0
 
 
-def _settled(args: argparse.Namespace) -> Diagnosed:
+def _await_settled_status(args: argparse.Namespace) -> Diagnosed:
     """Return the status once the gaps that follow a join have passed, or after SETTLE_S. Raises ClientError."""
     end = time.monotonic() + SETTLE_S
-    with session.reader(args.config) as daemon:
-        while verdict.premature(status := diagnosed(daemon.request)) and time.monotonic() < end:
+    with session.open_reader(args.config) as daemon:
+        while verdict.is_premature(status := diagnosed(daemon.request)) and time.monotonic() < end:
             time.sleep(LOOK_S)
     return status
 
 
-def tell_failover(args: argparse.Namespace) -> None:
+def print_failover_verdict(args: argparse.Namespace) -> None:
     """Print whether the VMs of a dead node would fail over. Raises ClientError."""
-    found = settings(args)
+    found = load_settings(args)
     device = watchdog_device.preferred(found.fencing.watchdog_device, found.fencing.watchdog_module)
     weak = weak_watchdog.weakness(weak_watchdog.identity(device))
-    for line in verdict.lines(found, _settled(args), weak, read_facts(corosync_conf(args)).qdevice):
+    for line in verdict.failover_lines(found, _await_settled_status(args), weak, read_facts(read_corosync_conf(args)).qdevice):
         print(line, flush=True)
 
 
-def _silent_ring(args: argparse.Namespace) -> str:
+def _quorum_wait_hint(args: argparse.Namespace) -> str:
     """Return what the quorum may be waiting for, as text for the progress line, or ""."""
-    document = corosync_conf(args)
+    document = read_corosync_conf(args)
     try:
-        silent = started(lambda: ports.silent_ring(document, read_facts(document))).result(COROSYNC_S).values()
+        silent = started(lambda: ports.find_silent_ring_ports(document, read_facts(document))).result(COROSYNC_S).values()
     except TimeoutError:
         return "; corosync does not answer"
     if len(read_facts(document).nodes) == 1 and qnetd_of(document) is not None:
@@ -374,50 +376,54 @@ def _silent_ring(args: argparse.Namespace) -> str:
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
 
 
-def corosync_conf(args: argparse.Namespace) -> Document:
+def read_corosync_conf(args: argparse.Namespace) -> Document:
     """Return this machine's corosync.conf. Raises ConfigError."""
-    conf = settings(args).cluster.corosync_conf
+    conf = load_settings(args).cluster.corosync_conf
     return parse(Versions(conf).read(), conf)
 
 
-def until(args: argparse.Namespace, judge: Callable[[Status], Seen], hint: str) -> int:
+def poll_status_until_done(args: argparse.Namespace, judge: Callable[[Status], Seen], hint: str) -> int:
     """Poll the daemon's status until `judge` returns an exit status, and return that value.
 
     The daemon does not need to be running yet.
     """
-    return waiting.until(args.timeout, lambda: _look(args.config, judge), hint)
+    return waiting.poll_until_done(args.timeout, lambda: _poll_status(args.config, judge), hint)
 
 
-def _look(config: str | None, judge: Callable[[Status], Seen]) -> Seen:
+def _poll_status(config: str | None, judge: Callable[[Status], Seen]) -> Seen:
     try:
-        with session.reader(config) as daemon:
+        with session.open_reader(config) as daemon:
             return judge(daemon.status())
     except ClientError:
-        return Seen(f"corolistener does not run yet{_by_hand('start corosync if it is stopped')}", share=1 / STAGES)
+        return Seen(f"corolistener does not run yet{_manual_start_hint('start corosync if it is stopped')}", share=1 / STAGES)
     except CorolistenerError as error:
         return Seen(str(error), 1)
 
 
-def _by_hand(first: str) -> str:
+def _manual_start_hint(first: str) -> str:
     """Return the instructions for starting the daemon manually, or "" on a machine with systemd."""
     return "" if systemd.systemd() else f": {first}, then `corolistener run`, because systemd does not run here"
 
 
-def tell_join(args: argparse.Namespace) -> None:
+def print_join_instructions(args: argparse.Namespace) -> None:
     """Print the `join` command to run on the other nodes, and a new join token. Raises ClientError, RequestRefused."""
     answer: JoinToken = session.request(args.config, "join-token", {"adds": JOINING})
-    open_ports = [*ports.table(settings(args), corosync_conf(args)), *ports.mirrors(settings(args))]
+    open_ports = [
+        *ports.required_ports(load_settings(args), read_corosync_conf(args)),
+        *ports.mirror_ports(load_settings(args)),
+    ]
     print(f"These ports must be open between the nodes: {', '.join(f'{port} ({port.purpose})' for port in open_ports)}")
     print("On each other node, as root:")
     print(f"  {render.join_command(answer['from'])}")
     print(f"It asks for this token, which up to {JOINING} nodes may use within an hour: {answer['token']}", flush=True)
 
 
-def judged(status: Status, cluster: str, me: int, others: bool) -> Seen:
+def startup_progress(status: Status, cluster: str, me: int, others: bool) -> Seen:
     """Return this node's startup progress, derived from the daemon's status."""
     if (status["cluster"], status["node"]["id"]) != (cluster, me) or status["foreign"]:
         return Seen(
-            f"corosync and corolistener still run with an earlier corosync.conf{_by_hand('restart corosync')}", share=1 / STAGES
+            f"corosync and corolistener still run with an earlier corosync.conf{_manual_start_hint('restart corosync')}",
+            share=1 / STAGES,
         )
     members = [node["id"] for node in status["nodes"] if node["member"]]
     names = vm_text.names_of(status["nodes"])
@@ -426,10 +432,10 @@ def judged(status: Status, cluster: str, me: int, others: bool) -> Seen:
         return Seen(f"{name} is running, but has no quorum yet", share=2 / STAGES)
     if status["master"] is None or (status["master"] == me and not status["acting"]):
         return Seen(f"{name} is a member, and there is no master yet", share=3 / STAGES)
-    return _compared(status, [names[node] for node in members], names)
+    return _settings_match_progress(status, [names[node] for node in members], names)
 
 
-def _compared(status: Status, members: Sequence[str], names: dict[int, str]) -> Seen:
+def _settings_match_progress(status: Status, members: Sequence[str], names: dict[int, str]) -> Seen:
     """Return the last stage of a member's start: its settings must equal those of the other `members`."""
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
         each, other = different[0], vm_text.called(names, different[0]["node"])

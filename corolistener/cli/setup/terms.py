@@ -14,31 +14,32 @@ from corolistener.settings.words import NONE
 from corolistener.wire.pull import Terms
 
 
-def refuse_options(args: argparse.Namespace) -> None:
+def refuse_unusable_options(args: argparse.Namespace) -> None:
     """Refuse a --mirror that no cluster could use. Raises RequestRefused, EffectError."""
-    if not mirroring.asked(args):
+    if not mirroring.is_requested(args):
         return
     if args.vms == NONE:
         raise RequestRefused("bad-request", "--mirror needs a hypervisor: leave out `--vms none`")
-    if why := next(mirror_host.lacks(None, args.mirror, None), "") or mirror_host.not_own(args.mirror):
+    if why := next(mirror_host.unmet_requirements(None, args.mirror, None), "") or mirror_host.why_group_not_own(args.mirror):
         raise RequestRefused("unfit", why)
 
 
-def accept(args: argparse.Namespace, terms: Terms) -> str | None:
+def check_and_choose_group(args: argparse.Namespace, terms: Terms) -> str | None:
     """Return this machine's volume group for mirrors, if it gets one. Raises RequestRefused, ConfigError, EffectError."""
-    if terms.qnetd is not None and (why := qdevice_client.lack(*terms.qnetd)):
+    if terms.qnetd is not None and (why := qdevice_client.why_unusable(*terms.qnetd)):
         raise RequestRefused("unfit", why)
     if args.vms == NONE:
         return None
     if not Path(hooks.DIRECTORY).parent.is_dir():
         raise RequestRefused("no-libvirt", "libvirt is not installed here: install it, or give `--vms none`")
-    return None if args.mirror == NONE else _group(args.mirror, terms)
+    return None if args.mirror == NONE else _choose_mirror_group(args.mirror, terms)
 
 
-def _group(given: str | None, terms: Terms) -> str | None:
-    """The second node must hold mirrors. Any further node holds them if it can."""
+def _choose_mirror_group(given: str | None, terms: Terms) -> str | None:
+    """Return this machine's volume group for mirrors, or None. The second node must hold mirrors. Any further node holds them
+    if it can."""
     group = given or terms.group
-    why = _objection(group, terms) if group else "the member names no volume group"
+    why = _why_group_is_unusable(group, terms) if group else "the member names no volume group"
     if not why:
         return group
     if given:
@@ -49,8 +50,8 @@ def _group(given: str | None, terms: Terms) -> str | None:
     return None
 
 
-def _objection(group: str, terms: Terms) -> str:
-    if why := next(mirror_host.lacks(None, group, terms.network), "") or mirror_host.not_own(group):
+def _why_group_is_unusable(group: str, terms: Terms) -> str:
+    if why := next(mirror_host.unmet_requirements(None, group, terms.network), "") or mirror_host.why_group_not_own(group):
         return why
     if terms.fingerprint and terms.fingerprint == volume_groups.fingerprint_of(group):
         return same_group_refusal(group, "this machine and the member")

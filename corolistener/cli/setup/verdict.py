@@ -21,31 +21,33 @@ UNREADY = ("settings", "hypervisor-silent", "disallowed", "disk-lost")
 AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 
 
-def lines(found: Settings, status: Diagnosed, weak: str, device: bool = False) -> Iterator[str]:
+def failover_lines(found: Settings, status: Diagnosed, weak: str, device: bool = False) -> Iterator[str]:
     """Yield the verdict. `weak` says why this node's watchdog is weak, or is ''. `device`: True with a quorum device."""
     if not found.vms.enabled:
         yield "This node votes, and runs no VMs. `corolistener plan --lose NODE` shows whether those of another fail over."
         return
-    yield from _failover(found, status, weak, device)
+    yield from _yes_or_no_lines(found, status, weak, device)
     if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
         yield f"Without a tie-breaker, {mirrors.UNTIED}."
 
 
-def _failover(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
+def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
     vms, alone = found.vms, len(status["nodes"]) == 1
     if vms.uri is None or (vms.manage == "shared" and not vms.shared_storage):
         yield f"{NO}, because the cluster {'manages no VMs' if vms.uri is None else 'knows no shared storage'}."
         if alone:
-            yield _missing(f"corolistener init --vms {shlex.quote(vms.uri or 'qemu:///system')} --shared-storage DIRECTORY")
+            yield _missing_command_line(
+                f"corolistener init --vms {shlex.quote(vms.uri or 'qemu:///system')} --shared-storage DIRECTORY"
+            )
     elif alone:
-        yield from _forecast(found, status, weak, device)
+        yield from _first_node_forecast(found, status, weak, device)
     elif obstacle := next(obstacles(status, Names(status)), None):
         yield f"{NO}, {obstacle.text}."
         yield f"Missing: {obstacle.remedy}"
-    elif lack := _problem(status, "no-room-for-failover"):
+    elif lack := _find_problem(status, "no-room-for-failover"):
         yield f"{NO}, {lack['text']}."
         yield f"Missing: room on the other nodes; {lack['remedy']}"
-    elif (pinned := _problem(status, "vms-pinned")) and not status["tolerance"]["covered"]:
+    elif (pinned := _find_problem(status, "vms-pinned")) and not status["tolerance"]["covered"]:
         yield f"{NO}, {pinned['text']}."
         yield f"Missing: another node that can run these VMs; {pinned['remedy']}"
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
@@ -54,11 +56,11 @@ def _failover(found: Settings, status: Diagnosed, weak: str, device: bool) -> It
             yield f"But {sentence(pinned)}."
 
 
-def _problem(status: Diagnosed, code: str) -> Problem | None:
+def _find_problem(status: Diagnosed, code: str) -> Problem | None:
     return next((each for each in status["problems"] if each["code"] == code), None)
 
 
-def premature(status: Diagnosed) -> bool:
+def is_premature(status: Diagnosed) -> bool:
     """Return whether the cluster has a gap that passes by itself, a moment after a node has joined."""
     if "arbiter" in status and status["arbiter"]["state"] in ("off", "not-ready"):
         return True
@@ -72,7 +74,7 @@ def premature(status: Diagnosed) -> bool:
     return any(gap["why"] in PASSING for loss in losses for gap in loss["gaps"])
 
 
-def _forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
+def _first_node_forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
     """Yield the verdict for the first node, on the assumption that the other nodes have the same hardware."""
     fencing, armed = found.fencing, bool(status["nodes"][0]["watchdog_ms"])
     watchdog = armed and ProofKind.WATCHDOG in kinds.valid_proof_kinds(found.vm_config(watched=False), weak)
@@ -82,14 +84,14 @@ def _forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> It
             why = f"{fencing.watchdog_module} does not work here, and `watchdog` in {found.log} says why"
         yield f"{NO}, because nothing could prove that a dead node is off: {why}."
         if fencing.watchdog_module is None and fencing.watchdog != "off" and not armed and not weak:
-            yield f"{_missing('corolistener init --softdog')} (or, safer, a hardware watchdog or fence agents)"
+            yield f"{_missing_command_line('corolistener init --softdog')} (or, safer, a hardware watchdog or fence agents)"
         else:
-            yield f"{_missing(AGENT)} (after the nodes have joined)"
+            yield f"{_missing_command_line(AGENT)} (after the nodes have joined)"
     else:
-        yield from _nodes_needed(found, device)
+        yield from _needed_nodes_lines(found, device)
 
 
-def _nodes_needed(found: Settings, device: bool) -> Iterator[str]:
+def _needed_nodes_lines(found: Settings, device: bool) -> Iterator[str]:
     if device or found.agents or found.disk.device is not None:
         yield f"{YES}, as soon as a second node{'' if found.agents else ' with a watchdog'} has joined."
     elif found.vms.has_mirrors():
@@ -97,8 +99,8 @@ def _nodes_needed(found: Settings, device: bool) -> Iterator[str]:
         yield f"The third node needs no VMs: `{THIRD_NODE}`. In its place, a pair can use `{mirrors.QDEVICE}`."
     else:
         yield f"{YES} with three nodes that have a watchdog, but not with two."
-        yield f"{_missing('corolistener disk format DEVICE')} (only for two nodes)"
+        yield f"{_missing_command_line('corolistener disk format DEVICE')} (only for two nodes)"
 
 
-def _missing(command: str) -> str:
+def _missing_command_line(command: str) -> str:
     return f"Missing: `{command}`"

@@ -9,7 +9,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
-from corolistener.cli.common.terminal import plain
+from corolistener.cli.common.terminal import safe_text
 
 STYLES = {"alarm": "bold white on red", "error": "red", "warning": "yellow", "note": "dim", "title": "bold"}
 GAP, TEXT_LEAST, CELL_LEAST = 2, 24, 12
@@ -45,16 +45,16 @@ class Section:
     total: int = 0
 
 
-def lines(console: Console, sections: Sequence[Section], height: int | None = None) -> list[Text]:
+def lay_out(console: Console, sections: Sequence[Section], height: int | None = None) -> list[Text]:
     """Return lines that are no wider than the console. The first section is shortened only if it alone is too high."""
     drawn = [_Drawn(console, each, height) for each in sections if each.rows]
     if height is not None:
-        _divide(drawn, height)
-    found = [line for each in drawn for line in each.lines()][1:]
+        _divide_height(drawn, height)
+    found = [line for each in drawn for line in each.visible_lines()][1:]
     return found[:height]
 
 
-def _divide(drawn: list["_Drawn"], height: int) -> None:
+def _divide_height(drawn: list["_Drawn"], height: int) -> None:
     """Choose how many rows each section shows. The next row goes to the section that has the fewest lines for its share."""
     growing, left = drawn[1:], height + 1 - drawn[0].height
     for each in growing:
@@ -79,9 +79,9 @@ class _Drawn:
         self._tall = None if height is None else max(3, height // 6)
         """The lines of one row's text. A longer reason would not get a place at all."""
         titles, rows = [section.title] if section.title else [], list(islice(section.rows, height or ROWS_MOST))
-        self._columns = self._fitted([*titles, *rows])
-        self._title = [line for each in titles for line in self._row(each)]
-        self.rows = [list(self._row(each)) for each in rows]
+        self._columns = self._fit_columns([*titles, *rows])
+        self._title = [line for each in titles for line in self._draw_row(each)]
+        self.rows = [list(self._draw_row(each)) for each in rows]
         self.shown = len(rows)
 
     @property
@@ -92,41 +92,41 @@ class _Drawn:
     def height(self) -> int:
         return self.shown and 1 + len(self._title) + sum(map(len, self.rows[: self.shown])) + bool(self._hidden)
 
-    def lines(self) -> Iterator[Text]:
+    def visible_lines(self) -> Iterator[Text]:
         if self.shown:
             yield from (Text(), *self._title, *(line for row in self.rows[: self.shown] for line in row))
             if self._hidden:
-                yield _cut(plain(f"{self._hidden} more: {self.section.more}", STYLES["note"]), self._width)
+                yield _truncate_to_width(safe_text(f"{self._hidden} more: {self.section.more}", STYLES["note"]), self._width)
 
-    def _fitted(self, rows: list[Row]) -> dict[int, int]:
+    def _fit_columns(self, rows: list[Row]) -> dict[int, int]:
         """Return the width of each column that is shown, by its number."""
         most = max(CELL_LEAST, self._width // 3)
         cells = zip(*(each.cells for each in rows), strict=True)
-        columns = {at: min(most, max(cell_len(plain(cell).plain) for cell in each)) for at, each in enumerate(cells)}
+        columns = {at: min(most, max(cell_len(safe_text(cell).plain) for cell in each)) for at, each in enumerate(cells)}
         for at in self.section.optional:
             if sum(columns.values()) + GAP * (len(columns) - 1) > self._width:
                 del columns[at]
         return {at: width for at, width in columns.items() if width}
 
-    def _row(self, row: Row) -> Iterator[Text]:
+    def _draw_row(self, row: Row) -> Iterator[Text]:
         style = STYLES.get(row.level, "")
         first = Text(style=style)
         for at, width in self._columns.items():
-            first.append(_cut(plain(row.cells[at]), width)).pad_right(width + GAP)
+            first.append(_truncate_to_width(safe_text(row.cells[at]), width)).pad_right(width + GAP)
             first.truncate(sum(each + GAP for number, each in self._columns.items() if number <= at))
         beside = not self._columns or self._width - first.cell_len >= min(TEXT_LEAST, cell_len(row.text))
         indent = first.cell_len if beside else GAP
-        rest = list(plain(row.text).wrap(self._console, max(1, self._width - indent), overflow="fold")) if row.text else []
+        rest = list(safe_text(row.text).wrap(self._console, max(1, self._width - indent), overflow="fold")) if row.text else []
         if self._tall is not None and len(rest) > self._tall:
-            rest[self._tall - 1 :] = [_cut(Text(" ").join(rest[self._tall - 1 :]), max(1, self._width - indent))]
+            rest[self._tall - 1 :] = [_truncate_to_width(Text(" ").join(rest[self._tall - 1 :]), max(1, self._width - indent))]
         if beside and rest:
             first.append(rest.pop(0))
         for line in (first, *(Text(" " * indent, style).append(each) for each in rest)):
             line.rstrip()
-            yield _cut(line, self._width)
+            yield _truncate_to_width(line, self._width)
 
 
-def _cut(text: Text, width: int) -> Text:
+def _truncate_to_width(text: Text, width: int) -> Text:
     """Shorten a text, and mark that with an ASCII character, which every mail and terminal can show."""
     if text.cell_len > width:
         text.truncate(width - 1, overflow="crop")

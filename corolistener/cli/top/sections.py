@@ -23,7 +23,7 @@ DISK = {"moves": "ok", "runs-vms": "beats", "released": "beats", "no-path": "NO 
 SEVERITIES = {"INFO": "", "WARNING": "warning"}
 
 
-def of(snapshot: Snapshot) -> list[Section]:
+def from_snapshot(snapshot: Snapshot) -> list[Section]:
     """Return the sections of the screen, from the top."""
     if snapshot.status is None:
         return [Section([Row(text=f"NO DATA: {snapshot.error}", level="alarm")])]
@@ -32,26 +32,28 @@ def of(snapshot: Snapshot) -> list[Section]:
     columns = Row(
         ("node", "role", "state", "links", "disk" * any("disk" in each for each in status["nodes"]), "VMs", "memory", "")
     )
-    nodes = _nodes(snapshot, status)
+    nodes = _node_rows(snapshot, status)
     return [
-        Section(list(_heading(snapshot, status, names))),
-        Section(list(_problems(status)), more="`corolistener status`", share=4),
-        Section(nodes, _title(columns, nodes), "`corolistener node list`", optional=(6, 4, 3, 7, 5), share=3),
-        Section(list(_facts(status)), more="`corolistener status`", share=2),
-        _vms(snapshot, status, names),
+        Section(list(_heading_rows(snapshot, status, names))),
+        Section(list(_problem_rows(status)), more="`corolistener status`", share=4),
+        Section(nodes, _title_row(columns, nodes), "`corolistener node list`", optional=(6, 4, 3, 7, 5), share=3),
+        Section(list(_health_rows(status)), more="`corolistener status`", share=2),
+        _vm_section(snapshot, status, names),
         Section(
-            list(_incidents(snapshot, names)), Row(("incident", "began", "took"), "", "title"), "`corolistener incident list`"
+            list(_incident_rows(snapshot, names)),
+            Row(("incident", "began", "took"), "", "title"),
+            "`corolistener incident list`",
         ),
-        Section(list(_events(snapshot, names)), Row(("time", "node"), "event", "title"), "`corolistener events`"),
+        Section(list(_event_rows(snapshot, names)), Row(("time", "node"), "event", "title"), "`corolistener events`"),
     ]
 
 
-def _title(columns: Row, rows: list[Row]) -> Row:
+def _title_row(columns: Row, rows: list[Row]) -> Row:
     """Return the titles of the columns that are not empty."""
     return Row([title * any(each.cells[at] for each in rows) for at, title in enumerate(columns.cells)], level="title")
 
 
-def _heading(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
+def _heading_rows(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
     taken = history_text.when(datetime.now(UTC) - timedelta(seconds=snapshot.age_s))
     yield Row(text=f"{status['cluster']}, as {vm_text.called(names, status['node']['id'])} saw it at {taken}", level="title")
     if not snapshot.reachable:
@@ -63,10 +65,10 @@ def _heading(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
         yield Row(text=render.NO_QUORUM, level="alarm")
     elif not status["lease"]["valid"]:
         yield Row(text="this node has no lease: what follows may be outdated", level="alarm")
-    yield Row(text=_summary(snapshot, status, names))
+    yield Row(text=_summary_line(snapshot, status, names))
 
 
-def _summary(snapshot: Snapshot, status: Status, names: Names) -> str:
+def _summary_line(snapshot: Snapshot, status: Status, names: Names) -> str:
     info, parts = snapshot.info, ["quorate" if status["quorate"] else "NOT quorate"]
     parts[0] += f" with {info['votes']} of {info['expected']} votes" if info else ""
     parts.append("NO master" if status["master"] is None else f"master {vm_text.called(names, status['master'])}")
@@ -84,7 +86,7 @@ def _summary(snapshot: Snapshot, status: Status, names: Names) -> str:
 # -- nodes
 
 
-def _nodes(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
+def _node_rows(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
     """Return a row for each node. Nodes with a problem come first, then the master, so that a short screen shows them."""
     names, nodes = vm_text.names_of(status["nodes"]), sorted(status["nodes"], key=lambda each: each["role"] != "M")
     ring = Counter(node for each in status["health"]["links"] for node in (each["node"], each["other"]))
@@ -99,14 +101,14 @@ def _nodes(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
         disk = DISK.get(node["disk"], node["disk"]) if "disk" in node else ""
         rows.append(
             Row(
-                (names[node["id"]], role, state.upper() if level == "error" else state, link, disk, *_load(carrier)),
+                (names[node["id"]], role, state.upper() if level == "error" else state, link, disk, *_load_cells(carrier)),
                 level=level,
             )
         )
     return sorted(rows, key=lambda each: ORDER.index(each.level))
 
 
-def _load(carrier: Carrier | None) -> tuple[str, str, str]:
+def _load_cells(carrier: Carrier | None) -> tuple[str, str, str]:
     """Return the number of a node's VMs, and its memory as a bar and in words. Reserved memory counts as used."""
     if carrier is None:
         return "", "", ""
@@ -121,8 +123,9 @@ def _load(carrier: Carrier | None) -> tuple[str, str, str]:
 # -- the cluster
 
 
-def _problems(status: Diagnosed) -> Iterator[Row]:
-    """Ordinary consequences share a row, so that they cannot push another cause off the screen."""
+def _problem_rows(status: Diagnosed) -> Iterator[Row]:
+    """Yield a row for each cause, and the rows of its consequences. Ordinary consequences share a row, so that they cannot push
+    another cause off the screen."""
     for group in folded(status["problems"]):
         yield Row([group.cause["code"]], sentence(group.cause), group.level)
         ordinary = []
@@ -135,18 +138,18 @@ def _problems(status: Diagnosed) -> Iterator[Row]:
             yield Row(["  consequences"], "; ".join(ordinary))
 
 
-def _facts(status: Diagnosed) -> Iterator[Row]:
+def _health_rows(status: Diagnosed) -> Iterator[Row]:
     """Yield the duties and replicas, and what the cluster tolerates."""
     yield from (Row([topic], text) for topic, text in well_duties(status))
     yield from (Row(["replicas"], text) for text in database_text.lines(status, warnings=False))
     if "tolerance" in status:
-        yield Row(["tolerates"], status_verb.tolerated(status["tolerance"]))
+        yield Row(["tolerates"], status_verb.describe_tolerance(status["tolerance"]))
 
 
 # -- VMs
 
 
-def _vms(snapshot: Snapshot, status: Status, names: Names) -> Section:
+def _vm_section(snapshot: Snapshot, status: Status, names: Names) -> Section:
     """Return the VMs that are not as they should be. Those that no node starts come first, then those that wait longest."""
     ages: Mapping[str, int] = snapshot.statistics["waiting_ms"] if snapshot.statistics else {}
     debts = {each["node"]: each for each in status["owed"]}
@@ -155,14 +158,14 @@ def _vms(snapshot: Snapshot, status: Status, names: Names) -> Section:
     rows = []
     for vm in found[:ROWS_MOST]:
         age = render.duration(ages[vm["name"]]) if waits(vm) and vm["name"] in ages else ""
-        why = "; ".join([*_countdown(vm, debts.get(vm["node"])), *vm_text.reasons(vm, names)])
+        why = "; ".join([*_proof_countdown(vm, debts.get(vm["node"])), *vm_text.reasons(vm, names)])
         cells = (vm["name"], vm_text.called(names, vm["node"]), vm_text.state(vm), age)
         rows.append(Row(cells, why, level_of_vm(vm)))
-    title = _title(Row(("VM", "node", "state", "for")), rows)
+    title = _title_row(Row(("VM", "node", "state", "for")), rows)
     return Section(rows, title, "`corolistener vm list`", share=4, total=len(found))
 
 
-def _countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
+def _proof_countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
     """Yield the limit of the wait for a proof. Without one, yield that of the wait before a fence."""
     if debt is None or vm["why"] != "no-proof":
         return
@@ -177,12 +180,12 @@ def _countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
 # -- the past, newest first
 
 
-def _incidents(snapshot: Snapshot, names: Names) -> Iterator[Row]:
+def _incident_rows(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     for each in reversed(snapshot.incidents[-INCIDENTS:]):
         yield Row((each["id"], history_text.when(each["began"]), incident_text.took(each)), incident_text.what(each, names))
 
 
-def _events(snapshot: Snapshot, names: Names) -> Iterator[Row]:
+def _event_rows(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     if snapshot.no_history:
         yield Row(("-", "-"), snapshot.no_history, "warning")
     today = history_text.when(datetime.now(UTC))[:11]

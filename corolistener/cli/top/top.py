@@ -28,44 +28,44 @@ QUIT = (b"q", b"Q", b"\x04", b"")
 ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the argument --once."""
     parser.add_argument("--once", action="store_true", help="print one report and exit; the default without a terminal")
 
 
 def run(args: argparse.Namespace) -> int:
     """Show the cluster, and return 0. Raises ConfigError. A single report also raises ClientError and RequestRefused."""
-    watcher, console = Watcher(session.run_directory(args.config), "top"), terminal.console()
-    if args.once or not waiting.draws():
-        for line in screen.lines(console, sections.of(asyncio.run(watcher.once()))):
+    watcher, console = Watcher(session.run_directory(args.config), "top"), terminal.make_console()
+    if args.once or not waiting.can_redraw():
+        for line in screen.lay_out(console, sections.from_snapshot(asyncio.run(watcher.once()))):
             console.print(line, soft_wrap=True)
         return 0
     logging.disable()  # the screen shows why the daemon is unreachable
     threading.Thread(target=lambda: asyncio.run(watcher.run()), daemon=True).start()
     time.sleep(LOOK_S)  # the first answer usually comes sooner, and NO DATA should not flash
     for number in ENDING:
-        signal.signal(number, _end)
+        signal.signal(number, _exit_on_signal)
     with contextlib.suppress(KeyboardInterrupt):
-        while _show(console, watcher):
+        while _redraw_until_quit(console, watcher):
             signal.raise_signal(signal.SIGTSTP)
     return 0
 
 
-def _end(number: int, _: object) -> NoReturn:
+def _exit_on_signal(number: int, _: object) -> NoReturn:
     """End the program by an exception, so that the terminal is restored."""
     raise SystemExit(128 + number)
 
 
-def _show(console: Console, watcher: Watcher) -> bool:
+def _redraw_until_quit(console: Console, watcher: Watcher) -> bool:
     """Redraw the screen until the user quits (False) or types Ctrl-Z (True). The terminal is then restored."""
     suspended = list[int]()
     before = signal.signal(signal.SIGTSTP, lambda number, _: suspended.append(number))
-    with _keyboard() as keys, Live(console=console, screen=True, auto_refresh=False) as live:
+    with _single_key_input() as keys, Live(console=console, screen=True, auto_refresh=False) as live:
         shown, size, due = None, None, 0.0
         while not suspended:
             if watcher.snapshot is not shown or console.size != size or time.monotonic() >= due:
                 shown, size, due = watcher.snapshot, console.size, time.monotonic() + REDRAW_S
-                live.update(Group(*screen.lines(console, sections.of(shown), size.height)), refresh=True)
+                live.update(Group(*screen.lay_out(console, sections.from_snapshot(shown), size.height)), refresh=True)
             if select.select(keys, [], [], LOOK_S)[0] and os.read(keys[0], 64) in QUIT:
                 break
     signal.signal(signal.SIGTSTP, before)
@@ -73,7 +73,7 @@ def _show(console: Console, watcher: Watcher) -> bool:
 
 
 @contextlib.contextmanager
-def _keyboard() -> Iterator[list[int]]:
+def _single_key_input() -> Iterator[list[int]]:
     """Provide the descriptor of stdin, if that is a terminal. It then delivers single keys, and does not echo them."""
     if sys.stdin is None or not sys.stdin.isatty():
         yield []

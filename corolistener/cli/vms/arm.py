@@ -9,7 +9,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.text import arming_text
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments --dry-run and --json."""
     parser.add_argument("--dry-run", action="store_true", help="only compare, and stay disarmed")
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
@@ -17,8 +17,8 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Arm the cluster. Return 0 if all members are armed, else 1; with --dry-run, 1 if anything differs or a node is absent."""
-    with session.admin(args.config) as daemon:
-        session.tell_panic(before := daemon.status())
+    with session.open_admin(args.config) as daemon:
+        session.warn_of_panic(before := daemon.status())
         answer: Armed = daemon.request("arm", {"dry_run": args.dry_run})
     lines = [*arming_text.compared(answer, before), *([] if args.dry_run else [arming_text.armed(answer, before)])]
     print(json.dumps(answer, indent=2) if args.json else "\n".join(lines))

@@ -5,7 +5,7 @@ import json
 
 from corolistener.answers.vms import Balance
 from corolistener.cli.common import dry_runs, session, waiting
-from corolistener.cli.common.parser import Parser, exclude
+from corolistener.cli.common.parser import Parser, forbid_combination
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
@@ -15,18 +15,20 @@ from corolistener.text import vm_text
 MOVES, MOVES_MOST = 100, 1000
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments --dry-run, --most, --cancel, --json, --overcommit and --wait."""
     dry = parser.add_argument("--dry-run", action="store_true", help="show the moves, and change nothing")
-    most = parser.add_argument("--most", type=_count, metavar="N", help=f"make at most N migrations (default: {MOVES})")
+    most = parser.add_argument(
+        "--most", type=_parse_move_count, metavar="N", help=f"make at most N migrations (default: {MOVES})"
+    )
     cancel = parser.add_argument("--cancel", action="store_true", help="drop the moves of a balance that have not begun")
     parser.add_argument("--json", action="store_true", help="with --dry-run: print JSON; keys are stable")
-    exclude(parser, cancel, dry, most)
-    waiting.overcommit(parser)
-    waiting.arguments(parser, dry)
+    forbid_combination(parser, cancel, dry, most)
+    waiting.add_overcommit_option(parser)
+    waiting.add_wait_options(parser, dry)
 
 
-def _count(text: str) -> int:
+def _parse_move_count(text: str) -> int:
     if text not in map(str, range(1, MOVES_MOST + 1)):
         raise argparse.ArgumentTypeError(f"expected a number of migrations from 1 to {MOVES_MOST}, found {text!r}")
     return int(text)
@@ -36,14 +38,14 @@ def run(args: argparse.Namespace) -> int:
     """Show the moves and make them. Return 1 if a move fails or would fail, or if a rule stays broken."""
     if args.json and not args.dry_run:
         raise RequestRefused("bad-request", "--json needs --dry-run")
-    names, most = session.node_names(args.config), args.most or MOVES
+    names, most = session.fetch_node_names(args.config), args.most or MOVES
     hint = "`corolistener balance --dry-run` shows what is left"
     if args.cancel:
-        return waiting.request(args, "balance", {"most": 0}, Balancing(names, cancels=True), hint)
-    with session.reader(args.config) as daemon:
-        session.tell_panic(daemon.status())
+        return waiting.request_and_wait(args, "balance", {"most": 0}, Balancing(names, cancels=True), hint)
+    with session.open_reader(args.config) as daemon:
+        session.warn_of_panic(daemon.status())
         planned: Balance = daemon.request("balance-plan", {"most": most})
-        refused = args.dry_run and dry_runs.refuses(args.config, daemon, planned["moves"])
+        refused = args.dry_run and dry_runs.report_refused_migrations(args.config, daemon, planned["moves"])
     broken = int(bool(planned["misplaced"] or refused))
     if args.json:
         print(json.dumps(planned, indent=2))
@@ -53,7 +55,10 @@ def run(args: argparse.Namespace) -> int:
         print_lines(vm_text.balance(planned, names))
     if only_shows:
         return broken
-    return waiting.request(args, "balance", {"most": most, "overcommit": args.overcommit}, Balancing(names), hint) or broken
+    return (
+        waiting.request_and_wait(args, "balance", {"most": most, "overcommit": args.overcommit}, Balancing(names), hint)
+        or broken
+    )
 
 
 class Balancing:
@@ -62,10 +67,10 @@ class Balancing:
     def __init__(self, names: dict[int, str], cancels: bool = False) -> None:
         self.names, self.cancels = names, cancels
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         return "no further move begins" if self.cancels else "the master makes these moves, one step at a time"
 
-    def look(self, daemon: Client) -> Seen:
+    def poll_progress(self, daemon: Client) -> Seen:
         try:
             left: Balance = daemon.request("balance-plan", {"most": 0})
         except RequestRefused:  # the ledger is closed, for example during a change of master
@@ -79,5 +84,5 @@ class Balancing:
             f"{vm_text.count(len(left['moves']))} left; " + (f"waiting: {left['waits']}" if left["waits"] else f"next: {now}")
         )
 
-    def done(self, daemon: Client, node: int) -> str:
+    def describe_result(self, daemon: Client, node: int) -> str:
         return "the balance has ended" if self.cancels else "all moves are made"

@@ -10,7 +10,7 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.text import arming_text
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the argument --reason."""
     parser.add_argument(
         "--reason", metavar="TEXT", required=True, help="one line, shown at the top of all command output on every node"
@@ -19,8 +19,8 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Disarm the cluster. Return 0 if all members and held nodes have stood down, else 1. Raises RequestRefused."""
-    with session.admin(args.config) as daemon:
-        session.tell_panic(before := daemon.status())
+    with session.open_admin(args.config) as daemon:
+        session.warn_of_panic(before := daemon.status())
         answer: Followed = daemon.request("disarm", {"reason": args.reason})
         print_lines(arming_text.disarmed(answer, before, daemon.status()))
     return 0 if answer["in_force"] and not answer["late"] else 1

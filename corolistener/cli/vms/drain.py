@@ -10,13 +10,13 @@ from corolistener.core.protocol import commands
 from corolistener.text import vm_text
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments NODE, --dry-run, --wait."""
     parser.add_argument("node", metavar="NODE", help="id or name of a member")
     dry = parser.add_argument("--dry-run", action="store_true", help="show where its VMs would go, and change nothing")
     parser.add_argument("--stay", action="store_true", help="the VMs do not return when the maintenance ends")
-    waiting.overcommit(parser)
-    waiting.arguments(parser, dry)
+    waiting.add_overcommit_option(parser)
+    waiting.add_wait_options(parser, dry)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -24,19 +24,19 @@ def run(args: argparse.Namespace) -> int:
 
     With --dry-run, return 1 if a VM cannot move, or if a VM elsewhere needs the node's copy of a mirror.
     """
-    node, names = session.node_id(args.config, args.node, lost=True), session.node_names(args.config)
+    node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
     name = vm_text.called(names, node)
-    with session.reader(args.config) as daemon:
+    with session.open_reader(args.config) as daemon:
         if args.dry_run:
-            session.tell_panic(daemon.status())
+            session.warn_of_panic(daemon.status())
             session.warn_of_resets(daemon, [node])
-            planned = dry_runs.drain(args.config, daemon, node)
+            planned = dry_runs.plan_drain(args.config, daemon, node)
             print_lines(vm_text.plan(planned, names, f"if {name} were drained"))
-            for vm in session.vms(daemon, node=node)["vms"]:
+            for vm in session.fetch_vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:
                     print(f"{vm['name']} is already moving: {'; '.join(vm_text.reasons(vm, names))}")
             return 1 if planned["owed"] or planned["frozen"] or "danger" in planned else 0
-        total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
+        total = sum(vm["on"] for vm in session.fetch_vms(daemon, node=node)["vms"])
     wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit, "stay": args.stay}
     hint = f"`corolistener vm list --node {commands.node_argument(node, names)}` shows details"
-    return waiting.request(args, "maintenance", wanted, progress.Draining(node, names, total), hint)
+    return waiting.request_and_wait(args, "maintenance", wanted, progress.Draining(node, names, total), hint)

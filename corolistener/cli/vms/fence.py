@@ -6,7 +6,7 @@ import argparse
 from corolistener.answers.changes import Confirmed
 from corolistener.answers.vms import Vm
 from corolistener.cli.common import countdown, session, waiting
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.core.model.need_texts import is_tie
@@ -16,7 +16,7 @@ from corolistener.text import hold_text, mirror_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments NODE, --confirm, --test, --yes."""
     one = parser.add_mutually_exclusive_group(required=True)
     one.add_argument("node", metavar="NODE", nargs="?", help="the lost node to switch off, or the held node to give up")
@@ -26,8 +26,8 @@ def arguments(parser: Parser) -> None:
     test = one.add_argument(
         "--test", metavar="NODE", help="query this node's power state through its fence agents; change nothing"
     )
-    exclude(parser, parser.add_argument("--yes", action="store_true", help="with --confirm: ask no question"), test)
-    waiting.arguments(parser, confirm, test)
+    forbid_combination(parser, parser.add_argument("--yes", action="store_true", help="with --confirm: ask no question"), test)
+    waiting.add_wait_options(parser, confirm, test)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -36,28 +36,28 @@ def run(args: argparse.Namespace) -> int:
     Raises RequestRefused if the node is unknown, or if you try to fence or confirm a node that is still in the cluster.
     """
     if args.confirm is not None:
-        return _confirm(args, session.node_id(args.config, args.confirm, lost=True))
+        return _confirm_node_is_off(args, session.resolve_node(args.config, args.confirm, lost=True))
     if args.test is not None:
-        return _test(args.config, args.test)
-    if args.node == "agent" and "agent" not in session.node_names(args.config).values():
+        return _test_agents(args.config, args.test)
+    if args.node == "agent" and "agent" not in session.fetch_node_names(args.config).values():
         complain("`fence agent` needs one of add, list, remove, programs, options")
         return EX_USAGE
-    return _fence(args, session.node_id(args.config, args.node, lost=True))
+    return _fence_and_wait(args, session.resolve_node(args.config, args.node, lost=True))
 
 
-def _confirm(args: argparse.Namespace, node: int) -> int:
+def _confirm_node_is_off(args: argparse.Namespace, node: int) -> int:
     """Show which machine is meant, ask on a terminal, and send the confirmation."""
-    with session.reader(args.config) as daemon:
+    with session.open_reader(args.config) as daemon:
         nodes = daemon.status()["nodes"]
-        load, waits = _load(daemon, node)
+        load, waits = _describe_node_load(daemon, node)
     name = vm_text.called(vm_text.names_of(nodes), node)
     address = next((each["ip"] for each in nodes if each["id"] == node), "not in the nodelist")
     print(one_line(f"{name} ({address}) {load}"), *waits, sep="\n", flush=True)
-    if not args.yes and session.terminal():
+    if not args.yes and session.is_interactive():
         print("If it still runs, its VMs and the service may run twice and destroy their data.")
-        agreed = countdown.answer(f"Is the power off on {name}, or was it reset after it was lost?")
+        agreed = countdown.ask_yes_no(f"Is the power off on {name}, or was it reset after it was lost?")
         if agreed is None:
-            raise session.unanswered()
+            raise session.no_answer_error()
         if not agreed:
             raise RequestRefused("cancelled", "cancelled; nothing was changed")
     answer: Confirmed = session.request(args.config, "fence-confirm", {"node": node})
@@ -70,10 +70,10 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
     return 0
 
 
-def _load(daemon: Client, node: int) -> tuple[str, list[str]]:
+def _describe_node_load(daemon: Client, node: int) -> tuple[str, list[str]]:
     """Say which VMs the node should run, and which would wait. A refused question must not hold up the command."""
     try:
-        vms = [vm for vm in session.vms(daemon, node=node)["vms"] if vm["on"]]
+        vms = [vm for vm in session.fetch_vms(daemon, node=node)["vms"] if vm["on"]]
     except RequestRefused as error:
         return f"may have VMs: {error.why}", []
     waits = []
@@ -81,16 +81,18 @@ def _load(daemon: Client, node: int) -> tuple[str, list[str]]:
         waits.append(f"it has the only current copy of {mirror_text.listed(only)}: no VM can use that data until it is back")
     if not vms:
         return "has no VMs", waits
-    waits += [one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied(vm)]
+    waits += [
+        one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied_to_its_node(vm)
+    ]
     return f"has these VMs: {vm_text.enumerated([vm['name'] for vm in vms])}", waits
 
 
-def _is_tied(vm: Vm) -> bool:
+def _is_tied_to_its_node(vm: Vm) -> bool:
     """Return whether only the VM's absent node has some of its data."""
     return bool(vm["advice"]) and any(is_tie(each["need"]) for each in vm["lacks"])
 
 
-def _test(config: str | None, node: str) -> int:
+def _test_agents(config: str | None, node: str) -> int:
     """Test the fence agents by running them directly, without the daemon. This reveals errors before a real failure.
 
     If a daemon runs, also compare the answers with what the daemon knows about the node.
@@ -107,9 +109,9 @@ def _test(config: str | None, node: str) -> int:
     from corolistener.host.corosync_conf import Versions
     from corolistener.host.local_node import node_here
 
-    settings = session.load(config)
+    settings = session.load_settings(config)
     cluster, text = Versions(settings.cluster.corosync_conf).load()
-    node_id = NodeId(session.meant(node, [(entry.id, entry.name) for entry in cluster.nodes]))
+    node_id = NodeId(session.match_node(node, [(entry.id, entry.name) for entry in cluster.nodes]))
     names = {entry.id: entry.name for entry in cluster.nodes}
     asked = asyncio.run(
         FenceAgents(settings.agents, names, NodeId(0), Hearing().hears, lambda code, fields: None).test(node_id)
@@ -118,17 +120,17 @@ def _test(config: str | None, node: str) -> int:
         print(f"{each.program}: {node_display_name(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)
     here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
     off = any(each.ok and each.words == "off" for each in asked)
-    findings = list(fencing.tested(fencing.listed(settings), node_id, here, off))
+    findings = list(fencing.fence_test_findings(fencing.fetch_nodes(settings), node_id, here, off))
     for finding in findings:
         complain(finding.text)
     return int(any(each.level == ERROR for each in findings) or not all(each.ok for each in asked))
 
 
-def _fence(args: argparse.Namespace, node: int) -> int:
-    name = vm_text.called(session.node_names(args.config), node)
-    with session.reader(args.config) as daemon:
+def _fence_and_wait(args: argparse.Namespace, node: int) -> int:
+    name = vm_text.called(session.fetch_node_names(args.config), node)
+    with session.open_reader(args.config) as daemon:
         held = node in hold_text.held(daemon.status())
-        _, waits = _load(daemon, node)
+        _, waits = _describe_node_load(daemon, node)
     for line in waits:
         print(line, flush=True)
     session.request(args.config, "fence", {"node": node})
@@ -141,7 +143,7 @@ def _fence(args: argparse.Namespace, node: int) -> int:
     else:
         print(f"the fence agents of {name} are being tried", flush=True)
 
-    def look(daemon: Client) -> Seen:
+    def poll_proof(daemon: Client) -> Seen:
         status = daemon.status()
         proof = next((each["proof"] for each in status["proven"] if each["node"] == node), None)
         if proof is not None:
@@ -151,4 +153,4 @@ def _fence(args: argparse.Namespace, node: int) -> int:
         said = next((each.get("agent_said") for each in status["owed"] if each["node"] == node), None)
         return Seen(f"{name} is not proven to be off yet" + (f"; its fence agent failed: {said}" if said else ""))
 
-    return waiting.wait(args, look, "`corolistener status` and the master's log show details")
+    return waiting.poll_daemon_until_done(args, poll_proof, "`corolistener status` and the master's log show details")

@@ -10,13 +10,13 @@ from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments NODE on|off."""
     parser.add_argument("node", metavar="NODE", help="id or name")
     parser.add_argument("state", metavar="on|off", choices=("on", "off"))
     parser.add_argument("--stay", action="store_true", help="with off: the VMs that were moved away do not return")
-    waiting.overcommit(parser)
-    waiting.arguments(parser)
+    waiting.add_overcommit_option(parser)
+    waiting.add_wait_options(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -26,18 +26,18 @@ def run(args: argparse.Namespace) -> int:
     """
     if args.stay and args.state == "on":
         raise RequestRefused("bad-request", "--stay belongs to `maintenance NODE off` and to `drain`: `on` moves no VM")
-    node, names = session.node_id(args.config, args.node, lost=True), session.node_names(args.config)
+    node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
     name, on = vm_text.called(names, node), args.state == "on"
     wanted = {"node": node, "on": on, "drain": False, "overcommit": args.overcommit, "stay": args.stay}
-    waiting.warn(session.request(args.config, "maintenance", wanted))
+    waiting.print_warning(session.request(args.config, "maintenance", wanted))
 
-    def look(daemon: Client) -> Seen:
-        carriers = session.summary(daemon)["nodes"]
+    def poll_maintenance(daemon: Client) -> Seen:
+        carriers = session.fetch_vm_summary(daemon)["nodes"]
         so = any(each["id"] == node and each["maintenance"] is not None for each in carriers) == on
-        away = 0 if on else sum(vm["home"] == node and vm["on"] for vm in session.vms(daemon)["vms"])
+        away = 0 if on else sum(vm["home"] == node and vm["on"] for vm in session.fetch_vms(daemon)["vms"])
         if not so or (away and args.stay):
             return Seen(f"{name}: maintenance {args.state} is pending")
         back = f"; {vm_text.count(away)} will return to it" * bool(away)
         return Seen(f"{name} is in maintenance: it is given no VMs" if on else f"{name} is given VMs again{back}", 0)
 
-    return waiting.wait(args, look, "`corolistener status` shows details")
+    return waiting.poll_daemon_until_done(args, poll_maintenance, "`corolistener status` shows details")

@@ -7,7 +7,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the argument --reason."""
     parser.add_argument(
         "--reason", metavar="TEXT", required=True, help="one line, shown at the top of all command output on every node"

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from corolistener.answers.vms import Forecast, Layout
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, some_nodes
+from corolistener.cli.common.parser import Parser, parse_node_list
 from corolistener.cli.common.printing import print_lines
 from corolistener.text import failover_time, vm_text
 
@@ -17,15 +17,17 @@ AGAIN_S, AGAIN_MOST = 0.25, 20
 Answer = TypeVar("Answer", Layout, Forecast)
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the arguments --lose and --any."""
     which = parser.add_mutually_exclusive_group(required=True)
-    which.add_argument("--lose", metavar="NODE,...", type=some_nodes, help="ids or names of nodes")
-    which.add_argument("--any", metavar="N", type=_count, help="check every loss of up to N nodes, and name the worst case")
+    which.add_argument("--lose", metavar="NODE,...", type=parse_node_list, help="ids or names of nodes")
+    which.add_argument(
+        "--any", metavar="N", type=_parse_node_count, help="check every loss of up to N nodes, and name the worst case"
+    )
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
-def _count(text: str) -> int:
+def _parse_node_count(text: str) -> int:
     if text not in map(str, range(1, ANY_MOST + 1)):
         raise argparse.ArgumentTypeError(f"expected a number of nodes from 1 to {ANY_MOST}, found {text!r}")
     return int(text)
@@ -33,10 +35,10 @@ def _count(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     """Print the plan. Return 0 if all VMs would fail over, else 1."""
-    return _lose(args) if args.any is None else _any(args)
+    return _plan_named_losses(args) if args.any is None else _plan_any_losses(args)
 
 
-def _known(ask: Callable[[], Answer]) -> Answer:
+def _retry_until_known(ask: Callable[[], Answer]) -> Answer:
     """Return the daemon's answer. Wait a few seconds for nodes that are still examining what a new VM needs."""
     for _ in range(AGAIN_MOST):
         answer = ask()
@@ -46,23 +48,23 @@ def _known(ask: Callable[[], Answer]) -> Answer:
     return answer
 
 
-def _any(args: argparse.Namespace) -> int:
+def _plan_any_losses(args: argparse.Namespace) -> int:
     from corolistener.text import tolerance
 
-    with session.reader(args.config) as daemon:
-        session.tell_panic(status := daemon.status())
-        answer: Layout = _known(lambda: daemon.request("layout", {}))
+    with session.open_reader(args.config) as daemon:
+        session.warn_of_panic(status := daemon.status())
+        answer: Layout = _retry_until_known(lambda: daemon.request("layout", {}))
     found = tolerance.judged(answer, args.any)
     print(json.dumps(found, indent=2) if args.json else "\n".join(tolerance.lines(found, vm_text.names_of(status["nodes"]))))
     return 0 if found["possible"] else 1
 
 
-def _lose(args: argparse.Namespace) -> int:
-    lost = session.node_ids(args.config, args.lose, lost=True)
-    names = session.node_names(args.config)
-    with session.reader(args.config) as daemon:
-        session.tell_panic(daemon.status())
-        planned = _known(lambda: session.plan(daemon, lose=lost))
+def _plan_named_losses(args: argparse.Namespace) -> int:
+    lost = session.resolve_nodes(args.config, args.lose, lost=True)
+    names = session.fetch_node_names(args.config)
+    with session.open_reader(args.config) as daemon:
+        session.warn_of_panic(daemon.status())
+        planned = _retry_until_known(lambda: session.fetch_plan(daemon, lose=lost))
     if args.json:
         print(json.dumps(planned, indent=2))
     else:

@@ -3,7 +3,7 @@
 from corolistener.answers.statistics import Statistics
 from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
-from corolistener.cli.common.waiting import Seen, draws
+from corolistener.cli.common.waiting import Seen, can_redraw
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
 from corolistener.text import mirror_text, vm_text
@@ -12,9 +12,9 @@ OBSTACLES_MOST = 3
 """The maximum number of blocked VMs that `drain` lists, with reasons, in its progress line."""
 
 
-def _sent(daemon: Client) -> dict[str, float]:
+def _fetch_migration_progress(daemon: Client) -> dict[str, float]:
     """Return the part of its memory that each migration from this node has sent. Other nodes do not know that."""
-    if not draws():
+    if not can_redraw():
         return {}
     try:
         answer: Statistics = daemon.request("statistics", {})
@@ -28,7 +28,7 @@ def _is_steady(vm: Vm) -> bool:
     return not (vm["wish"] or vm["ending"] or vm["asleep"])
 
 
-def _rests(vm: Vm) -> bool:
+def _is_paused_in_place(vm: Vm) -> bool:
     """Return whether the VM is in its place, and its user has paused it."""
     return vm["to"] is None and vm["state"] == "suspended" and vm["pause"] == "user"
 
@@ -39,40 +39,43 @@ class _OneVm:
     def __init__(self, before: Vm, names: dict[int, str]) -> None:
         self.before, self.names, self.name = before, names, before["name"]
 
-    def look(self, daemon: Client) -> Seen:
+    def poll_progress(self, daemon: Client) -> Seen:
         vm = session.find_vm(daemon, self.name)
         if vm is None:
             return Seen(f"{self.name} is not managed any more", 1)
-        status = self.status(vm)
+        status = self.exit_status(vm)
         return Seen(
-            self.done(daemon, vm["node"]) if status == 0 else vm_text.standing(vm, self.names), status, self.share(daemon)
+            self.describe_result(daemon, vm["node"]) if status == 0 else vm_text.standing(vm, self.names),
+            status,
+            self.fraction_done(daemon),
         )
 
-    def share(self, daemon: Client) -> float | None:
+    def fraction_done(self, daemon: Client) -> float | None:
         """Return the part of the work that is done, or None if that is not known."""
         return None
 
-    def status(self, vm: Vm) -> int | None:
+    def exit_status(self, vm: Vm) -> int | None:
         """Return the exit status that the VM's state suggests, or None."""
         if vm["on"] and vm["to"] is None and vm["state"] == "running" and _is_steady(vm):
             return 0
         return 1 if vm["frozen"] else None
 
-    def done(self, daemon: Client, node: int) -> str:
+    def describe_result(self, daemon: Client, node: int) -> str:
         return f"{self.name} runs on {vm_text.called(self.names, node)}"
 
 
 class Starting(_OneVm):
     """`vm start`."""
 
-    def begun(self, node: int) -> str:
-        return self._already(node) or f"{self.name} will start on {vm_text.called(self.names, node)}"
+    def describe_start(self, node: int) -> str:
+        return self._already_running_line(node) or f"{self.name} will start on {vm_text.called(self.names, node)}"
 
-    def done(self, daemon: Client, node: int) -> str:
-        return self._already(node) or super().done(daemon, node)
+    def describe_result(self, daemon: Client, node: int) -> str:
+        return self._already_running_line(node) or super().describe_result(daemon, node)
 
-    def _already(self, node: int) -> str:
-        """The cluster cannot see a shutdown that a user has begun, so it does not promise that such a VM runs on."""
+    def _already_running_line(self, node: int) -> str:
+        """Return the line for a VM that ran on this node before the request, or ''. The cluster cannot see a shutdown that a
+        user has begun, so it does not promise that such a VM runs on."""
         vm = self.before
         if vm["state"] != "running" or not _is_steady(vm) or vm["node"] != node:
             return ""
@@ -82,30 +85,30 @@ class Starting(_OneVm):
 class Restarting(_OneVm):
     """`vm restart`."""
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         return f"{self.name} will be restarted on {vm_text.called(self.names, node)}"
 
 
 class Stopping(_OneVm):
     """`vm stop`."""
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         return f"{self.name} will be stopped"
 
-    def status(self, vm: Vm) -> int | None:
+    def exit_status(self, vm: Vm) -> int | None:
         return None if vm["on"] or vm["instances"] else 0
 
-    def done(self, daemon: Client, node: int) -> str:
+    def describe_result(self, daemon: Client, node: int) -> str:
         return f"{self.name} is off"
 
 
 class CancellingStop(_OneVm):
     """`vm stop --cancel`."""
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         return f"the stop of {self.name} is being cancelled"
 
-    def done(self, daemon: Client, node: int) -> str:
+    def describe_result(self, daemon: Client, node: int) -> str:
         return f"the stop of {self.name} is cancelled; if its guest has begun to shut down, it finishes that and stays off"
 
 
@@ -114,34 +117,34 @@ class Moving(_OneVm):
 
     moved, sent = False, 0.0
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         source, target = (vm_text.called(self.names, each) for each in (self.before["node"], node))
         return f"{self.name} is moving from {source} to {target}"
 
-    def share(self, daemon: Client) -> float | None:
-        self.sent = _sent(daemon).get(self.name, self.sent)
+    def fraction_done(self, daemon: Client) -> float | None:
+        self.sent = _fetch_migration_progress(daemon).get(self.name, self.sent)
         return self.sent or None
 
-    def status(self, vm: Vm) -> int | None:
+    def exit_status(self, vm: Vm) -> int | None:
         self.moved |= vm["to"] is not None
         if vm["node"] == self.before["node"]:
             return 1 if self.moved and vm["to"] is None else None
-        return 0 if _rests(vm) else super().status(vm)
+        return 0 if _is_paused_in_place(vm) else super().exit_status(vm)
 
-    def done(self, daemon: Client, node: int) -> str:
-        vm = session.find_vm(daemon, self.name) if _rests(self.before) else None
-        if vm is not None and _rests(vm):
+    def describe_result(self, daemon: Client, node: int) -> str:
+        vm = session.find_vm(daemon, self.name) if _is_paused_in_place(self.before) else None
+        if vm is not None and _is_paused_in_place(vm):
             return f"{self.name} is on {vm_text.called(self.names, node)}, and stays paused; resume it before a save or a dump"
-        return super().done(daemon, node)
+        return super().describe_result(daemon, node)
 
 
 class Cancelling(_OneVm):
     """`vm migrate --cancel`."""
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         return f"the migration of {self.name} is being cancelled"
 
-    def done(self, daemon: Client, node: int) -> str:
+    def describe_result(self, daemon: Client, node: int) -> str:
         return f"{self.name} stays on {vm_text.called(self.names, node)}"
 
 
@@ -151,29 +154,29 @@ class Draining:
     def __init__(self, node: int, names: dict[int, str], total: int) -> None:
         self.node, self.name, self.names, self.total = node, vm_text.called(names, node), names, total
 
-    def begun(self, node: int) -> str:
+    def describe_start(self, node: int) -> str:
         return f"{self.name} no longer accepts VMs, and its VMs are being moved off"
 
-    def look(self, daemon: Client) -> Seen:
-        left = [vm for vm in session.vms(daemon, node=self.node)["vms"] if vm["on"]]
-        if all(vm["to"] is None for vm in left) and (resync := self._resync(daemon)):
+    def poll_progress(self, daemon: Client) -> Seen:
+        left = [vm for vm in session.fetch_vms(daemon, node=self.node)["vms"] if vm["on"]]
+        if all(vm["to"] is None for vm in left) and (resync := self._poll_resyncs(daemon)):
             return resync
         if not left:
-            return Seen(self.done(daemon, self.node), 0)
-        total, sent = max(self.total, len(left)), _sent(daemon)
+            return Seen(self.describe_result(daemon, self.node), 0)
+        total, sent = max(self.total, len(left)), _fetch_migration_progress(daemon)
         line = f"{len(left)} of {vm_text.count(total)} left on {self.name}"
         share = 1 - sum(1 - sent.get(vm["name"], 0) for vm in left) / total
         moving = [f"{vm['name']} to {vm_text.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
         if moving:
             return Seen(f"{line}; moving: {', '.join(moving)}", None, share)
-        stay = self._obstacles(daemon)
+        stay = self._describe_stuck_vms(daemon)
         return Seen("; ".join([line, *stay[:OBSTACLES_MOST]]), 1 if len(stay) >= len(left) else None, share)
 
-    def _resync(self, daemon: Client) -> Seen | None:
+    def _poll_resyncs(self, daemon: Client) -> Seen | None:
         """Describe the resyncs for which the drain waits."""
         mirrors = daemon.status().get("mirrors", [])
         try:
-            awaited = session.plan(daemon, drain=self.node).get("resyncs") if mirrors else None
+            awaited = session.fetch_plan(daemon, drain=self.node).get("resyncs") if mirrors else None
         except RequestRefused:
             return Seen("waiting for the ledger to open")
         if not awaited:
@@ -184,16 +187,16 @@ class Draining:
             line += f": {progress}"
         return Seen(line, None, min((each["percent"] or 0 for each in copies), default=0) / 100)
 
-    def _obstacles(self, daemon: Client) -> list[str]:
+    def _describe_stuck_vms(self, daemon: Client) -> list[str]:
         """Describe the VMs that cannot leave the node in the cluster's current state."""
         try:
-            planned = session.plan(daemon, drain=self.node)
+            planned = session.fetch_plan(daemon, drain=self.node)
         except RequestRefused:  # the ledger is closed, for example during a change of master
             return []
         owed = [f"{each['vm']}: {vm_text.refusals(each['refusals'])}" for each in planned["owed"]]
         return owed + [f"{each['vm']}: frozen: it {each['why']}" for each in planned["frozen"]]
 
-    def done(self, daemon: Client, node: int) -> str:
-        off = sum(not vm["on"] for vm in session.vms(daemon, node=node)["vms"])
+    def describe_result(self, daemon: Client, node: int) -> str:
+        off = sum(not vm["on"] for vm in session.fetch_vms(daemon, node=node)["vms"])
         rest = f"; {vm_text.count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
         return f"{self.name} is in maintenance, and no VM runs there{rest}"

@@ -8,14 +8,14 @@ from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
 
 
-def of_vm(config: str | None, name: str) -> str:
+def find_for_vm(config: str | None, name: str) -> str:
     """Return `[vms] uri` on the VM's host, and elsewhere the URI of migrations. Raises RequestRefused, ConfigError."""
-    vm = session.vm(config, name)
-    with session.reader(config) as daemon:
+    vm = session.require_vm(config, name)
+    with session.open_reader(config) as daemon:
         status = daemon.status()
-    if why := _unsettled(vm, status):
+    if why := _why_host_is_unknown(vm, status):
         raise RequestRefused("refused", why)
-    vms = session.load(config).vms
+    vms = session.load_settings(config).vms
     local = vms.uri or "qemu:///system"
     if vm["node"] == status["node"]["id"]:
         return local
@@ -26,7 +26,7 @@ def of_vm(config: str | None, name: str) -> str:
         raise RequestRefused("refused", str(error)) from None
 
 
-def _unsettled(vm: Vm, status: Status) -> str:
+def _why_host_is_unknown(vm: Vm, status: Status) -> str:
     """Return why no host can be named for the VM, or ''. libvirt works on a held node."""
     names = vm_text.names_of(status["nodes"])
     if not status["quorate"]:

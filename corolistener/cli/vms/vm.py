@@ -7,7 +7,7 @@ from typing import Any
 
 from corolistener.answers.vms import Vm, VmList
 from corolistener.cli.common import session, waiting
-from corolistener.cli.common.parser import Parser, exclude, items, some_nodes
+from corolistener.cli.common.parser import Parser, forbid_combination, parse_list_argument, parse_node_list
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.core.model.preferences import SCORE_MOST
@@ -23,7 +23,7 @@ SCORE = 100
 """The score of a preferred node that is given without one."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `vm`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     listed = verbs.add_parser("list", help="list every VM with its node, state and problems")
@@ -31,54 +31,60 @@ def arguments(parser: Parser) -> None:
     shape.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     shape.add_argument("--names", action="store_true", help="print only the names, one per line")
     listed.add_argument("--node", metavar="NODE", help="list only VMs that are on this node or moving to it")
-    show = _named(verbs, "show", "show all details of a VM")
+    show = _add_vm_subcommand(verbs, "show", "show all details of a VM")
     show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
-    _named(verbs, "uri", "print a libvirt URI for the VM's current host")
-    start = _named(verbs, "start", "start a VM and keep it running")
+    _add_vm_subcommand(verbs, "uri", "print a libvirt URI for the VM's current host")
+    start = _add_vm_subcommand(verbs, "start", "start a VM and keep it running")
     start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
     start.add_argument("--force", action="store_true", help="start the VM even from older disks, or without its saved memory")
     start.add_argument("--blank-state", action="store_true", help="like --force, and give up its UEFI variables and TPM state")
-    waiting.overcommit(start)
-    waiting.arguments(start)
-    stop = _named(verbs, "stop", "shut down a VM, by force after vms.shutdown_timeout_s, and keep it stopped")
+    waiting.add_overcommit_option(start)
+    waiting.add_wait_options(start)
+    stop = _add_vm_subcommand(verbs, "stop", "shut down a VM, by force after vms.shutdown_timeout_s, and keep it stopped")
     force = stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
     cancel = stop.add_argument("--cancel", action="store_true", help="call a stop off, so that the VM's power is not cut")
-    exclude(stop, cancel, force)
-    waiting.arguments(stop)
-    restart = _named(verbs, "restart", "shut down a VM like stop, and start it again on its node")
+    forbid_combination(stop, cancel, force)
+    waiting.add_wait_options(stop)
+    restart = _add_vm_subcommand(verbs, "restart", "shut down a VM like stop, and start it again on its node")
     restart.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
-    waiting.overcommit(restart)
-    waiting.arguments(restart)
+    waiting.add_overcommit_option(restart)
+    waiting.add_wait_options(restart)
     for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
-        move = _named(verbs, action, text if action == "migrate" else f"{text} start it on another node")
+        move = _add_vm_subcommand(verbs, action, text if action == "migrate" else f"{text} start it on another node")
         to = move.add_argument("--to", metavar="NODE", help="target node (default: a preferred one, or the most free memory)")
-        overcommit = waiting.overcommit(move)
+        overcommit = waiting.add_overcommit_option(move)
         if action == "migrate":
             cancel = move.add_argument(
                 "--cancel", action="store_true", help="abort the VM's migration; the VM stays on its node"
             )
-            exclude(move, cancel, to, overcommit)
-        waiting.arguments(move)
-    _policy(verbs.add_parser("set", help="change the policy of VMs"))
-    _named(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
+            forbid_combination(move, cancel, to, overcommit)
+        waiting.add_wait_options(move)
+    _add_policy_options(verbs.add_parser("set", help="change the policy of VMs"))
+    _add_vm_subcommand(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
 
 
-def _named(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
+def _add_vm_subcommand(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
     parser: argparse.ArgumentParser = verbs.add_parser(action, help=text)
     parser.add_argument("name", metavar="NAME")
     return parser
 
 
-def _policy(parser: argparse.ArgumentParser) -> None:
+def _add_policy_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("names", metavar="NAME", nargs="+")
-    parser.add_argument("--priority", type=_rank, metavar="N", help="VMs with a higher priority are placed first")
-    parser.add_argument("--order", type=_rank, metavar="N", help="VMs with a lower order are started first")
-    parser.add_argument("--together", type=_groups, metavar="GROUP,...|none", help="groups whose VMs must run on the same node")
-    parser.add_argument("--apart", type=_groups, metavar="GROUP,...|none", help="groups whose VMs must run on different nodes")
-    parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|none", help="nodes on which the VM may run; none allows all")
+    parser.add_argument("--priority", type=_parse_rank, metavar="N", help="VMs with a higher priority are placed first")
+    parser.add_argument("--order", type=_parse_rank, metavar="N", help="VMs with a lower order are started first")
+    parser.add_argument(
+        "--together", type=_parse_groups, metavar="GROUP,...|none", help="groups whose VMs must run on the same node"
+    )
+    parser.add_argument(
+        "--apart", type=_parse_groups, metavar="GROUP,...|none", help="groups whose VMs must run on different nodes"
+    )
+    parser.add_argument(
+        "--nodes", type=_parse_allowed_nodes, metavar="NODE,...|none", help="nodes on which the VM may run; none allows all"
+    )
     parser.add_argument(
         "--prefer",
-        type=_scores,
+        type=_parse_node_scores,
         metavar="NODE=SCORE,...|none",
         help=f"nodes that are tried first, the highest score (1 to {SCORE_MOST}) first",
     )
@@ -86,7 +92,7 @@ def _policy(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--manage", choices=("yes", "no"), help="whether the cluster manages the VM")
 
 
-def _rank(text: str) -> int:
+def _parse_rank(text: str) -> int:
     if text.lower() == NONE:
         return 0
     if not re.fullmatch(r"-?[0-9]{1,9}", text):
@@ -94,18 +100,18 @@ def _rank(text: str) -> int:
     return int(text)
 
 
-def _nodes(text: str) -> list[str]:
+def _parse_allowed_nodes(text: str) -> list[str]:
     """Parse a list of nodes. Return an empty list for `none` and for `any`."""
-    nodes = [] if clears(text) else some_nodes(text)
+    nodes = [] if clears(text) else parse_node_list(text)
     if "any" in nodes and len(nodes) > 1:
         raise argparse.ArgumentTypeError(f"expected either a list of nodes or 'any', found {text!r}")
     return [] if nodes == ["any"] else nodes
 
 
-def _scores(text: str) -> list[tuple[str, int]]:
+def _parse_node_scores(text: str) -> list[tuple[str, int]]:
     """Parse a list of nodes, each with an optional score. Return an empty list for `none`."""
     found = []
-    for each in items(text, lambda word: word == word.strip("=") and word.lower() != "node"):
+    for each in parse_list_argument(text, lambda word: word == word.strip("=") and word.lower() != "node"):
         node, given, score = (word.strip() for word in each.partition("="))
         if not node or (given and score not in map(str, range(1, SCORE_MOST + 1))):
             raise argparse.ArgumentTypeError(f"expected NODE or NODE=SCORE with a score from 1 to {SCORE_MOST}, found {each!r}")
@@ -113,8 +119,8 @@ def _scores(text: str) -> list[tuple[str, int]]:
     return found
 
 
-def _groups(text: str) -> list[str]:
-    groups = items(text)
+def _parse_groups(text: str) -> list[str]:
+    groups = parse_list_argument(text)
     if strange := next((each for each in groups if not GROUP.fullmatch(each)), None):
         raise argparse.ArgumentTypeError(f"a group name may contain only letters, digits and .:_- , found {strange!r}")
     return groups
@@ -122,15 +128,15 @@ def _groups(text: str) -> list[str]:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    actions = (_list, _show, _uri, _start, _stop, _restart, _move, _move, _set, _forget)
+    actions = (_run_list, _run_show, _run_uri, _run_start, _run_stop, _run_restart, _run_move, _run_move, _run_set, _run_forget)
     return dict(zip(ACTIONS, actions, strict=True))[args.action](args)
 
 
-def _list(args: argparse.Namespace) -> int:
-    which = {"node": session.node_id(args.config, args.node)} if args.node is not None else {}
-    with session.reader(args.config) as daemon:
-        session.tell_state(daemon.status(), args.json or args.names)
-        answer = session.vms(daemon, **which)
+def _run_list(args: argparse.Namespace) -> int:
+    which = {"node": session.resolve_node(args.config, args.node)} if args.node is not None else {}
+    with session.open_reader(args.config) as daemon:
+        session.warn_of_state(daemon.status(), args.json or args.names)
+        answer = session.fetch_vms(daemon, **which)
     if which:
         answer["unmanaged"] = []
     if args.json:
@@ -142,69 +148,71 @@ def _list(args: argparse.Namespace) -> int:
     return 0
 
 
-def _show(args: argparse.Namespace) -> int:
-    session.head_listing(args.config)
-    found, names = _found(args)
+def _run_show(args: argparse.Namespace) -> int:
+    session.warn_of_panic_if_running(args.config)
+    found, names = _fetch_vm_and_names(args)
     if args.json:
         print(json.dumps(found, indent=2))
     else:
-        with session.reader(args.config) as daemon:
+        with session.open_reader(args.config) as daemon:
             waits = [("waits", line) for line in render.waiting(daemon.status())]
         print_lines(vm_text.lines([*vm_text.facts(found, names), *waits]))
     return 0
 
 
-def _uri(args: argparse.Namespace) -> int:
+def _run_uri(args: argparse.Namespace) -> int:
     from corolistener.cli.vms import uri
 
-    print(uri.of_vm(args.config, args.name))
+    print(uri.find_for_vm(args.config, args.name))
     return 0
 
 
-def _found(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
+def _fetch_vm_and_names(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
     """Return the VM named on the command line, and the names of the nodes. Raises RequestRefused."""
-    found = session.vm(args.config, args.name)
-    return found, session.node_names(args.config)
+    found = session.require_vm(args.config, args.name)
+    return found, session.fetch_node_names(args.config)
 
 
-def _order(args: argparse.Namespace, verb: str, operation: waiting.Operation, **wanted: Any) -> int:
+def _request_and_wait(args: argparse.Namespace, verb: str, operation: waiting.Operation, **wanted: Any) -> int:
     """Send a request about the VM, and wait for its result. Return the exit status. Raises RequestRefused."""
     hint = f"`{commands.vm_command('show', args.name)}` shows details"
-    return waiting.request(args, verb, {"vm": args.name, **wanted}, operation, hint)
+    return waiting.request_and_wait(args, verb, {"vm": args.name, **wanted}, operation, hint)
 
 
-def _start(args: argparse.Namespace) -> int:
-    starting = progress.Starting(*_found(args))
-    node = {"node": session.node_id(args.config, args.on)} if args.on is not None else {}
+def _run_start(args: argparse.Namespace) -> int:
+    starting = progress.Starting(*_fetch_vm_and_names(args))
+    node = {"node": session.resolve_node(args.config, args.on)} if args.on is not None else {}
     overruled = {key: True for key in ("force", "blank_state") if getattr(args, key)}
-    return _order(args, "vm-start", starting, overcommit=args.overcommit, **node, **overruled)
+    return _request_and_wait(args, "vm-start", starting, overcommit=args.overcommit, **node, **overruled)
 
 
-def _stop(args: argparse.Namespace) -> int:
+def _run_stop(args: argparse.Namespace) -> int:
     if args.cancel:
-        return _order(args, "vm-stop-cancel", progress.CancellingStop(*_found(args)))
-    return _order(args, "vm-stop", progress.Stopping(*_found(args)), force=args.force)
+        return _request_and_wait(args, "vm-stop-cancel", progress.CancellingStop(*_fetch_vm_and_names(args)))
+    return _request_and_wait(args, "vm-stop", progress.Stopping(*_fetch_vm_and_names(args)), force=args.force)
 
 
-def _restart(args: argparse.Namespace) -> int:
-    return _order(args, "vm-restart", progress.Restarting(*_found(args)), force=args.force, overcommit=args.overcommit)
+def _run_restart(args: argparse.Namespace) -> int:
+    return _request_and_wait(
+        args, "vm-restart", progress.Restarting(*_fetch_vm_and_names(args)), force=args.force, overcommit=args.overcommit
+    )
 
 
-def _move(args: argparse.Namespace) -> int:
+def _run_move(args: argparse.Namespace) -> int:
     if args.action == "migrate" and args.cancel:
-        return _order(args, "vm-cancel", progress.Cancelling(*_found(args)))
-    moving = progress.Moving(*_found(args))
-    to = {"to": session.node_id(args.config, args.to)} if args.to is not None else {}
-    return _order(args, "vm-move", moving, live=args.action == "migrate", overcommit=args.overcommit, **to)
+        return _request_and_wait(args, "vm-cancel", progress.Cancelling(*_fetch_vm_and_names(args)))
+    moving = progress.Moving(*_fetch_vm_and_names(args))
+    to = {"to": session.resolve_node(args.config, args.to)} if args.to is not None else {}
+    return _request_and_wait(args, "vm-move", moving, live=args.action == "migrate", overcommit=args.overcommit, **to)
 
 
-def _set(args: argparse.Namespace) -> int:
+def _run_set(args: argparse.Namespace) -> int:
     """Change the VMs one after another. An unknown name or a contradiction is found before the first change."""
     names = list(dict.fromkeys(args.names))
-    wanted = _wanted(args, vm_text.enumerated(names) + (" is" if len(names) == 1 else " are"))
+    wanted = _policy_arguments(args, vm_text.enumerated(names) + (" is" if len(names) == 1 else " are"))
     if wanted.get("managed") is not True:
         for name in names:
-            session.vm(args.config, name)
+            session.require_vm(args.config, name)
     for at, name in enumerate(names):
         try:
             session.request(args.config, "vm-set", {"vm": name, **wanted, **({"also": names} if len(names) > 1 else {})})
@@ -213,11 +221,11 @@ def _set(args: argparse.Namespace) -> int:
             raise RequestRefused(refused.code, refused.why + rest) from None
         print(f"{name} is changed", flush=True)
     preferred = [node for node, _ in args.prefer or ()]
-    session.tell_names(args.config, [*(args.nodes or ()), *preferred])
+    session.print_node_names(args.config, [*(args.nodes or ()), *preferred])
     return 0
 
 
-def _wanted(args: argparse.Namespace, subject: str) -> dict[str, Any]:
+def _policy_arguments(args: argparse.Namespace, subject: str) -> dict[str, Any]:
     """Return the arguments of `vm-set`. Raises RequestRefused."""
     wanted = {key: getattr(args, key) for key in POLICY_KEYS if getattr(args, key) is not None}
     if not wanted:
@@ -227,15 +235,15 @@ def _wanted(args: argparse.Namespace, subject: str) -> dict[str, Any]:
         if not wanted["managed"] and len(wanted) > 1:
             raise RequestRefused("bad-request", f"{subject} unchanged: --manage no cannot be combined with other options")
     if wanted.get("nodes"):
-        wanted["nodes"] = session.node_ids(args.config, args.nodes)
+        wanted["nodes"] = session.resolve_nodes(args.config, args.nodes)
     if "prefer" in wanted:
-        wanted["prefer"] = [{"node": session.node_id(args.config, node), "score": score} for node, score in args.prefer]
+        wanted["prefer"] = [{"node": session.resolve_node(args.config, node), "score": score} for node, score in args.prefer]
     if "failback" in wanted:
         wanted["failback"] = args.failback == "yes"
     return wanted
 
 
-def _forget(args: argparse.Namespace) -> int:
+def _run_forget(args: argparse.Namespace) -> int:
     session.request(args.config, "vm-forget", {"vm": args.name})
     print(f"{args.name} is forgotten: the cluster does not start it any more, and its name is free")
     return 0

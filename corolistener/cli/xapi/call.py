@@ -34,19 +34,19 @@ START_S = 60
 """What a start may take beyond its join timeout."""
 
 
-def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
+def add_subcommand(verbs: "argparse._SubParsersAction[Parser]") -> None:
     """Add the subcommand call."""
     verb = verbs.add_parser("call", help="do the work of one program; only the installed programs use this")
     verb.add_argument("--run", metavar="DIR", help="the run directory in which the query looks")
     verb.add_argument("program", choices=[name for name in PROGRAMS if name != "ha_query_liveset"], metavar="PROGRAM")
     verb.add_argument("words", nargs="*", metavar="WORD")
-    verb.set_defaults(perform=_call)
+    verb.set_defaults(perform=_run_call)
 
 
-def _call(args: argparse.Namespace) -> int:
+def _run_call(args: argparse.Namespace) -> int:
     code = ExitCode.SUCCESS
     try:
-        _Call(session.load(args.config), args.run).run(args.program, *args.words)
+        _Call(session.load_settings(args.config), args.run).dispatch(args.program, *args.words)
     except (CorolistenerError, OSError, ValueError) as error:
         complain(f"{args.program}: {error}")
         other = ExitCode.INVALID_CONFIG if isinstance(error, ConfigError) else ExitCode.SYSTEM_ERROR
@@ -62,24 +62,24 @@ class _Call:
         self.settings, self.directory, self.queried = settings, settings.paths.run, run or settings.paths.run
         self.boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
-    def run(self, *words: str) -> None:
+    def dispatch(self, *words: str) -> None:
         match words:
             case ["ha_set_pool_state", "init"]:
-                self.initialize()
+                self.initialize_state_file()
             case ["ha_set_pool_state", "active" | "invalid" as state]:
-                self.set_state(PoolState(state))
+                self.set_pool_state(PoolState(state))
             case ["ha_set_pool_state", *_]:
                 raise XapiError(ExitCode.INVALID_PARAMETER, "expected one of init, active, invalid")
             case ["ha_start_daemon"]:
-                self.start()
+                self.start_stack()
             case ["ha_stop_daemon"]:
-                self.tell(XapiCall.STOP)
+                self.request_if_started(XapiCall.STOP)
             case ["ha_propose_master"]:
-                print("print", self.ask(XapiCall.PROPOSE))
+                print("print", self.request_of_started_stack(XapiCall.PROPOSE))
             case ["ha_disarm_fencing"]:
-                self.ask(XapiCall.DISARM)
+                self.request_of_started_stack(XapiCall.DISARM)
             case ["ha_set_excluded" | "ha_clear_excluded" as name]:
-                self.exclude(name == "ha_set_excluded")
+                self.set_excluded(name == "ha_set_excluded")
             case ["ha_set_host_weight", kind, weight] if kind and re.fullmatch(r"[0-9]{1,5}", weight) and int(weight) < 65536:
                 complain("weights have no effect: the majority goes on, and [disk] prefer decides between two halves")
             case ["ha_set_host_weight", *_]:
@@ -87,10 +87,10 @@ class _Call:
             case _:
                 raise XapiError(ExitCode.INVALID_PARAMETER, "expected no argument")
 
-    def checkpoint(self) -> Checkpoint:
+    def read_checkpoint(self) -> Checkpoint:
         return snapshot.recall(self.directory, self.boot)
 
-    def pool(self) -> Pool:
+    def read_pool(self) -> Pool:
         """Return the pool of xhad.conf."""
         path = self.settings.xapi.config
         if path is None:
@@ -101,26 +101,26 @@ class _Call:
 
     # The daemon
 
-    def start(self) -> None:
+    def start_stack(self) -> None:
         self.require_stopped()
-        pool = self.pool()
+        pool = self.read_pool()
         limit_s = max(pool.boot_join_s, pool.enable_join_s) + START_S
         print("limit", limit_s + START_S, flush=True)
         self.request(XapiCall.START, limit_s)
 
     def require_stopped(self) -> None:
-        if self.checkpoint().present:
+        if self.read_checkpoint().present:
             raise XapiError(ExitCode.PRESENT, "the stack is started already")
 
-    def ask(self, call: XapiCall) -> str:
+    def request_of_started_stack(self, call: XapiCall) -> str:
         """Make a call that needs a started stack."""
-        if not self.checkpoint().present:
+        if not self.read_checkpoint().present:
             raise XapiError(ExitCode.ABSENT, "the stack is not started")
         return self.request(call)
 
-    def tell(self, call: XapiCall) -> None:
+    def request_if_started(self, call: XapiCall) -> None:
         """Make a call that is needless if the stack is not started."""
-        found = self.checkpoint()
+        found = self.read_checkpoint()
         if found.present or found.bound:
             self.request(call)
 
@@ -136,18 +136,18 @@ class _Call:
             except ClientError as error:
                 end = end or time.monotonic() + AWAY_S
                 if time.monotonic() > end:
-                    return self.without_daemon(call, error.why)
+                    return self.stop_without_daemon(call, error.why)
                 time.sleep(AGAIN_S)
         if reply["exit"]:
             raise XapiError(ExitCode(reply["exit"]), reply["text"])
         return reply["text"]
 
-    def without_daemon(self, call: XapiCall, why: str) -> str:
+    def stop_without_daemon(self, call: XapiCall, why: str) -> str:
         """Disarm or stop a stack whose daemon has ended. That is possible if the daemon has disarmed before its end."""
         if call not in (XapiCall.DISARM, XapiCall.STOP, XapiCall.INVALIDATE):
             raise XapiError(ExitCode.TRANSIENT, why)
         with state_lock.owning(self.settings.paths.state):
-            found = self.checkpoint()
+            found = self.read_checkpoint()
             if found.stage is HostStage.FENCING or (found.bound and call is not XapiCall.INVALIDATE):
                 raise XapiError(ExitCode.WATCHDOG, f"fencing stays armed: {why}")
             stages = {XapiCall.DISARM: HostStage.DISARMED, XapiCall.STOP: HostStage.STOPPED}
@@ -158,37 +158,41 @@ class _Call:
     # The state file
 
     @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
+    def lock_state_file(self) -> Iterator[None]:
         """Keep the other calls of this host from writing to the state file."""
         Path(self.directory).mkdir(parents=True, exist_ok=True)
         with files.opened(Path(self.directory, "xapi.lock"), os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
-    def on_device(self, pool: Pool, work: Callable[[RawDevice], Coroutine[Any, Any, None]]) -> None:
-        with self.locked(), contextlib.closing(state_file.opened(pool, DEVICE_S, f"{self.directory}/xapi.command")) as device:
+    def run_on_state_file(self, pool: Pool, work: Callable[[RawDevice], Coroutine[Any, Any, None]]) -> None:
+        with (
+            self.lock_state_file(),
+            contextlib.closing(state_file.opened(pool, DEVICE_S, f"{self.directory}/xapi.command")) as device,
+        ):
             try:
                 asyncio.run(work(device))
             except EffectError as error:
                 raise XapiError(ExitCode.NO_STATE_FILE, str(error)) from None
 
-    def initialize(self) -> None:
+    def initialize_state_file(self) -> None:
         self.require_stopped()
-        pool, (cluster, _) = self.pool(), Versions(self.settings.cluster.corosync_conf).load()
-        self.on_device(pool, lambda device: state_file.initialize(device, pool, cluster))
+        pool, (cluster, _) = self.read_pool(), Versions(self.settings.cluster.corosync_conf).load()
+        self.run_on_state_file(pool, lambda device: state_file.initialize(device, pool, cluster))
 
-    def set_state(self, state: PoolState) -> None:
-        """The daemon is told at once, because xapi stops it next, and that stop must not make this host dead."""
-        pool = self.pool()
-        self.on_device(pool, lambda device: state_file.set_state(device, pool, state))
+    def set_pool_state(self, state: PoolState) -> None:
+        """Write the pool's state into the state file. The daemon is told at once, because xapi stops it next, and that stop
+        must not make this host dead."""
+        pool = self.read_pool()
+        self.run_on_state_file(pool, lambda device: state_file.set_state(device, pool, state))
         if state is PoolState.INVALID:
-            self.tell(XapiCall.INVALIDATE)
+            self.request_if_started(XapiCall.INVALIDATE)
 
-    def exclude(self, excluded: bool) -> None:
-        pool = self.pool()
-        mark = None if self.checkpoint().stage in JOINED else excluded  # a host that has joined writes its slot itself
-        self.on_device(pool, lambda device: state_file.exclude(device, pool, mark))
-        if excluded and self.checkpoint().present:
+    def set_excluded(self, excluded: bool) -> None:
+        pool = self.read_pool()
+        mark = None if self.read_checkpoint().stage in JOINED else excluded  # a host that has joined writes its slot itself
+        self.run_on_state_file(pool, lambda device: state_file.exclude(device, pool, mark))
+        if excluded and self.read_checkpoint().present:
             self.request(XapiCall.EXCLUDE)
         elif excluded:
             with contextlib.suppress(CorolistenerError), connect_admin(self.directory) as daemon:

@@ -4,43 +4,45 @@ import argparse
 from pathlib import Path
 
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, some_words
+from corolistener.cli.common.parser import Parser, split_nonempty_list
 from corolistener.errors import RequestRefused
 from corolistener.host.resolver import address_of
 
 XHAD_CONF = "/etc/xensource/xhad.conf"
 
 
-def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
+def add_subcommand(verbs: "argparse._SubParsersAction[Parser]") -> None:
     """Add the subcommand corosync."""
     verb = verbs.add_parser("corosync", help="write corosync.conf for the hosts in xhad.conf; do that on every host")
-    verb.add_argument("--hosts", metavar="A,...", type=_addresses, help="the hosts' addresses, if xapi has no xhad.conf yet")
+    verb.add_argument(
+        "--hosts", metavar="A,...", type=_parse_addresses, help="the hosts' addresses, if xapi has no xhad.conf yet"
+    )
     verb.add_argument("--print", action="store_true", help="only print the file")
-    verb.set_defaults(perform=_corosync)
+    verb.set_defaults(perform=_run_corosync)
 
 
-def _addresses(text: str) -> tuple[str, ...]:
-    found = [address_of(each) for each in some_words(text)]
+def _parse_addresses(text: str) -> tuple[str, ...]:
+    found = [address_of(each) for each in split_nonempty_list(text)]
     if None in found or len(set(found)) < len(found) or len(found) > 64:
         raise argparse.ArgumentTypeError(f"expected at most 64 different IP addresses, found {text[:200]!r}")
     return tuple(map(str, found))
 
 
-def _corosync(args: argparse.Namespace) -> int:
+def _run_corosync(args: argparse.Namespace) -> int:
     from corolistener.cli.setup import steps
     from corolistener.coroconf.first import pool_file
     from corolistener.effects.xapi import xhad_conf
     from corolistener.settings.schema import shipped
 
-    settings = session.load(args.config)
+    settings = session.load_settings(args.config)
     conf, source = settings.cluster.corosync_conf, settings.xapi.config or XHAD_CONF
     addresses = args.hosts or xhad_conf.read(source).addresses
     text = pool_file(Path(shipped("conf/corosync.conf.example")).read_bytes(), addresses, conf)
     if args.print:
         print(text.decode(), end="")
-    elif (present := steps.cluster_here(Path(conf))) is None:
-        steps.corosync_version()
-        _write(conf, text)
+    elif (present := steps.read_local_cluster(Path(conf))) is None:
+        steps.require_corosync_version()
+        _install_conf_and_restart(conf, text)
     elif xhad_conf.nodes_at(addresses, present.nodes) is None:
         raise RequestRefused("exists", xhad_conf.differ("the hosts", addresses, conf, present.nodes))
     else:
@@ -48,7 +50,7 @@ def _corosync(args: argparse.Namespace) -> int:
     return 0
 
 
-def _write(conf: str, text: bytes) -> None:
+def _install_conf_and_restart(conf: str, text: bytes) -> None:
     from corolistener.confchange.apply import config_id
     from corolistener.coroconf.facts import read_facts
     from corolistener.coroconf.tree import parse

@@ -12,16 +12,16 @@ from corolistener.host import files
 from corolistener.integrations.xapi import programs
 
 
-def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
+def add_subcommand(verbs: "argparse._SubParsersAction[Parser]") -> None:
     """Add the subcommand install."""
     verb = verbs.add_parser("install", help="write the programs that xapi runs; do that on every host")
     verb.add_argument("--root", metavar="DIR", default=programs.ROOT, help=f"cluster-stack-root (default: {programs.ROOT})")
-    verb.set_defaults(perform=_install)
+    verb.set_defaults(perform=_run_install)
 
 
-def _install(args: argparse.Namespace) -> int:
-    """Replace each file at once, because xapi may be running the programs."""
-    settings, directory = session.load(args.config), Path(args.root, programs.NAME).absolute()
+def _run_install(args: argparse.Namespace) -> int:
+    """Write the programs of the stack. Replace each file at once, because xapi may be running the programs."""
+    settings, directory = session.load_settings(args.config), Path(args.root, programs.NAME).absolute()
     facts = settings.facts()
     program = shutil.which(facts["program"]) or facts["program"]
     try:

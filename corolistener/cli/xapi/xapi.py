@@ -11,14 +11,14 @@ SUBCOMMANDS = (
     choose,
     call,
 )
-"""Each module has `arguments(subparsers)`, which adds its subcommands and sets `perform` for each."""
+"""Each module has `add_subcommand(subparsers)`, which adds its subcommands and sets `perform` for each."""
 
 
-def arguments(parser: Parser) -> None:
+def add_arguments(parser: Parser) -> None:
     """Add the subcommands."""
     verbs = parser.add_subparsers(dest="action", required=True)
     for module in SUBCOMMANDS:
-        module.arguments(verbs)
+        module.add_subcommand(verbs)
 
 
 def run(args: argparse.Namespace) -> int:

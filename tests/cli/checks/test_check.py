@@ -108,7 +108,7 @@ def test_everything_is_looked_at_even_without_corosync(typed: Type, root: Path, 
     def ask() -> Ring:
         raise LibraryUnavailable("cmap_initialize", 2)
 
-    monkeypatch.setattr(ring, "ask", ask)
+    monkeypatch.setattr(ring, "query_corosync", ask)
     (root / "corosync.conf").write_text(CONF)
     got = typed("check")
     topics = {line[9:].split(":")[0] for line in got.out.splitlines()}
@@ -119,57 +119,57 @@ def test_everything_is_looked_at_even_without_corosync(typed: Type, root: Path, 
 
 
 def test_this_node_is_found_by_its_address() -> None:
-    [finding] = check._node(found())
+    [finding] = check._check_node_identity(found())
     assert str(finding) == "ok       node: this is a, id 2, 127.0.0.1, priority 99"
-    [finding] = check._node(found(conf=CONF.replace("127.0.0.1", "203.0.113.2")))
+    [finding] = check._check_node_identity(found(conf=CONF.replace("127.0.0.1", "203.0.113.2")))
     assert finding.level == "error"
     assert "(203.0.113.2, 203.0.113.4, 203.0.113.8)" in finding.text
 
 
 def test_corosync_may_not_run_as_another_node() -> None:
-    assert levels(check._node(found(cmap={"runtime.votequorum.this_node_id": 4}))) == ["ok", "error"]
-    assert levels(check._node(found(cmap={"runtime.votequorum.this_node_id": 2}))) == ["ok"]
+    assert levels(check._check_node_identity(found(cmap={"runtime.votequorum.this_node_id": 4}))) == ["ok", "error"]
+    assert levels(check._check_node_identity(found(cmap={"runtime.votequorum.this_node_id": 2}))) == ["ok"]
 
 
 def test_corosync_may_run_another_cluster() -> None:
-    said = list(check._node(found(cmap={"totem.cluster_name": "debian"})))
+    said = list(check._check_node_identity(found(cmap={"totem.cluster_name": "debian"})))
     assert levels(said) == ["ok", "error"]
     assert said[1].text == "corosync runs cluster debian, the file says VMmanager: systemctl restart corosync"
-    assert levels(check._node(found(cmap={"totem.cluster_name": "VMmanager"}))) == ["ok"]
+    assert levels(check._check_node_identity(found(cmap={"totem.cluster_name": "VMmanager"}))) == ["ok"]
 
 
 @pytest.mark.parametrize(("cmap", "level"), [(members(3, 3, 3), "ok"), (members(3, 3, 2), "error"), (members(4, 4), "warning")])
 def test_all_nodes_run_with_the_version_of_the_file(cmap: dict[str, object], level: str) -> None:
-    assert levels(ring.versions(found(cmap=cmap))) == [level]
+    assert levels(ring.check_config_versions(found(cmap=cmap))) == [level]
 
 
 def test_who_has_left_does_not_count() -> None:
     cmap = members(3, 2)
     cmap["runtime.members.2.status"] = "left"
-    assert levels(ring.versions(found(cmap=cmap))) == ["ok"]
+    assert levels(ring.check_config_versions(found(cmap=cmap))) == ["ok"]
 
 
 def test_the_sums_with_corosyncs_timers() -> None:
     # These values come from the example in safety.md.
     cmap = {"runtime.config.totem.token": 1650, "runtime.config.totem.consensus": 1980}
-    texts = [finding.text for finding in ring.times(found(cmap=cmap))]
+    texts = [finding.text for finding in ring.check_lease_times(found(cmap=cmap))]
     assert texts[0].startswith("5130 ms (token 1650 + consensus 1980 + 2 * heartbeat 500 + 500, timers of corosync)")
     assert "within 7130 ms" in texts[1]
     assert "within 18130 ms" in texts[2]
 
 
 def test_the_sums_with_the_files_timers() -> None:
-    assert next(ring.times(found())).text.startswith("5130 ms (token 1650 + consensus 1980")
+    assert next(ring.check_lease_times(found())).text.startswith("5130 ms (token 1650 + consensus 1980")
 
 
 def test_the_lease_includes_the_wait_for_a_quorum_device() -> None:
     cmap = {"runtime.config.totem.token": 1650, "runtime.config.totem.consensus": 1980, "quorum.device.model": "net"}
-    lease = next(ring.times(found(cmap=cmap | {"quorum.device.sync_timeout": 4000})))
+    lease = next(ring.check_lease_times(found(cmap=cmap | {"quorum.device.sync_timeout": 4000})))
     assert lease.text.startswith("9130 ms (token 1650 + consensus 1980 + sync_timeout 4000")
 
 
 def test_the_daemons_lease_replaces_the_sum() -> None:
-    lease, stop, _ = ring.times(replace(found(), status={"lease": {"duration_ms": 9000}}))
+    lease, stop, _ = ring.check_lease_times(replace(found(), status={"lease": {"duration_ms": 9000}}))
     assert (lease.text, "within 11000 ms" in stop.text) == ("9000 ms, at least 5130", True)
 
 
@@ -191,7 +191,7 @@ AGENT = Agent((1,), "fence_ipmilan")
     ],
 )
 def test_the_outage_that_vms_survive_and_the_failover(changes: dict[str, Any], network: str, both: str, failover: str) -> None:
-    findings = ring.times(found(replace(SHARE, paths=Paths(run="/nonexistent"), **changes)))
+    findings = ring.check_lease_times(found(replace(SHARE, paths=Paths(run="/nonexistent"), **changes)))
     texts = [each.text for each in findings if each.topic == "outage"]
     if both != "any length":
         assert "internal snapshot" in texts.pop(1)
@@ -202,27 +202,37 @@ def test_the_outage_that_vms_survive_and_the_failover(changes: dict[str, Any], n
 
 
 def test_a_node_without_vms_says_nothing_about_outages() -> None:
-    assert "outage" not in [each.topic for each in ring.times(found(Settings()))]
+    assert "outage" not in [each.topic for each in ring.check_lease_times(found(Settings()))]
 
 
 def test_a_lease_that_is_too_short_is_an_error() -> None:
-    [finding] = ring.times(found(Settings(path="/x.toml", fencing=Fencing(lease_ms=3000), lines={"fencing.lease_ms": 7})))
+    [finding] = ring.check_lease_times(
+        found(Settings(path="/x.toml", fencing=Fencing(lease_ms=3000), lines={"fencing.lease_ms": 7}))
+    )
     assert (finding.level, finding.path, finding.line) == ("error", "/x.toml", 7)
 
 
 def test_the_device_of_the_cloud_ip() -> None:
-    assert levels(check._address(found(Settings(address=CloudAddress("10.0.0.1", 24, "lo"))))) == ["ok"]
-    assert levels(check._address(found(Settings(address=CloudAddress("10.0.0.1", 24, "no-such-dev"))))) == ["error"]
-    assert levels(check._address(found())) == []
+    assert levels(check._check_cloud_ip_device(found(Settings(address=CloudAddress("10.0.0.1", 24, "lo"))))) == ["ok"]
+    assert levels(check._check_cloud_ip_device(found(Settings(address=CloudAddress("10.0.0.1", 24, "no-such-dev"))))) == [
+        "error"
+    ]
+    assert levels(check._check_cloud_ip_device(found())) == []
 
 
 def test_the_programs_of_the_service(tmp_path: Path) -> None:
     hook = tmp_path / "hook"
     hook.touch(0o644)
-    assert levels(check._service(found(Settings(service=Service(hook=str(hook)))))) == ["error"]
+    assert levels(check._check_service_hooks(found(Settings(service=Service(hook=str(hook)))))) == ["error"]
     hook.chmod(0o755)
-    assert levels(check._service(found(Settings(service=Service(hook=str(hook), moved=str(tmp_path)))))) == ["ok", "error"]
-    assert levels(check._service(found(Settings(service=Service(hook=str(hook), unit="x.service"))))) == ["ok", "ok"]
+    assert levels(check._check_service_hooks(found(Settings(service=Service(hook=str(hook), moved=str(tmp_path)))))) == [
+        "ok",
+        "error",
+    ]
+    assert levels(check._check_service_hooks(found(Settings(service=Service(hook=str(hook), unit="x.service"))))) == [
+        "ok",
+        "ok",
+    ]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a directory of root's")
@@ -232,13 +242,13 @@ def test_fence_agents(tmp_path: Path) -> None:
     bad.touch(0o644)
     path.touch(0o644)
     agents = (Agent((2, "b"), str(good)), Agent(("c", "elsewhere"), str(good), (("passwd", "hunter2"),)), Agent((8,), str(bad)))
-    told = [str(each) for each in check._agents(found(Settings(str(path), agents=agents)))]
+    told = [str(each) for each in check._check_agent_settings(found(Settings(str(path), agents=agents)))]
     assert [line.split()[0] for line in told] == ["ok", "ok", "warning", "error", "warning"]
     assert "no such node in the nodelist: elsewhere" in told[2]
     assert "hunter2" not in " ".join(told)
     path.chmod(0o600)
-    assert levels(check._agents(found(Settings(str(path), agents=agents)))) == ["ok", "ok", "warning", "error"]
-    assert not levels(check._agents(found()))
+    assert levels(check._check_agent_settings(found(Settings(str(path), agents=agents)))) == ["ok", "ok", "warning", "error"]
+    assert not levels(check._check_agent_settings(found()))
 
 
 @pytest.mark.parametrize(
@@ -248,45 +258,45 @@ def test_fence_agents(tmp_path: Path) -> None:
 def test_a_lock_directory_is_safe_if_nobody_else_can_rename_there(tmp_path: Path, mode: int, owner: int, level: str) -> None:
     tmp_path.chmod(mode)
     os.chown(tmp_path, owner, owner)
-    assert levels(check._locks(found(Settings(locks=Locks(str(tmp_path)))))) == [level]
+    assert levels(check._check_lock_directory(found(Settings(locks=Locks(str(tmp_path)))))) == [level]
 
 
 def test_a_lock_directory_that_is_none(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    assert levels(check._locks(found(Settings(locks=Locks(str(tmp_path / "none")))))) == ["error"]
-    assert levels(check._locks(found(Settings(locks=Locks(str(tmp_path / "file")))))) == ["error"]
+    assert levels(check._check_lock_directory(found(Settings(locks=Locks(str(tmp_path / "none")))))) == ["error"]
+    assert levels(check._check_lock_directory(found(Settings(locks=Locks(str(tmp_path / "file")))))) == ["error"]
 
 
 def test_the_key_must_be_there_and_private(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(check, "AUTHKEY", tmp_path / "authkey")
     settings = Settings(cluster=Cluster(key_file=str(tmp_path / "key")))
-    assert levels(check._key(found(settings))) == ["error"]
+    assert levels(check._check_shared_key(found(settings))) == ["error"]
     (tmp_path / "authkey").write_bytes(b"x" * 128)
     (tmp_path / "authkey").chmod(0o400)
-    assert [str(finding) for finding in check._key(found(settings))] == [f"ok       key: {tmp_path}/authkey"]
+    assert [str(finding) for finding in check._check_shared_key(found(settings))] == [f"ok       key: {tmp_path}/authkey"]
     (tmp_path / "key").write_bytes(b"x" * 32)
     (tmp_path / "key").chmod(0o644)
-    assert levels(check._key(found(settings))) == ["error"]
+    assert levels(check._check_shared_key(found(settings))) == ["error"]
 
 
 def test_the_drop_in_of_corosync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(check, "UNIT_DIRECTORIES", (str(tmp_path),))
-    assert levels(check._drop_in(found())) == ["warning"]
+    assert levels(check._check_corosync_drop_in(found())) == ["warning"]
     (tmp_path / "corosync.service.d").mkdir()
     (tmp_path / "corosync.service.d" / "other.conf").write_text("[Service]\nNice=1\n")
-    assert levels(check._drop_in(found())) == ["warning"]
+    assert levels(check._check_corosync_drop_in(found())) == ["warning"]
     shipped = Path(__file__).parents[3] / "conf/corosync.service.d/corolistener.conf"
     (tmp_path / "corosync.service.d" / "corolistener.conf").write_text(shipped.read_text())
-    assert levels(check._drop_in(found())) == ["ok"]
+    assert levels(check._check_corosync_drop_in(found())) == ["ok"]
 
 
 def test_a_file_from_the_future(tmp_path: Path) -> None:
     conf = tmp_path / "corosync.conf"
     conf.touch()
     settings = Settings(cluster=Cluster(corosync_conf=str(conf)))
-    assert levels(check._clock(found(settings))) == ["ok"]
+    assert levels(check._check_file_times(found(settings))) == ["ok"]
     os.utime(conf, (time.time() + 3600, time.time() + 3600))
-    [finding] = check._clock(found(settings))
+    [finding] = check._check_file_times(found(settings))
     assert (finding.level, finding.path) == ("warning", str(conf))
 
 
@@ -298,7 +308,7 @@ def vms(uri: str | None, *storage: str, **fencing: Any) -> Settings:
 def looked(settings: Settings) -> list[Finding]:
     """Return the findings of all checks for VMs."""
     there = found(settings)
-    return [finding for each in check_vms.checks(there) for finding in each.look(there)]
+    return [finding for each in check_vms.build_checks(there) for finding in each.look(there)]
 
 
 def test_without_a_hypervisor_nothing_is_said_of_vms() -> None:
@@ -370,7 +380,7 @@ def fencing(there: Found, *fences: list[int] | None, watchdog_ms: int = 0) -> Fo
 def test_whether_another_node_can_fence_this_one(
     fences: tuple[list[int] | None, ...], watchdog_ms: int, own: int, told: list[str]
 ) -> None:
-    findings = check_fencing.coverage(
+    findings = check_fencing.check_agent_coverage(
         fencing(found(Settings(agents=(Agent((own,), "/bin/true"),))), *fences, watchdog_ms=watchdog_ms)
     )
     assert [f"{each.level} {each.text.partition(':')[0]}" for each in findings] == told
@@ -392,7 +402,7 @@ def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hy
         "vms": {"nodes": [{"id": 8, "hypervisor": hypervisor, "vms": 0}]},
         "failover": {"losses": [{"lose": [4], "gaps": []}, {"lose": [8], "gaps": gaps}]},
     }
-    assert [each.level for each in check_fencing.coverage(replace(there, status=status))] == told
+    assert [each.level for each in check_fencing.check_agent_coverage(replace(there, status=status))] == told
 
 
 @pytest.mark.parametrize(
@@ -405,12 +415,12 @@ def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hy
     ],
 )
 def test_agents_that_prove_nothing(agent: Agent, told: list[str]) -> None:
-    assert levels(check_fencing.levels(found(Settings(agents=(agent,))))) == told
+    assert levels(check_fencing.check_agent_levels(found(Settings(agents=(agent,))))) == told
 
 
 @pytest.mark.parametrize(("mode", "level"), [("automatic", "warning"), ("required", "error")])
 def test_a_watchdog_that_the_daemon_has_refused(mode: str, level: str) -> None:
-    [finding] = check_fencing.watchdog(fencing(found(vms("test:///default", watchdog=mode)), [], [], []))
+    [finding] = check_fencing.check_watchdog(fencing(found(vms("test:///default", watchdog=mode)), [], [], []))
     assert (finding.level, finding.text.partition(":")[0]) == (level, "the watchdog is not used")
 
 
@@ -418,7 +428,7 @@ def test_a_holder_that_has_died(tmp_path: Path) -> None:
     there = found(replace(vms("test:///default"), paths=Paths(run=str(tmp_path))))
 
     def is_missed() -> bool:
-        return any("watchdog-holder has ended" in each.text for each in check_fencing.watchdog(there))
+        return any("watchdog-holder has ended" in each.text for each in check_fencing.check_watchdog(there))
 
     assert not is_missed()
     with socket.create_server(str(tmp_path / "watchdog-holder"), family=socket.AF_UNIX):

@@ -28,7 +28,7 @@ def devices(tmp_path, monkeypatch):
 def test_only_the_storages_on_drbd_are_named():
     storages = (*ON_DRBD, "/dev/dm-3", "/srv/nas", "/srv/local", "rbd")
     found = Found(Settings(vms=Vms(uri="test:///default", shared_storage=storages)), None, None)
-    told = [each for each in run_all(managed.checks(found), found) if "DRBD is no shared storage" in each.text]
+    told = [each for each in run_all(managed.build_checks(found), found) if "DRBD is no shared storage" in each.text]
     assert [(each.level, each.path) for each in told] == [("warning", path) for path in ON_DRBD]
 
 
@@ -36,5 +36,5 @@ def test_a_vm_must_name_a_mirror_by_its_path(tmp_path):
     (tmp_path / "link").symlink_to("/dev/drbd7403")
     wrong = ["/dev/drbd7403", str(tmp_path / "link"), "/dev/vg0/mirror-web", "/dev/vg0/mirror-web.meta"]
     disks = [("vm", path) for path in (*wrong, "/dev/mirror/web", "/dev/drbd0", "/dev/vg0/web")]
-    found = drbd.bypasses(disks, [{"name": "web", "slot": 3, "path": "/dev/mirror/web"}], "vg0")
+    found = drbd.check_mirror_bypasses(disks, [{"name": "web", "slot": 3, "path": "/dev/mirror/web"}], "vg0")
     assert [each.path for each in found] == wrong

@@ -17,5 +17,5 @@ def test_the_question_for_the_power_switches_nothing_off(tmp_path, guard, level)
     script.chmod(0o755)
     status = {"owed": [], "node": {"id": 1}, "nodes": [{"id": 2, "name": "n2", "member": True}]}
     found = Found(Settings(agents=(Agent((2,), str(script)),)), None, None, None, status)
-    assert [each.level for each in fencing.answering(found).look(found)] == [level]
+    assert [each.level for each in fencing.power_query_check(found).look(found)] == [level]
     assert not script.with_suffix(".off").exists()

@@ -12,10 +12,10 @@ def test_only_the_administrators_settings_are_named_and_none_is_mailed(tmp_path,
     monkeypatch.setattr(gaps.reconnection, "RECOVER", tmp_path / "recover")
     (tmp_path / "recover").write_text("N")
     gaps.reconnection.LockRecovery(str(tmp_path)).allow()
-    assert list(gaps.look(Found(Settings(paths=Paths(run=str(tmp_path))), None, None))) == []
+    assert list(gaps.check_weak_proofs(Found(Settings(paths=Paths(run=str(tmp_path))), None, None))) == []
     monkeypatch.setattr(gaps.bmc, "PARAMETERS", tmp_path)
     monkeypatch.setattr(gaps.sysfs, "FIRST", os.stat(os.devnull).st_rdev)
     fencing = Fencing(proofs=(ProofKind.SUSPEND,), watchdog_device=os.devnull)
-    told = list(gaps.look(Found(Settings(fencing=fencing), None, None)))
+    told = list(gaps.check_weak_proofs(Found(Settings(fencing=fencing), None, None)))
     assert [each.level for each in told] == ["warning"] * 3
-    assert report.of(told, None) == report.of([], None)
+    assert report.from_findings(told, None) == report.from_findings([], None)

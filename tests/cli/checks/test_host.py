@@ -23,7 +23,7 @@ FOUND = Found(Settings(), None, None)
 
 
 def room(path: Path) -> tuple[str, str]:
-    [finding] = host.room("state", str(path), FOUND)
+    [finding] = host.check_free_space("state", str(path), FOUND)
     return finding.level, finding.text
 
 
@@ -48,7 +48,7 @@ def test_room(tmp_path: Path) -> None:
 
 
 def test_a_directory_that_does_not_exist_yet(tmp_path: Path) -> None:
-    assert list(host.room("state", str(tmp_path / "none"), FOUND)) == []
+    assert list(host.check_free_space("state", str(tmp_path / "none"), FOUND)) == []
 
 
 @pytest.mark.parametrize(
@@ -69,14 +69,14 @@ def test_the_room_in_run(
     """Each pair has the total and the free amount."""
     look = os.statvfs_result((1 << 20, 1 << 20, *mib, mib[1], *inodes, inodes[1], 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: look)
-    finding = next(host.run_room(FOUND))
+    finding = next(host.check_run_space(FOUND))
     assert (finding.level, finding.text[: len(words)]) == (level, words)
-    reported = [(each.code, each.blocks) for each in report.of([finding], None).findings]
+    reported = [(each.code, each.blocks) for each in report.from_findings([finding], None).findings]
     assert reported == {"ok": [], "warning": [("run-full", False)], "error": [("run-full", True)]}[level]
 
 
 def replaceable(path: Path) -> list[Finding]:
-    return list(host.replaceable(found(Settings(cluster=Cluster(corosync_conf=str(path))))))
+    return list(host.check_conf_replaceable(found(Settings(cluster=Cluster(corosync_conf=str(path))))))
 
 
 @pytest.mark.privileged
@@ -131,11 +131,11 @@ def shown(ours: str = "", corosync: str = "", after: str = AFTER) -> str:
     ],
 )
 def test_units(output: str, level: str, word: str) -> None:
-    [finding] = host.judged(output, SHIPPED)
+    [finding] = host.unit_findings(output, SHIPPED)
     assert (finding.level, word in finding.text) == (level, True), finding.text
 
 
 def test_a_unit_is_not_missed_under_its_alias():
     output = shown(after=AFTER.replace(" iscsi.service", ""))
-    assert [each.level for each in host.judged(output, SHIPPED)] == ["warning"]
-    assert [each.level for each in host.judged(output, SHIPPED, {"iscsi.service": "open-iscsi.service"}.get)] == ["ok"]
+    assert [each.level for each in host.unit_findings(output, SHIPPED)] == ["warning"]
+    assert [each.level for each in host.unit_findings(output, SHIPPED, {"iscsi.service": "open-iscsi.service"}.get)] == ["ok"]

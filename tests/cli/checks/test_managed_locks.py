@@ -13,13 +13,13 @@ def test_a_free_image_is_no_fault_if_its_vm_has_just_stopped(monkeypatch, tmp_pa
     image.touch()
     web = {"name": "web", "node": 2, "node_name": "n2", "to": None}
     answers = [{"vms": [{**web, "state": state}]} for state in ("running", afterwards)]
-    monkeypatch.setattr(managed, "_ask", Mock(side_effect=answers))
+    monkeypatch.setattr(managed, "_fetch_vms", Mock(side_effect=answers))
     monkeypatch.setattr(managed, "has_libvirt", lambda: True)
     monkeypatch.setattr(managed, "node_here", lambda nodes: 1)
-    monkeypatch.setattr(managed, "_pools", lambda found: {})
-    monkeypatch.setattr(managed, "_texts", lambda found, vms: {vm["name"]: b"" for vm in vms})
+    monkeypatch.setattr(managed, "_fetch_pool_paths", lambda found: {})
+    monkeypatch.setattr(managed, "_read_definitions", lambda found, vms: {vm["name"]: b"" for vm in vms})
     monkeypatch.setattr(managed, "written_disks", lambda text, pools: [str(image)])
     found = Mock()
     found.settings.vms.release_locks = False
     found.settings.vms.shared_storage = (str(tmp_path),)
-    assert [each.level for each in managed._locks(found)] == levels
+    assert [each.level for each in managed._check_image_locks(found)] == levels

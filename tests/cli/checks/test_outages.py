@@ -36,7 +36,7 @@ def nas(tmp_path, monkeypatch):
 
 def told(state, settings=SETTINGS):
     found = Found(settings, None, None, None, {"isolation": {"state": state, "why": ""}})
-    return "\n".join(each.text for each in outages.findings(found, Timing()))
+    return "\n".join(each.text for each in outages.endurance_findings(found, Timing()))
 
 
 def test_the_lease_limits_an_outage_of_the_storage(nas):
@@ -52,12 +52,14 @@ def test_a_snapshot_limits_an_outage_unless_the_node_isolates(nas):
 
 def test_a_snapshot_is_no_limit_without_a_watchdog(nas):
     settings = replace(SETTINGS, fencing=Fencing(watchdog="off"))
-    assert outages.expected(settings, Timing())["unsuspended_ms"] is None
+    assert outages.predict_endurance(settings, Timing())["unsuspended_ms"] is None
 
 
 def test_no_end_of_locks_is_promised_if_the_heartbeat_disk_is_elsewhere(nas):
     settings = replace(SETTINGS, disk=Disk("/dev/sdb"))
-    assert "after 60 s at the earliest" in outages.sentences(outages.expected(settings, Timing()), settings)[-1]
+    assert (
+        "after 60 s at the earliest" in outages.describe_endurance(outages.predict_endurance(settings, Timing()), settings)[-1]
+    )
 
 
 def test_a_first_node_that_cannot_isolate_promises_no_end_of_locks(nas):

@@ -20,7 +20,7 @@ def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def levels(settings: Settings = SHARING) -> list[str]:
-    return [each.level for each in ownership.check(found(settings))]
+    return [each.level for each in ownership.check_dynamic_ownership(found(settings))]
 
 
 @pytest.mark.parametrize(

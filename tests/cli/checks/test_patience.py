@@ -36,7 +36,7 @@ def over() -> Iterator[threading.Event]:
 def wait_at_most(seconds: float, monkeypatch: pytest.MonkeyPatch) -> str:
     """Limit the patience, and return the words for a wait in vain."""
     monkeypatch.setattr(patience, "MOST_S", seconds)
-    patience.local_s.cache_clear()
+    patience.local_timeout_s.cache_clear()
     return f"no answer within {seconds:.0f} s"
 
 
@@ -45,7 +45,7 @@ def test_a_busy_machine_gets_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         patience, "time", SimpleNamespace(monotonic=lambda: 9 * time.thread_time(), thread_time=time.thread_time)
     )
-    assert patience.local_s() >= 9
+    assert patience.local_timeout_s() >= 9
 
 
 @pytest.mark.parametrize("terminal", [True, False])
@@ -58,7 +58,7 @@ def test_only_a_terminal_shows_what_is_awaited(terminal: bool, monkeypatch: pyte
             return terminal
 
     monkeypatch.setattr(sys, "stderr", screen := Screen())
-    assert patience.awaited(result, "systemd", time.monotonic()) == "answer"
+    assert patience.wait_for_result(result, "systemd", time.monotonic()) == "answer"
     assert re.fullmatch(r"\r\033\[Kwaiting for systemd, at most \d+ s more\r\033\[K" if terminal else "", screen.getvalue())
 
 
@@ -114,7 +114,7 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
         listening.listen()
     no_answer = wait_at_most(4, monkeypatch)
     monkeypatch.setattr(resolver.resolved, "__defaults__", (LIMIT_S,))
-    monkeypatch.setattr(ring, "ask", hang)
+    monkeypatch.setattr(ring, "query_corosync", hang)
     monkeypatch.setattr(socket, "getaddrinfo", hang)
     monkeypatch.setattr(check.host, "SYSTEMD", root)
     monkeypatch.setenv("PATH", str(root), prepend=":")
@@ -145,5 +145,5 @@ def test_corosync_conf_on_a_disk_that_hangs(typed: Type, over: threading.Event, 
 
 
 def test_the_input_of_the_checks_without_corosync() -> None:
-    assert found().said("totem.token") is None
-    assert found(cmap={"totem.token": 3}).said("totem.token") == 3
+    assert found().cmap_value("totem.token") is None
+    assert found(cmap={"totem.token": 3}).cmap_value("totem.token") == 3

@@ -12,7 +12,7 @@ from corolistener.settings.schema import Agent, Cluster, Locks, Paths, Service, 
 
 
 def said(settings: Settings) -> list[str]:
-    return [f"{level} {topic}: {path}: {text}" for level, topic, text, path in permissions._programs(settings)]
+    return [f"{level} {topic}: {path}: {text}" for level, topic, text, path in permissions._check_program_permissions(settings)]
 
 
 def test_programs_and_corosync_conf_that_others_can_write(tmp_path: Path) -> None:
@@ -44,7 +44,7 @@ WITH_VMS = Settings(vms=Vms(uri="qemu:///system"))
 
 def ring(totem: str, settings: Settings = WITH_VMS) -> list[tuple[str, str]]:
     document = parse((TOTEM % "".join(f"\t{line}\n" for line in totem.splitlines())).encode())
-    return [(level, text) for level, topic, text, _ in permissions.look(settings, document) if topic == "ring"]
+    return [(level, text) for level, topic, text, _ in permissions.check_security(settings, document) if topic == "ring"]
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_a_ring_in_clear_is_a_warning_and_an_error_where_vms_are_managed(totem: 
 
 
 def migration(settings: Settings) -> list[tuple[str, str]]:
-    return [(level, text) for level, topic, text, _ in permissions.look(settings, None) if topic == "migration"]
+    return [(level, text) for level, topic, text, _ in permissions.check_security(settings, None) if topic == "migration"]
 
 
 def test_certificates_for_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -105,17 +105,21 @@ def test_certificates_for_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert migration(Settings(vms=Vms(uri="xen:///"))) == []
     assert migration(Settings()) == []
     (tmp_path / "migrate").mkdir()
-    assert permissions.certificates(str(conf)) == str(tmp_path / "migrate")
+    assert permissions.find_certificate_directory(str(conf)) == str(tmp_path / "migrate")
     conf.write_text('#migrate_tls_x509_cert_dir = "/a"\ndefault_tls_x509_cert_dir = "/b"\n')
-    assert permissions.certificates(str(conf)) == str(tmp_path / "migrate")
+    assert permissions.find_certificate_directory(str(conf)) == str(tmp_path / "migrate")
     (tmp_path / "migrate").rmdir()
-    assert permissions.certificates(str(conf)) == "/b"
+    assert permissions.find_certificate_directory(str(conf)) == "/b"
     conf.write_text('default_tls_x509_cert_dir = "/b"\n migrate_tls_x509_cert_dir="/c"\nmigrate_tls_x509_cert_dir="/d"\n')
-    assert permissions.certificates(str(conf)) == "/c"
+    assert permissions.find_certificate_directory(str(conf)) == "/c"
 
 
 def places(settings: Settings) -> list[str]:
-    return [f"{level} {path}: {text}" for level, topic, text, path in permissions.look(settings, None) if topic == "places"]
+    return [
+        f"{level} {path}: {text}"
+        for level, topic, text, path in permissions.check_security(settings, None)
+        if topic == "places"
+    ]
 
 
 def test_places_that_others_can_write(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ PAIR = CONF[: CONF.index("\tnode {\n\t\tring0_addr: 203.0.113.8")].replace("203.
 @pytest.fixture
 def listening(monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
     """The port of a program that listens on both addresses."""
-    monkeypatch.setattr(ports, "remote_s", lambda: 60)
+    monkeypatch.setattr(ports, "remote_timeout_s", lambda: 60)
     with socket.create_server((HERE, 0)) as first, socket.create_server((OTHER, first.getsockname()[1])):
         yield first.getsockname()[1]
 
@@ -54,14 +54,14 @@ def test_each_link_and_each_migration_has_its_ports() -> None:
             "UDP 5405, TCP 5406, TCP 99, TCP 49152-49215",
         ),
     ):
-        assert ", ".join(map(str, ports.table(settings, parse(text.encode())))) == wanted
+        assert ", ".join(map(str, ports.required_ports(settings, parse(text.encode())))) == wanted
 
 
 def test_the_firewall_profiles_have_the_same_table():
     settings = Settings(vms=Vms(uri="qemu:///system", mirrors=True, shared_storage=("/dev/mirror",)))
-    ring, *others = ports.table(settings, parse(CONF.encode()))
+    ring, *others = ports.required_ports(settings, parse(CONF.encode()))
     eight_links = ring._replace(last=ring.first + 7)
-    wanted = [str(each).lower().split() for each in (eight_links, *others, *ports.mirrors(settings))]
+    wanted = [str(each).lower().split() for each in (eight_links, *others, *ports.mirror_ports(settings))]
 
     service = ElementTree.parse(TOP / "conf/firewalld/corolistener.xml")
     assert [[each.get("protocol"), each.get("port")] for each in service.iter("port")] == wanted
@@ -74,14 +74,14 @@ def test_the_firewall_profiles_have_the_same_table():
 def test_the_documents_have_the_same_table() -> None:
     text = MAN.read_text().replace("\\-", "-")
     section = text[text.index(".SH PORTS") :].partition(".SH FILES")[0]
-    for port in ports.table(Settings(vms=Vms(uri="qemu:///system")), parse(CONF.encode())):
+    for port in ports.required_ports(Settings(vms=Vms(uri="qemu:///system")), parse(CONF.encode())):
         assert f".B {port}\n" in section
         assert f"| {port} |" in PAGE.read_text()
 
 
 def test_ports_that_answer(listening: int) -> None:
     settings = Settings(cluster=Cluster(pull_port=listening))
-    [finding] = ports.look(found(settings, conf=PAIR))
+    [finding] = ports.check_reachability(found(settings, conf=PAIR))
     assert (finding.level, finding.text) == (OK, f"the other nodes answer on TCP {listening}"), "corosync does not run here"
 
 
@@ -92,7 +92,7 @@ def test_a_port_on_which_no_program_listens(listening: int) -> None:
         settings = Settings(
             cluster=Cluster(pull_port=closed.getsockname()[1]), vms=Vms(uri="qemu:///system", migrate_uri=migrate)
         )
-        [finding] = ports.look(found(settings, conf=PAIR))
+        [finding] = ports.check_reachability(found(settings, conf=PAIR))
     place = f"TCP port {settings.cluster.pull_port} of {OTHER} (b)"
     assert (finding.level, finding.text) == (WARNING, f"{place} is closed: corolistener does not run there")
 
@@ -113,7 +113,7 @@ def test_a_node_without_vms_needs_no_libvirt(listening, told, level):
         migrate = f"qemu+tls://{{address}}:{closed.getsockname()[1]}/system"
         settings = Settings(cluster=Cluster(pull_port=listening), vms=Vms(uri="qemu:///system", migrate_uri=migrate))
         status = {"vms": {"nodes": [{"id": 4, "why": "settings", **told}]}}
-        findings = ports.look(dataclasses.replace(found(settings, conf=PAIR), status=status))
+        findings = ports.check_reachability(dataclasses.replace(found(settings, conf=PAIR), status=status))
         assert {each.level for each in findings} == {level}
 
 
@@ -122,7 +122,7 @@ def test_libvirt_listens_but_this_node_has_no_certificate(
 ) -> None:
     monkeypatch.setattr(certificates, "PKI", tmp_path)
     vms = Vms(uri="qemu:///system", migrate_uri=f"qemu+tls://{{address}}:{listening}/system")
-    [finding] = ports.look(found(Settings(cluster=Cluster(pull_port=listening), vms=vms), conf=PAIR))
+    [finding] = ports.check_reachability(found(Settings(cluster=Cluster(pull_port=listening), vms=vms), conf=PAIR))
     assert f"{OTHER} (b): this node has no usable certificate" in finding.text
     assert "`corolistener config keygen --tls`" in finding.text
 

@@ -41,12 +41,12 @@ def said(findings: object) -> list[tuple[str, str]]:
 )
 def test_quorum(votes: Votes, level: str, word: str) -> None:
     there = found(cmap={})
-    [(got, text)] = said(ring.quorum(type(there)(there.settings, there.document, there.facts, Ring({}, votes))))
+    [(got, text)] = said(ring.check_quorum(type(there)(there.settings, there.document, there.facts, Ring({}, votes))))
     assert (got, word in text) == (level, True)
 
 
 def test_without_an_answer_nothing_is_said_of_quorum() -> None:
-    assert said(ring.quorum(found())) == said(ring.quorum(found(cmap={}))) == []
+    assert said(ring.check_quorum(found())) == said(ring.check_quorum(found(cmap={}))) == []
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_without_an_answer_nothing_is_said_of_quorum() -> None:
     ],
 )
 def test_the_version_of_corosync(version: Any, changes: str, authentic: bool, level: str, word: str) -> None:
-    finding = ring._judged(version, changes, authentic)
+    finding = ring._version_finding(version, changes, authentic)
     assert (finding.level, word in finding.text) == (level, True), finding.text
 
 
@@ -74,13 +74,13 @@ def test_the_corosync_that_is_installed(tmp_path: Path, monkeypatch: pytest.Monk
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setattr(ring, "CHANGES", tmp_path / "changes.gz")
     (tmp_path / "changes.gz").write_bytes(gzip.compress(DEBIAN.encode()))
-    assert [level for level, _ in said(ring.program(found()))] == ["ok"]
+    assert [level for level, _ in said(ring.check_corosync_version(found()))] == ["ok"]
     (tmp_path / "changes.gz").write_bytes(b"no gzip")
-    assert [level for level, _ in said(ring.program(found()))] == ["error"]
+    assert [level for level, _ in said(ring.check_corosync_version(found()))] == ["error"]
     (tmp_path / "corosync").write_text("#!/bin/sh\nexec sleep 60\n")
-    monkeypatch.setattr(ring, "local_s", lambda: 0.1)
+    monkeypatch.setattr(ring, "local_timeout_s", lambda: 0.1)
     with pytest.raises(subprocess.TimeoutExpired):
-        said(ring.program(found()))
+        said(ring.check_corosync_version(found()))
 
 
 def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,7 +90,7 @@ def test_names_that_only_a_name_server_knows(tmp_path: Path, monkeypatch: pytest
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 0))]
 
     def told(*agents: Agent) -> list[str]:
-        return [text for _, text in said(ring.names(found(Settings(agents=agents), conf=conf)))]
+        return [text for _, text in said(ring.check_name_resolution(found(Settings(agents=agents), conf=conf)))]
 
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     monkeypatch.setattr(ring, "HOSTS", tmp_path / "hosts")
@@ -117,7 +117,7 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
         result = PullResult(Pulled.CURRENT, ConfigId(3, "a"), answers, failures)
         monkeypatch.setattr(ring, "compare", lambda _: result)
         joined = {f"runtime.members.{node}.{key}": value for node in (2, 4, 8) for key, value in (("status", "joined"),)}
-        return list(ring.others(found(cmap=joined)))
+        return list(ring.check_other_nodes(found(cmap=joined)))
 
     assert [str(each) for each in told(answered(4, 0.0), answered(8, -1.5))] == [
         "ok       clock: in sync with the nodes that responded: b, c"
@@ -137,5 +137,5 @@ def test_a_pair_with_agents_is_told_which_outage_it_does_not_survive(two_node):
     there = Found(
         Settings(), None, SimpleNamespace(two_node=two_node, nodes=(1, 2)), None, {"failover": {"endurance": figures}}
     )
-    notes = [each.text for each in outages.findings(there, Timing()) if each.level == "note"]
+    notes = [each.text for each in outages.endurance_findings(there, Timing()) if each.level == "note"]
     assert notes == [outages.PAIR] * two_node

@@ -24,6 +24,6 @@ def test_a_host_that_is_reset_before_xapis_timeout_is_named(fencing, watchdog_ms
     settings = schema.load(str(path))
     monkeypatch.setattr(xapi.xhad_conf, "pool_of", lambda *_: Pool("", (), heartbeat_watchdog_s=60))
     status = {"xapi": "online", "nodes": [{"id": 1, "watchdog_ms": None}, {"id": 2, "watchdog_ms": watchdog_ms}]}
-    texts = [each.text for each in xapi.look(SimpleNamespace(settings=settings, status=status))]
+    texts = [each.text for each in xapi.check_config_files(SimpleNamespace(settings=settings, status=status))]
     assert [text.partition(":")[0] for text in texts if "watchdog" in text] == said
     assert settings.xapi_mode().patient == (not fencing)

@@ -19,7 +19,7 @@ NODE = {"id": 2, "name": "node-02", "addresses": ["a", "b"], "state": "member", 
 
 def test_the_table_has_the_columns_of_cman() -> None:
     member = {**NODE, "joined": time.mktime((2007, 11, 5, 2, 58, 56, 0, 0, -1))}
-    assert list(nodes.lines([member, {**NODE, "id": 13, "name": "", "state": "dead", "incarnation": 0}], False)) == [
+    assert list(nodes.table_lines([member, {**NODE, "id": 13, "name": "", "state": "dead", "incarnation": 0}], False)) == [
         "Node  Sts   Inc   Joined               Name",
         "   2   M   2376   2007-11-05 02:58:56  node-02",
         "  13   X      0                        a",
@@ -31,7 +31,7 @@ def test_colour(monkeypatch: pytest.MonkeyPatch, terminal: bool, no_color: str, 
     monkeypatch.setenv("NO_COLOR", no_color)
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(sys.stdout, "isatty", lambda: terminal)
-    assert ("\033" in "".join(nodes.lines([NODE], False))) is coloured
+    assert ("\033" in "".join(nodes.table_lines([NODE], False))) is coloured
 
 
 def test_the_quorum_device_is_node_0(typed: Type, root: Path) -> None:

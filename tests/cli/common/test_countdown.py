@@ -11,7 +11,7 @@ from corolistener.cli.common import countdown, session
 from corolistener.cli.setup import steps
 from corolistener.errors import RequestRefused
 
-ASK = "from corolistener.cli.common import countdown; countdown.SECONDS = {}; print('=', countdown.answer('Off?'))"
+ASK = "from corolistener.cli.common import countdown; countdown.SECONDS = {}; print('=', countdown.ask_yes_no('Off?'))"
 
 
 @pytest.fixture
@@ -50,10 +50,10 @@ def test_a_script_is_not_kept_waiting(terminal, wrapper):
     assert subprocess.check_output(words, stdin=terminal[1], timeout=90).endswith(b"= None\n")
 
 
-@pytest.mark.parametrize("ask", [countdown.answer, session.vouch, steps.prompt])
+@pytest.mark.parametrize("ask", [countdown.ask_yes_no, session.require_confirmation, steps.prompt])
 def test_the_end_of_the_input_is_no_answer(keyboard, ask):
     keyboard("\x04")
-    if ask is countdown.answer:
+    if ask is countdown.ask_yes_no:
         assert ask("Continue?", enter=True) is None
     else:
         with pytest.raises(RequestRefused, match="--yes"):

@@ -116,7 +116,7 @@ def test_bad_settings_are_the_administrators(typed: Type, root: Path) -> None:
     ],
 )
 def test_what_counts_as_a_plain_list(words: list[str], wanted: object) -> None:
-    assert listing.wanted(words) == wanted
+    assert listing.parse_options(words) == wanted
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_what_counts_as_a_plain_list(words: list[str], wanted: object) -> None:
 def test_the_run_directory_is_found_without_reading_all_settings(tmp_path: Path, text: str, directory: str) -> None:
     path = tmp_path / "x.toml"
     path.write_text(text)
-    assert run_directory.run_directory(str(path)) == directory
+    assert run_directory.read_from_settings(str(path)) == directory
 
 
 def test_what_is_said_twice_is_said_alike() -> None:
@@ -147,7 +147,7 @@ def test_what_is_said_twice_is_said_alike() -> None:
     assert run_directory.PATH == schema.PATH
     assert set(STATUS) == {name for name, key in keys_of(Status).items() if key.required}
     keys = set(STATUS["nodes"][0])
-    whole = list_from_corosync.with_all_keys({"source": "corosync", "nodes": [list_from_corosync._row(1, "", True)]})
+    whole = list_from_corosync.with_all_keys({"source": "corosync", "nodes": [list_from_corosync._node_row(1, "", True)]})
     assert set(whole["nodes"][0]) == keys
     assert set(whole) >= set(STATUS)
     assert control.encode({"id": 1, "verb": "status", "args": {"table": True}}) == listing.REQUEST

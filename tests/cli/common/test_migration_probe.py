@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from corolistener.cli.common.migration_probe import mismatch
+from corolistener.cli.common.migration_probe import find_host_mismatch
 from corolistener.effects.vm.drivers import peers
 
 VM = "<domain type='test'><name>{}</name><memory>1024</memory><os><type>hvm</type></os>{}</domain>"
@@ -15,8 +15,8 @@ def test_a_missing_driver_stops_only_the_vms_with_its_label(tmp_path: Path) -> N
     node.write_text(f"<node>{VM.format('confined', LABEL)}{VM.format('free', '')}</node>")
     source = peers.host(f"test://{node}")
     hosts = {1: source, 2: replace(source, uuid="another", drivers=frozenset())}
-    found = mismatch((1, 2), hosts, {1: peers.labels(f"test://{node}")}, {2: "n2"})
+    found = find_host_mismatch((1, 2), hosts, {1: peers.labels(f"test://{node}")}, {2: "n2"})
     assert found.why.startswith("n2 lacks the security driver testSecurity")
-    assert found.stops("confined")
-    assert not found.stops("free")
-    assert mismatch((2, 1), hosts, {}, {}) is None
+    assert found.prevents_migration_of("confined")
+    assert not found.prevents_migration_of("free")
+    assert find_host_mismatch((2, 1), hosts, {}, {}) is None

@@ -21,7 +21,7 @@ def test_advice_names_the_hosts_tool_and_package(tools, said, tmp_path, monkeypa
     for tool in tools:
         (tmp_path / tool).touch(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert modules.advice("fence-agents") == said
+    assert modules.install_command("fence-agents") == said
 
 
 def test_the_binding_alone_is_no_libvirt(monkeypatch):

@@ -234,7 +234,7 @@ def test_every_command_with_json_has_a_type() -> None:
     found = {"-l"}
     for verb in (*VERBS, AGENT):
         parser = Parser(verb)
-        module_of(verb).arguments(parser)
+        module_of(verb).add_arguments(parser)
         found.update(commands(parser, verb))
     assert found == {name.partition(" --")[0] for name in OUTPUTS}
 

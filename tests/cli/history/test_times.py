@@ -7,7 +7,7 @@ import pytest
 
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.history import events, why
-from corolistener.cli.history.times import moment
+from corolistener.cli.history.times import parse_time
 
 NOW = datetime(2026, 1, 31, 23, 15, 22, tzinfo=UTC)
 
@@ -49,7 +49,7 @@ NOW = datetime(2026, 1, 31, 23, 15, 22, tzinfo=UTC)
     ],
 )
 def test_what_a_time_means(text: str, meant: str) -> None:
-    assert moment(text, NOW) == datetime.fromisoformat(meant).replace(tzinfo=UTC)
+    assert parse_time(text, NOW) == datetime.fromisoformat(meant).replace(tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
@@ -72,10 +72,10 @@ def test_what_a_time_means(text: str, meant: str) -> None:
 )
 def test_what_is_no_time(text: str) -> None:
     with pytest.raises(ArgumentTypeError, match="expected a time such as"):
-        moment(text, NOW)
+        parse_time(text, NOW)
 
 
 def test_a_time_may_begin_with_a_dash() -> None:
     for verb, words in ((events, ["--since", "-1h"]), (why, ["master", "--at", "-1h"])):
-        verb.arguments(parser := Parser("test"))
+        verb.add_arguments(parser := Parser("test"))
         assert getattr(parser.parse_all(words), words[-2][2:]) < datetime.now(UTC)

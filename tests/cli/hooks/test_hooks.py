@@ -336,7 +336,7 @@ def test_a_daemon_renews_only_the_hook_of_an_earlier_release(hook: Path, root: P
     assert all(text in current for text in (GIVES, PROTECTS)), "`check` looks for them"
     for found, left in ((current.replace(hooks.CURRENT, "earlier"), current), (f"{current}# edited", f"{current}# edited")):
         hook.write_text(found)
-        hooks.renew(str(root / "corolistener.toml"))
+        hooks.update_outdated_hook(str(root / "corolistener.toml"))
         assert hook.read_text() == left
 
 

@@ -14,7 +14,7 @@ from cli.setup.test_config import CONF
 from corolistener.cli.checks import vmmanager as check_vmmanager
 from corolistener.cli.checks import vms as check_vms
 from corolistener.cli.checks.findings import Found
-from corolistener.cli.hooks.vmmanager import Host, hosts
+from corolistener.cli.hooks.vmmanager import Host, allowed_hosts
 from corolistener.settings.schema import Locks, Paths, Service, Settings, Vmmgr, Vms, shipped_hook
 
 
@@ -91,7 +91,7 @@ def test_only_members_that_the_manager_allows_get_vms() -> None:
         {"name": "n3", "active": "off"},
         {"name": "x"},
     ]
-    assert hosts(listed, members) == [Host(1, 3, 9), Host(2, 0, None)]
+    assert allowed_hosts(listed, members) == [Host(1, 3, 9), Host(2, 0, None)]
 
 
 def placed(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch, **places: int) -> Typed:
@@ -135,12 +135,12 @@ def test_a_record_that_stays_wrong_fails_the_call(typed: Type, root: Path, monke
 def test_check_allows_only_one_to_relocate(
     root: Path, monkeypatch: pytest.MonkeyPatch, service: dict[str, Any], other: dict[str, Any], level: str, said: str
 ) -> None:
-    monkeypatch.setattr(check_vms, "hook_of", lambda _: str(root / "hook"))
+    monkeypatch.setattr(check_vms, "libvirt_hook_path", lambda _: str(root / "hook"))
     fixed = {"vmmgr": Vmmgr(mgrctl=str(root / "mgrctl")), "paths": Paths(run=str(root / "run")), "vms": Vms("qemu:///system")}
     found = Found(Settings(str(root / "corolistener.toml"), service=Service(**service), **(fixed | other)), None, None)
-    [finding] = check_vmmanager.look(found)
+    [finding] = check_vmmanager.check_integration(found)
     assert (finding.level, said in finding.text) == (level, True)
     (root / "hook").unlink()
-    assert any("libvirt's hook" in each.text for each in check_vmmanager.look(found)) == ("vms" not in other)
+    assert any("libvirt's hook" in each.text for each in check_vmmanager.check_integration(found)) == ("vms" not in other)
     (root / "mgrctl").unlink()
-    assert not list(check_vmmanager.look(found))
+    assert not list(check_vmmanager.check_integration(found))

@@ -114,8 +114,8 @@ def test_a_dry_run_or_a_missing_consent_changes_no_row(pair, said):
 
 def test_a_consent_does_not_cover_a_loss_that_arises_during_the_question(pair, said, monkeypatch):
     scene = pair(*VM, "fault mirror-cut n2", "advance 10s")
-    monkeypatch.setattr(session, "terminal", lambda: True)
-    monkeypatch.setattr(session, "vouch", lambda _: scene.play("fault mirror-disk-fails n1", "advance 4s"))
+    monkeypatch.setattr(session, "is_interactive", lambda: True)
+    monkeypatch.setattr(session, "require_confirmation", lambda _: scene.play("fault mirror-disk-fails n1", "advance 4s"))
     assert "is different now" in said("discard web --on n2", 1)
 
 
@@ -129,9 +129,9 @@ def test_an_outdated_copy_is_no_mere_risk(pair, typed):
     status = json.loads(typed("status", "--json").out)
     (mirror,) = status["mirrors"]
     next(each for each in mirror["copies"] if each["node"] == 1)["disk"] = "outdated"
-    (warning,) = losses.of_recovery(status, [2])
+    (warning,) = losses.recovery_warnings(status, [2])
     assert warning.startswith("the mirror web LOSES any writes that only n2 has: the copy on n1 is marked OUTDATED")
-    assert "MAY BE LOST" in losses.of_discard(mirror, 2, {})[1]
+    assert "MAY BE LOST" in losses.discard_warnings(mirror, 2, {})[1]
 
 
 def test_the_source_of_a_broken_resync_is_outdated_but_need_not_lack_a_write(pair, typed):
@@ -140,6 +140,6 @@ def test_the_source_of_a_broken_resync_is_outdated_but_need_not_lack_a_write(pai
     (mirror,) = status["mirrors"]
     mirror["sole"] = 1
     next(each for each in mirror["copies"] if each["node"] == 1)["disk"] = "outdated"
-    (warning,) = losses.of_recovery(status, [2])
+    (warning,) = losses.recovery_warnings(status, [2])
     assert "OUTDATED" not in warning
-    assert "ARE LOST" not in losses.of_discard(mirror, 2, {})[1]
+    assert "ARE LOST" not in losses.discard_warnings(mirror, 2, {})[1]

@@ -147,25 +147,25 @@ def test_a_vm_that_starts_on_the_image_leaves_the_mirror_unfinished(pair, said, 
         return []
 
     scene = pair()
-    monkeypatch.setattr(writers, "refuse", refuse)
+    monkeypatch.setattr(writers, "refuse_if_written", refuse)
     assert "writes to it; web is unfinished" in said(f"create web 4M --from {image}", 1)
     assert "filling" in said("list")
 
 
 @pytest.mark.parametrize("change", [{"stage": "ready"}, {"owner": 2}, {"id": "successor"}, {"committed": False}], ids=min)
 def test_the_row_is_verified_after_the_device_is_open(pair, typed, image, device, monkeypatch, change):
-    find = Follower.find
+    find = Follower.find_mirror
 
     def opening(*words, **options):
-        monkeypatch.setattr(Follower, "find", lambda self: find(self) | change)
+        monkeypatch.setattr(Follower, "find_mirror", lambda self: find(self) | change)
         return open(*words, **options)
 
     pair()
     monkeypatch.setattr(creating, "open", opening, raising=False)
-    monkeypatch.setattr(images, "writing", Mock(side_effect=AssertionError("the image is written")))
+    monkeypatch.setattr(images, "start_writing", Mock(side_effect=AssertionError("the image is written")))
     assert typed("mirror", "create", "web", "4M", "--from", str(image), "--timeout", "12").status
-    assert Follower.find is not find
-    assert not images.writing.called
+    assert Follower.find_mirror is not find
+    assert not images.start_writing.called
 
 
 def test_a_host_that_is_not_primary_writes_nothing(pair, said, image, device):

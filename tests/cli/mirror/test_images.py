@@ -28,19 +28,19 @@ def made(path: Path, kind: str, *options: str) -> str:
 
 def refusal(path: object, stated: str | None = None, room: int = 8 * MIB) -> str:
     with pytest.raises(images.Unusable) as caught:
-        images.examined(str(path), stated, room)
+        images.validate_image(str(path), stated, room)
     return caught.value.why
 
 
 def write(image: images.Image, target: Path, zeroed: bool) -> None:
-    with images.writing(image, str(target), zeroed, ()) as writing:
+    with images.start_writing(image, str(target), zeroed, ()) as writing:
         assert poll(writing.is_done, 120, 0.01)
 
 
 @pytest.mark.parametrize("kind", images.FORMATS)
 def test_the_format_of_a_single_file_is_detected(tmp_path, kind):
     path = made(tmp_path / "a: b,c.img", kind)
-    assert images.examined(path, None, 8 * MIB) == (path, kind)
+    assert images.validate_image(path, None, 8 * MIB) == (path, kind)
 
 
 def test_what_is_no_image_is_refused(tmp_path):
@@ -63,8 +63,8 @@ def test_a_header_that_a_guest_may_have_written_needs_a_stated_format(tmp_path):
     }
     for path, kind in doubted.items():
         assert f"add --format {kind}" in refusal(path)
-        assert images.examined(path, kind, 8 * MIB).format == kind
-        assert images.examined(path, "raw", 8 * MIB).format == "raw"
+        assert images.validate_image(path, kind, 8 * MIB).format == kind
+        assert images.validate_image(path, "raw", 8 * MIB).format == "raw"
 
 
 def test_each_backing_file_is_examined(tmp_path):
@@ -111,7 +111,7 @@ def cut(path: Path, missing: int) -> None:
 def test_a_qcow2_that_lacks_one_byte_is_refused(tmp_path):
     base = converted(tmp_path, "qcow2")
     overlay = made(tmp_path / "overlay", "qcow2", "-b", "image", "-F", "qcow2")
-    images.examined(overlay, "qcow2", 8 * MIB)
+    images.validate_image(overlay, "qcow2", 8 * MIB)
     cut(base, 1)
     assert refusal(base) == refusal(overlay, "qcow2") == f"{base}: it is cut short; fetch or copy it again"
     only_tables = Path(made(tmp_path / "tables", "qcow2"))
@@ -129,13 +129,13 @@ def test_a_qcow2_that_lacks_one_byte_is_refused(tmp_path):
 def test_each_format_is_refused_without_the_end_of_its_data(tmp_path, words):
     path = converted(tmp_path, words)
     kind = words.split()[0]
-    images.examined(str(path), kind, 8 * MIB)
+    images.validate_image(str(path), kind, 8 * MIB)
     data = max(tmp_path.glob("image*"), key=lambda each: each.stat().st_size)
     if kind == "vpc":
         cut(data, 512)  # the footer
     data.write_bytes(data.read_bytes().rstrip(b"\0"))
     if "-c" in words:
-        images.examined(str(path), kind, 8 * MIB)
+        images.validate_image(str(path), kind, 8 * MIB)
     cut(data, 8)
     assert "cut short" in refusal(path, kind)
 
@@ -146,7 +146,7 @@ def test_leaked_clusters_are_harmless(tmp_path):
         file.seek(0x40000)  # the first entry of the L2 table
         file.write(bytes(8))
     assert subprocess.run(["qemu-img", "check", "-q", path], capture_output=True, check=False).returncode == 3
-    images.examined(str(path), None, 8 * MIB)
+    images.validate_image(str(path), None, 8 * MIB)
 
 
 @pytest.mark.parametrize("gpt", [False, True])
@@ -155,7 +155,7 @@ def test_a_raw_disk_must_hold_its_partitions(tmp_path, gpt):
     head = bytes(446) + entry + bytes(48) + b"\x55\xaa" + struct.pack("<8s24xQ", b"EFI PART", 2047)
     path = tmp_path / "any.qcow2.xz"
     path.write_bytes(head.ljust(MIB, b"\0"))
-    assert images.examined(str(path), None, MIB).format == "raw"
+    assert images.validate_image(str(path), None, MIB).format == "raw"
     cut(path, 512)
     assert f"truncate -s {MIB}" in refusal(path) == refusal(path, "raw")
 
@@ -173,14 +173,14 @@ def test_a_download_that_is_no_disk_is_refused(tmp_path):
         assert remedy in refusal(path) == refusal(path, "raw") == refusal(path, "qcow2")
     path.write_bytes(tarfile.TarInfo("a.ovf").tobuf())
     assert "`tar -xf` first, or add --format raw" in refusal(path)
-    images.examined(str(path), "raw", MIB)
+    images.validate_image(str(path), "raw", MIB)
 
 
 def test_all_files_of_an_image_are_searched_for_writers(tmp_path):
     base = made(tmp_path / "base", "qcow2", "-o", f"data_file={tmp_path}/data")
     top = made(tmp_path / "top", "qcow2", "-b", base, "-F", "qcow2")
     searched = []
-    images.examined(top, "qcow2", 4 * MIB, searched.extend)
+    images.validate_image(top, "qcow2", 4 * MIB, searched.extend)
     assert sorted(searched) == [base, f"{tmp_path}/data", top]
 
 
@@ -209,7 +209,7 @@ def test_a_killed_copy_has_failed_and_an_abandoned_one_is_killed(tmp_path, monke
     program.write_text("#!/bin/sh\nexec sleep 60\n")
     watched, held = os.pipe()
     with open(watched) as ended:
-        with images.writing(images.Image("image", "raw"), "target", True, (held,)) as writing:
+        with images.start_writing(images.Image("image", "raw"), "target", True, (held,)) as writing:
             os.close(held)
             assert not writing.is_done()
             assert not select.select([ended], [], [], 0)[0], "the copy holds the lock"

@@ -28,7 +28,7 @@ def volume(tmp_path, monkeypatch):
 def test_the_use_follows_the_snapshots(volume):
     def after(*words):
         subprocess.run([*words, volume], check=True, capture_output=True)
-        return room.uses([WEB], 1, "vg0")["web"]
+        return room.measure_image_usage([WEB], 1, "vg0")["web"]
 
     subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", volume, "20G"], check=True)
     first = after("qemu-io", "-c", "write 0 2M")
@@ -37,31 +37,31 @@ def test_the_use_follows_the_snapshots(volume):
     after("qemu-img", "snapshot", "-c", "old")
     assert after("qemu-io", "-c", "write 0 2M").used > first.used + (2 << 20)
     assert after("qemu-img", "snapshot", "-d", "old") == first
-    assert room.uses([WEB], 2, "vg0") == {}, "a stale copy"
-    assert room.uses([WEB | {"snapshots": 0}], 1, "vg0") == {}, "a guest has written that header"
+    assert room.measure_image_usage([WEB], 2, "vg0") == {}, "a stale copy"
+    assert room.measure_image_usage([WEB | {"snapshots": 0}], 1, "vg0") == {}, "a guest has written that header"
 
 
 def test_a_volume_that_is_missing_damaged_or_hangs_has_no_use(volume, monkeypatch):
-    assert room.uses([WEB], 1, "vg0") == {}
+    assert room.measure_image_usage([WEB], 1, "vg0") == {}
     volume.write_bytes(b"QFI\xfb\0\0\0\3" + b"\xff" * 8184)
-    assert room.uses([WEB], 1, "vg0") == {}
+    assert room.measure_image_usage([WEB], 1, "vg0") == {}
     volume.unlink()
     os.mkfifo(volume)
     monkeypatch.setattr(room, "SILENCE_S", 0.2)
-    assert room.uses([WEB], 1, "vg0") == {}
+    assert room.measure_image_usage([WEB], 1, "vg0") == {}
 
 
 @pytest.mark.parametrize(("disk", "used", "grown"), [(20, 26, 40), (20, 30, 40), (30, 1, 40), (35, 1, 45)])
 def test_the_advised_size_ends_a_shortage(disk, used, grown):
     use = Use(disk * GIB, used * GIB)
-    assert f"`corolistener mirror grow web {grown}G`" in room.shortage(WEB, use)
-    assert room.shortage(WEB | {"size": grown * GIB}, use) == ""
+    assert f"`corolistener mirror grow web {grown}G`" in room.shortage_warning(WEB, use)
+    assert room.shortage_warning(WEB | {"size": grown * GIB}, use) == ""
 
 
 def test_a_full_guest_without_snapshots_is_no_shortage():
-    assert room.shortage(WEB, Use(20 * GIB, 21 * GIB)) == ""
+    assert room.shortage_warning(WEB, Use(20 * GIB, 21 * GIB)) == ""
 
 
 def test_a_shortage_is_reported_but_spoils_no_failover():
-    (found,) = report.of([Finding(WARNING, "mirrors", "full", "/dev/mirror/web", code=MIRROR_FULL)], None).findings
+    (found,) = report.from_findings([Finding(WARNING, "mirrors", "full", "/dev/mirror/web", code=MIRROR_FULL)], None).findings
     assert not found.blocks

@@ -9,12 +9,12 @@ from corolistener.cli.mirror import sizes
 
 @pytest.mark.parametrize("text", ["20G", "20g", "20GiB", "20 GB", "20.00g", "20480M", "21474836480", "41943040s"])
 def test_units_are_powers_of_1024(text):
-    assert sizes.parsed(text) == 20 << 30
+    assert sizes.parse_size(text) == 20 << 30
 
 
 @pytest.mark.parametrize(("text", "whole"), [("4097k", "5M"), ("1.5T", "1536G"), (".1G", "103M"), ("64T", "64T")])
 def test_a_size_is_rounded_up(text, whole):
-    assert sizes.typed(sizes.parsed(text)) == whole
+    assert sizes.format_exact(sizes.parse_size(text)) == whole
 
 
 @pytest.mark.parametrize(
@@ -28,4 +28,4 @@ def test_a_size_is_rounded_up(text, whole):
 def test_a_bad_size_is_explained(texts, why):
     for text in texts:
         with pytest.raises(argparse.ArgumentTypeError, match=why):
-            sizes.parsed(text)
+            sizes.parse_size(text)

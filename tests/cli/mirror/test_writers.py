@@ -46,9 +46,9 @@ def hosts(tmp_path, monkeypatch):
     )
     nodes = [{"id": node, "memory_mib": 1024} for node in (1, 2)]
     stored = "<domain><devices><disk><source pool='p' volume='image'/></disk></devices></domain>"
-    monkeypatch.setattr(session, "load", lambda _: SimpleNamespace(vms=vms, paths=SimpleNamespace(state=tmp_path)))
-    monkeypatch.setattr(session, "reader", lambda _: contextlib.nullcontext(found))
-    monkeypatch.setattr(session, "vms", lambda _: {"nodes": nodes, "vms": found.vms})
+    monkeypatch.setattr(session, "load_settings", lambda _: SimpleNamespace(vms=vms, paths=SimpleNamespace(state=tmp_path)))
+    monkeypatch.setattr(session, "open_reader", lambda _: contextlib.nullcontext(found))
+    monkeypatch.setattr(session, "fetch_vms", lambda _: {"nodes": nodes, "vms": found.vms})
     monkeypatch.setattr(disk_users, "written", found.ask)
     monkeypatch.setattr(disk_users, "pools", lambda _: {"p": str(found.image.parent)})
     monkeypatch.setattr(writers.Definitions, "text", lambda *_: stored)
@@ -58,7 +58,7 @@ def hosts(tmp_path, monkeypatch):
 def verdict(*paths):
     """Return the refusal, or the warnings."""
     try:
-        return "".join(writers.refuse(None, list(map(str, paths))))
+        return "".join(writers.refuse_if_written(None, list(map(str, paths))))
     except Unusable as error:
         return error.why
 

@@ -127,7 +127,7 @@ def test_failures_of_a_webhook_do_not_show_its_url(typed, root, configure, tls, 
 
 @pytest.mark.parametrize("name", ["a\r\nBcc: b@example.org", "=?utf-8?q?a=0D=0ABcc:_b?=", "``` <!channel> @all ü\u2028\udcff"])
 def test_the_names_of_vms_stay_text(root, configure, name):
-    message = texts.message(Job("mail", "vms-wait", (name, *map(str, range(2999))), "id"), configure())
+    message = texts.build_message(Job("mail", "vms-wait", (name, *map(str, range(2999))), "id"), configure())
     with mail_server(root) as smtp, http_server(root) as http:
         settings = Notify(("a@example.org",), f"http://127.0.0.1:{http}/200", smtp_server=f"127.0.0.1:{smtp}")
         assert [receivers.deliver(each, settings, message).why for each in ("mail", "webhook")] == ["", ""]

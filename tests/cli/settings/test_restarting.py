@@ -50,7 +50,7 @@ def cluster(root, daemon, monkeypatch):
     [((), None, []), ((), "\n", []), ((), "", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
 )
 def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, keyboard, flags, typing, restarted):
-    monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: typing is not None)
+    monkeypatch.setattr("corolistener.cli.common.session.is_interactive", lambda: typing is not None)
     keyboard("y\n" if typing is None else typing)
     assert typed("settings", "set", "vms.uri=qemu:///system", *flags).status == 0
     assert cluster.restarted == restarted

@@ -278,7 +278,7 @@ def test_a_script_without_metadata_is_added_but_not_run(typed, here, root):
 
 
 def test_a_missing_module_gets_one_line(typed, monkeypatch):
-    monkeypatch.setattr("corolistener.cli.database.database._setup", lambda args: __import__("psycopg2.extensions"))
+    monkeypatch.setattr("corolistener.cli.database.database._run_setup", lambda args: __import__("psycopg2.extensions"))
     for name in [name for name in sys.modules if name.startswith("psycopg2.")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "psycopg2", None)

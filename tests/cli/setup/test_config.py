@@ -309,7 +309,7 @@ def test_node_add_says_what_to_do_on_the_new_machine(typed: Type, daemon: Told) 
 @pytest.mark.parametrize(("model", "advised"), [("net", True), (ARBITER, False)])
 def test_only_a_device_that_the_operator_has_added_must_be_removed(root: Path, model: str, advised: bool) -> None:
     facts = read_facts(parse(f"{CONF % (3, 1)}quorum {{\ndevice {{\nmodel: {model}\n}}\n}}\n".encode()))
-    assert ("config qdevice --remove" in session.tie(str(root / "corolistener.toml"), facts, 3)) == advised
+    assert ("config qdevice --remove" in session.tie_breaker_advice(str(root / "corolistener.toml"), facts, 3)) == advised
 
 
 def test_several_nodes_are_added_at_once_and_each_gets_its_own_token(typed: Type, daemon: Told) -> None:

@@ -58,7 +58,7 @@ def test_format_asks_first(typed, disk, member, monkeypatch):
     disk.put(9, b"precious")
     got = typed("disk", "format", disk.path)
     assert (got.status, "give --yes" in got.err, "data of an unknown kind" in got.err) == (1, True, True)
-    monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: True)
+    monkeypatch.setattr("corolistener.cli.common.session.is_interactive", lambda: True)
     for answer, code, left in (("", 1, b"precious"), ("y", 0, b"")):
         released(disk)
         monkeypatch.setattr("builtins.input", lambda _, answer=answer: answer)
@@ -109,7 +109,7 @@ def test_check_names_what_is_wrong(typed, root, disk, member):
 
 def test_init_refuses_before_it_changes_anything_and_formats_last(typed, root, disk, daemon: Told, monkeypatch):
     prepare(root, monkeypatch)
-    monkeypatch.setattr(steps, "shared_text", lambda args, values: given.update(values))
+    monkeypatch.setattr(steps, "first_shared_settings", lambda args, values: given.update(values))
     daemon.reply, daemon.answer, given = status(1, master=1), token, {}
     subprocess.run(["mkswap", disk.path], check=True, capture_output=True)
     words, before = ("init", "--address", own_address(), "--disk", disk.path), (contents(root), disk.file.read_bytes())
@@ -172,7 +172,7 @@ def test_an_init_that_fails_leaves_no_file_on_the_share(typed, share, monkeypatc
         assert len(list(share.glob(".corolistener/heartbeat-*"))) == 1
         raise RequestRefused("no-place", "no certificate")
 
-    monkeypatch.setattr(steps.tls, "provide", refuse)
+    monkeypatch.setattr(steps.tls, "set_up_certificates", refuse)
     assert (init_on(typed, str(share), "--yes").status, list(share.iterdir())) == (1, [])
 
 
@@ -196,5 +196,5 @@ def test_check_compares_the_beat_with_the_lease(beat_ms, lease_ms, arbiter, leve
     told = status(2, **({"arbiter": {}} if arbiter else {}))
     told["nodes"][0]["disk_beat_ms"] = beat_ms
     told["lease"] = {"duration_ms": lease_ms or 0}
-    (finding,) = disk_checks.beat(Found(settings, None, None), told)
+    (finding,) = disk_checks.check_ballot_time(Found(settings, None, None), told)
     assert (finding.level, finding.text.startswith(f"a beat takes {beat_ms} ms")) == (level, True)

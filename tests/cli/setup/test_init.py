@@ -128,7 +128,7 @@ def test_softdog_is_offered_on_hardware_without_a_watchdog(
     if device:
         (root / "watchdog").touch()
     monkeypatch.setattr(weak_watchdog, "virtual", lambda: virtual)
-    monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: True)
+    monkeypatch.setattr("corolistener.cli.common.session.is_interactive", lambda: True)
     monkeypatch.setattr(steps, "prompt", lambda question: "")
     keyboard(answer)
     words = ("init", "--dry-run", "--address", own_address(), "--vms", "test:///default")
@@ -205,17 +205,17 @@ def test_the_answers_become_the_shared_settings(tmp_path: Path) -> None:
     }
     path = tmp_path / "new.toml"
     args = argparse.Namespace(config=str(path))
-    steps.write_settings(args, steps.shared_text(args, wanted))
+    steps.write_settings(args, steps.first_shared_settings(args, wanted))
     found = schema.load(str(path))
     assert (found.cloud.ip, found.cloud.mask, found.cloud.device) == ("192.0.2.10", "24", "br7")
     assert (found.service.unit, found.vms.uri) == ("web.service", "qemu:///system")
     assert found.vms.shared_storage == ("/srv/vms", "rbd")
     assert (found.shared.id.version, len(found.shared.keys)) == (1, len(wanted))
     assert path.read_bytes() == Path(schema.shipped("conf/corolistener.toml")).read_bytes()
-    assert steps.shared_text(args, {}) is None
+    assert steps.first_shared_settings(args, {}) is None
     path.write_text('[cloud]\nip = "192.0.2.11"\n')
     with pytest.raises(RequestRefused, match=r"has another cloud\.ip, and is not overwritten"):
-        steps.shared_text(args, wanted)
+        steps.first_shared_settings(args, wanted)
 
 
 @pytest.fixture

@@ -147,11 +147,11 @@ def test_the_wait_ends_only_when_everything_is_right() -> None:
         (status(3, 2, master=None), "no master yet"),
         (status(3, 2, differences=[differs]), "fencing.grace_ms is 2 on n2, and 1 here"),
     ):
-        found = steps.judged(seen, "VMmanager", 3, others=True)
+        found = steps.startup_progress(seen, "VMmanager", 3, others=True)
         assert found.status is None
         assert words in found.line
     upgrading = status(3, 2, differences=[{**differs, "setting": "version"}])
-    assert steps.judged(upgrading, "VMmanager", 3, others=True).status == 0
+    assert steps.startup_progress(upgrading, "VMmanager", 3, others=True).status == 0
 
 
 def test_a_machine_that_was_dropped_from_the_nodelist_does_not_wait(typed: Type, member: Member, daemon: Told) -> None:

@@ -19,5 +19,5 @@ from corolistener.cli.setup import last_copies
 )
 def test_only_the_last_current_copy_holds_its_host(story, needed):
     mirrors = diagnosis_of(after(*story, "advance 60s").w.daemons[2])["mirrors"]
-    assert [node for node in (1, 2, 3) if last_copies.objection(mirrors, node, "it")] == needed
-    assert [node for node in (1, 2, 3) if last_copies.remains(mirrors, node, "it")] == [1, 2]
+    assert [node for node in (1, 2, 3) if last_copies.why_host_is_needed(mirrors, node, "it")] == needed
+    assert [node for node in (1, 2, 3) if last_copies.describe_leftover_data(mirrors, node, "it")] == [1, 2]

@@ -80,7 +80,7 @@ def test_what_is_put_aside_keeps_its_content(root: Path) -> None:
     (root / "state").mkdir()
     (root / "state/ledger").write_text("rows")
     before = (root / "corosync.conf").read_bytes()
-    leave.put_aside([root / "corosync.conf", root / "state"])
+    leave.rename_aside([root / "corosync.conf", root / "state"])
     assert not (root / "corosync.conf").exists()
     [kept] = root.glob("corosync.conf.left-*")
     assert kept.read_bytes() == before

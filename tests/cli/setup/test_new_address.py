@@ -87,9 +87,9 @@ def test_the_certificates_follow_the_address(root: Path, monkeypatch: pytest.Mon
     file = certificates.PKI / certificates.LIBVIRT.certificates[0]
     first = file.read_bytes()
     moved = SEED.replace(OLD.encode(), NEW.encode())
-    tls.follow([root / "key"], NodeId(4), SEED, moved)
+    tls.renew_for_new_addresses([root / "key"], NodeId(4), SEED, moved)
     assert file.read_bytes() == first
-    tls.follow([root / "key"], NodeId(8), SEED, moved)
+    tls.renew_for_new_addresses([root / "key"], NodeId(8), SEED, moved)
     names = x509.load_pem_x509_certificate(file.read_bytes()).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     assert [str(each.value) for each in names.value] == [NEW]
     assert certificates.ours() == [certificates.LIBVIRT]

@@ -51,7 +51,7 @@ def test_settings(tmp_path: Path, save: Save) -> None:
     text = '[paths]\nrun = "/run/other"\n[cloud]\nip = "192.0.2.10"\nmask = 24\ndevice = "br1"' + NOWHERE
     path = written(tmp_path / "toml", save(text))
     assert schema.load(path).address == ADDRESS
-    assert run_directory.run_directory(path) == "/run/other"
+    assert run_directory.read_from_settings(path) == "/run/other"
 
 
 @saved
@@ -61,7 +61,7 @@ def test_vmmgr_conf(tmp_path: Path, save: Save) -> None:
 
 @saved
 def test_a_token_file(tmp_path: Path, save: Save) -> None:
-    assert config._token_in(Path(written(tmp_path / "token", save("abcd" * 8 + "\n")))) == "abcd" * 8
+    assert config._read_token_file(Path(written(tmp_path / "token", save("abcd" * 8 + "\n")))) == "abcd" * 8
 
 
 @saved

@@ -32,14 +32,14 @@ ADD_VMS = "init --vms qemu:///system --shared-storage DIRECTORY"
     ],
 )
 def test_the_first_node(changes, watchdog_ms, weak, answer, missing):
-    first, *rest = verdict.lines(replace(READY, **changes), {"nodes": [{"watchdog_ms": watchdog_ms}]}, weak)
+    first, *rest = verdict.failover_lines(replace(READY, **changes), {"nodes": [{"watchdog_ms": watchdog_ms}]}, weak)
     assert first.startswith(f"Failover: {answer}")
     assert [line.startswith(f"Missing: `corolistener {missing}") for line in rest] == ([True] if missing else [])
 
 
 def test_the_first_node_with_mirrors_names_both_tie_breakers():
     vms = Vms(uri="qemu:///system", shared_storage=("/dev/mirror",), mirror_group="vg0")
-    first, second, _ = verdict.lines(Settings(vms=vms), {"nodes": [{"watchdog_ms": 10_000}]}, "")
+    first, second, _ = verdict.failover_lines(Settings(vms=vms), {"nodes": [{"watchdog_ms": 10_000}]}, "")
     assert first.startswith("Failover: yes, as soon as a second host with a watchdog and a third node")
     assert second.index("--vms none") < second.index("config qdevice")
 
@@ -52,20 +52,20 @@ def status_after(root, *story):
 
 def test_no_failover_is_promised_without_room(root):
     status = status_after(root, *(f"vm create v{node} memory=10G on n{node}" for node in (1, 2, 3)))
-    assert not verdict.premature(status)
-    first, second = verdict.lines(READY, status, "")
+    assert not verdict.is_premature(status)
+    first, second = verdict.failover_lines(READY, status, "")
     assert first.startswith("Failover: no, not all VMs can fail over: if n1 were lost, 1 VM does not fit")
     assert second == "Missing: room on the other nodes; see `corolistener plan --any 1`"
 
 
 def test_room_is_not_judged_before_the_hypervisors_have_answered(root):
     silent = "fault hypervisor-stopped n2", "fault hypervisor-stopped n3"
-    assert verdict.premature(status_after(root, "vm create web on n1", "settle", *silent, "advance 20s"))
+    assert verdict.is_premature(status_after(root, "vm create web on n1", "settle", *silent, "advance 20s"))
 
 
 def test_vms_that_no_other_node_can_run_are_named(root):
     pinned = "vm create web nodes=1 on n1"
-    assert next(verdict.lines(READY, status_after(root, pinned), "")) == "Failover: no, web cannot fail over."
-    first, second = verdict.lines(READY, status_after(root, pinned, "vm create db on n1"), "")
+    assert next(verdict.failover_lines(READY, status_after(root, pinned), "")) == "Failover: no, web cannot fail over."
+    first, second = verdict.failover_lines(READY, status_after(root, pinned, "vm create db on n1"), "")
     assert first.startswith("Failover: yes")
     assert second.startswith("But web cannot fail over")

@@ -41,7 +41,7 @@ def taken(root: Path) -> Snapshot:
 
 def drawn(snapshot: Snapshot, width: int, height: int | None) -> list[str]:
     console = Console(file=io.StringIO(), width=width)
-    return [line.plain for line in screen.lines(console, sections.of(snapshot), height)]
+    return [line.plain for line in screen.lay_out(console, sections.from_snapshot(snapshot), height)]
 
 
 def crowded(small: Snapshot) -> Snapshot:

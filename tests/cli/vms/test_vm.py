@@ -519,7 +519,7 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     assert "warning:      big on n1 is not protected: not relocatable: no other node has" in typed("status").out
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
     with connect_admin(str(root / "run")) as daemon:
-        (found,) = vms.needs(Found(Settings(), None, None, None, diagnosed(daemon.request)))
+        (found,) = vms.check_vm_requirements(Found(Settings(), None, None, None, diagnosed(daemon.request)))
     assert "there is no bridge vmbr7" in found.text
     done = typed("drain", "n1")
     assert (done.status, "big: missing there: bridge vmbr9 (2 nodes)" in done.err) == (1, True)

@@ -135,7 +135,7 @@ def test_a_daemon_that_knows_no_panic_has_none(typed: Type, daemon: Told) -> Non
 
 
 def facts(**changes: Any) -> dict[str, str]:
-    return dict(status.facts({**copy.deepcopy(STATUS), "problems": [], **changes}))
+    return dict(status.labelled_facts({**copy.deepcopy(STATUS), "problems": [], **changes}))
 
 
 @pytest.mark.parametrize(

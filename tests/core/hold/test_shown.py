@@ -53,7 +53,7 @@ def test_a_held_node_is_an_error_and_no_advice_would_harm(story, errors):
     teller = cluster(*story)
     for _ in range(40):
         teller.play(["advance 1s"])
-        text = "\n".join(status.lines(seen(teller)))
+        text = "\n".join(status.status_lines(seen(teller)))
         assert not re.search("--confirm|recover --|is down|is lost|proves it|will be reset", text), text
     assert codes(teller, "error") == errors
     assert "repair the daemon, do not reboot" in text
@@ -84,8 +84,8 @@ def test_a_verdict_about_no_node_has_no_gap_for_a_name():
 def test_the_mail_of_the_last_daemon_does_not_call_the_vms_stopped(monkeypatch):
     answers = seen(cluster("nodes 3", "daemon-kill n2", "daemon-kill n3", "advance 30s"))
     daemon = SimpleNamespace(status=lambda: answers)
-    monkeypatch.setattr(texts.session, "reader", lambda config: contextlib.nullcontext(daemon))
-    mail = texts.message(Job("mail", NO_QUORUM, (NO_QUORUM,), "1"), "/nonexistent")
+    monkeypatch.setattr(texts.session, "open_reader", lambda config: contextlib.nullcontext(daemon))
+    mail = texts.build_message(Job("mail", NO_QUORUM, (NO_QUORUM,), "1"), "/nonexistent")
     assert mail.subject.endswith("error: no working daemon on n2 and n3; repair the daemon, do not reboot")
     assert "the service does not run" in mail.body
 

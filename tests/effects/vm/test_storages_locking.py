@@ -39,7 +39,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
     monkeypatch.setattr(storages, "LVMLOCKD", str(tmp_path / "lvmlockd"))
     (tmp_path / "stats").write_text(STATS)
-    monkeypatch.setattr(locks, "local_s", lambda: 60)
+    monkeypatch.setattr(locks, "local_timeout_s", lambda: 60)
     monkeypatch.setattr(storages, "MOUNT_STATS", str(tmp_path / "stats"))
 
 
@@ -83,16 +83,16 @@ def test_how_long_the_locks_of_a_dead_node_last() -> None:
     ],
 )
 def test_check_judges_the_options_of_a_mount(path: str, level: str, words: str) -> None:
-    first = next(locks.of_mount(QEMU, path))
+    first = next(locks.check_nfs_mount(QEMU, path))
     assert (first.level, words in first.text) == (level, True)
 
 
 def test_check_sees_a_lock_as_qemu_takes_it(tmp_path: Path) -> None:
     with (image := tmp_path / "web.img").open("w+b") as file:
-        assert locks.tried("/srv", str(image), "n2").level == "warning"
+        assert locks.probe_image_lock("/srv", str(image), "n2").level == "warning"
         fcntl.lockf(file, fcntl.LOCK_SH, 1, 101)
-        assert locks.tried("/srv", str(image), "n2").level == "ok"
-    assert locks.tried("/srv", str(tmp_path / "gone"), "n2").level == "note"
+        assert locks.probe_image_lock("/srv", str(image), "n2").level == "ok"
+    assert locks.probe_image_lock("/srv", str(tmp_path / "gone"), "n2").level == "note"
 
 
 def test_lvmlockd_locks_a_group_called_mirror_but_no_mirror(tmp_path: Path) -> None:

@@ -67,7 +67,7 @@ def host(tmp_path_factory, capsys):
 
 def test_check_reads_xhad_conf_as_a_start_would(host):
     def checked():
-        return [(each.level, each.text) for each in check.findings(str(host.settings)) if each.topic == "xapi"]
+        return [(each.level, each.text) for each in check.run_checks(str(host.settings)) if each.topic == "xapi"]
 
     unchecked, read = checked()
     assert (unchecked[0], "xapi is not checked" in unchecked[1], read[0]) == ("warning", True, "ok")

@@ -14,7 +14,7 @@ HOOK, IMAGE = f"{CHECKOUT}/vmmgr_hooks/storage", f"{SHARED}/web.img"
 FINDINGS = f"""from corolistener.cli.checks import locks
 from corolistener.effects.vm.settings import QEMU
 locks.PATIENCE_S = 60
-print(*locks.of_mount(QEMU, "{SHARED}"), locks.tried("{SHARED}", "{IMAGE}", "n1"), sep="\\n")"""
+print(*locks.check_nfs_mount(QEMU, "{SHARED}"), locks.probe_image_lock("{SHARED}", "{IMAGE}", "n1"), sep="\\n")"""
 
 
 def start_on_the_first(rack: Rack) -> tuple[Computer, Computer]:

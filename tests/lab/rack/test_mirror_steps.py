@@ -83,7 +83,9 @@ def renewed(row, host):
 
 
 def lacks(host):
-    return host.python("from corolistener.cli.checks.mirror_host import lacks; print(*lacks(None, 'vg0', None))")
+    return host.python(
+        "from corolistener.cli.checks.mirror_host import unmet_requirements; print(*unmet_requirements(None, 'vg0', None))"
+    )
 
 
 def wrap_lvm(host, verb, lines):

@@ -8,7 +8,7 @@ from lab.cluster import Node, wait_for
 from lab.vm_stories import vms
 
 pytestmark = pytest.mark.long
-SEARCH = "import sys; from corolistener.cli.mirror import writers; print(writers.refuse(None, sys.argv[1:]))"
+SEARCH = "import sys; from corolistener.cli.mirror import writers; print(writers.refuse_if_written(None, sys.argv[1:]))"
 
 
 def found(node: Node, path: str) -> str:
