@@ -32,22 +32,24 @@ P = ParamSpec("P")
 
 async def connect(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S, name: str | None = None) -> Client:
     """Return a session on the client socket, like corolistener.client.connect. Raises ClientError."""
-    return await _connected(Link(f"{run_dir}/{CLIENT}", timeout_s, name))
+    return await _connect_with_retry(Link(f"{run_dir}/{CLIENT}", timeout_s, name))
 
 
 async def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) -> Client:
     """Return a session on the admin socket, like corolistener.client.connect_admin. Raises ClientError."""
-    return await _connected(Link(f"{run_dir}/{ADMIN}", timeout_s, None))
+    return await _connect_with_retry(Link(f"{run_dir}/{ADMIN}", timeout_s, None))
 
 
-async def _connected(link: Link) -> Client:
+async def _connect_with_retry(link: Link) -> Client:
     end = time.monotonic() + link.timeout_s
     while not link.connect(end):  # noqa: ASYNC110 - the kernel has no event for free space in a listen backlog
         await asyncio.sleep(AGAIN_S)
     return Client(link)
 
 
-def _awaited(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
+def _as_async_method(
+    call: Callable[Concatenate[Link, P], Steps[T]],
+) -> Callable[Concatenate[Client, P], Coroutine[Any, Any, T]]:
     """Convert a generator from client/calls into a coroutine method. The method runs the generator to completion."""
 
     async def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -56,7 +58,7 @@ def _awaited(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concate
         steps = call(self._link, *args, **kwargs)
         try:
             while True:
-                await self._wait(next(steps))
+                await self._wait_for_socket(next(steps))
         except StopIteration as done:
             result: T = done.value
             return result
@@ -73,17 +75,18 @@ class Client:
     def __init__(self, link: Link) -> None:
         self._link, self._loop = link, asyncio.get_running_loop()
         self._ready: asyncio.Future[None] | None = None
-        link.changed = self._wake  # wake all waiting tasks, because one task may read the answer to another task's request
+        # wake all waiting tasks, because one task may read the answer to another task's request
+        link.changed = self._wake_waiting_tasks
 
-    async def _wait(self, end: float | None) -> None:
+    async def _wait_for_socket(self, end: float | None) -> None:
         if self._ready is None:
             self._ready = self._loop.create_future()
-            self._loop.add_reader(self._link.socket.fileno(), self._wake)
+            self._loop.add_reader(self._link.socket.fileno(), self._wake_waiting_tasks)
         if self._link.unsent:
-            self._loop.add_writer(self._link.socket.fileno(), self._wake)
+            self._loop.add_writer(self._link.socket.fileno(), self._wake_waiting_tasks)
         await asyncio.wait([self._ready], timeout=None if end is None else end - time.monotonic())
 
-    def _wake(self) -> None:
+    def _wake_waiting_tasks(self) -> None:
         if self._ready is not None:
             self._loop.remove_reader(self._link.socket.fileno())
             self._loop.remove_writer(self._link.socket.fileno())
@@ -99,34 +102,34 @@ class Client:
     def timeout_s(self, seconds: float) -> None:
         self._link.timeout_s = seconds
 
-    status = _awaited(calls.status)
-    info = _awaited(calls.info)
-    quorate = _awaited(calls.quorate)
-    nodes = _awaited(calls.nodes)
-    node = _awaited(calls.node)
-    subscribe = _awaited(calls.subscribe)
-    next_event = _awaited(calls.next_event)
-    reply_shutdown = _awaited(calls.reply_shutdown)
-    bind = _awaited(calls.bind)
-    unbind = _awaited(calls.unbind)
-    listeners = _awaited(calls.listeners)
-    is_listening = _awaited(calls.is_listening)
-    send = _awaited(calls.send)
-    flush = _awaited(calls.flush)
-    receive = _awaited(calls.receive)
-    barrier = _awaited(calls.barrier)
-    register_quorum_device = _awaited(calls.register_quorum_device)
-    poll_quorum_device = _awaited(calls.poll_quorum_device)
-    unregister_quorum_device = _awaited(calls.unregister_quorum_device)
-    quorum_device = _awaited(calls.quorum_device)
-    set_expected = _awaited(calls.set_expected)
-    set_votes = _awaited(calls.set_votes)
-    kill = _awaited(calls.kill)
-    leave = _awaited(calls.leave)
-    reload = _awaited(calls.reload)
-    set_debug = _awaited(calls.set_debug)
-    request = _awaited(calls.request)
-    close = _awaited(calls.close)
+    status = _as_async_method(calls.status)
+    info = _as_async_method(calls.info)
+    quorate = _as_async_method(calls.quorate)
+    nodes = _as_async_method(calls.nodes)
+    node = _as_async_method(calls.node)
+    subscribe = _as_async_method(calls.subscribe)
+    next_event = _as_async_method(calls.next_event)
+    reply_shutdown = _as_async_method(calls.reply_shutdown)
+    bind = _as_async_method(calls.bind)
+    unbind = _as_async_method(calls.unbind)
+    listeners = _as_async_method(calls.listeners)
+    is_listening = _as_async_method(calls.is_listening)
+    send = _as_async_method(calls.send)
+    flush = _as_async_method(calls.flush)
+    receive = _as_async_method(calls.receive)
+    barrier = _as_async_method(calls.barrier)
+    register_quorum_device = _as_async_method(calls.register_quorum_device)
+    poll_quorum_device = _as_async_method(calls.poll_quorum_device)
+    unregister_quorum_device = _as_async_method(calls.unregister_quorum_device)
+    quorum_device = _as_async_method(calls.quorum_device)
+    set_expected = _as_async_method(calls.set_expected)
+    set_votes = _as_async_method(calls.set_votes)
+    kill = _as_async_method(calls.kill)
+    leave = _as_async_method(calls.leave)
+    reload = _as_async_method(calls.reload)
+    set_debug = _as_async_method(calls.set_debug)
+    request = _as_async_method(calls.request)
+    close = _as_async_method(calls.close)
 
     async def events(self, timeout: float | None = None, messages: bool = False) -> AsyncIterator[Event]:  # noqa: ASYNC109
         """Yield the results of next_event() until no event arrives for `timeout` seconds. By default there is no timeout."""

@@ -32,7 +32,7 @@ def describe(method: Callable[..., object], call: Callable[..., object]) -> None
     functools.update_wrapper(method, call)
 
 
-def _ask(
+def _send_request(
     link: Link,
     verb: str,
     args: dict[str, Any],
@@ -68,7 +68,7 @@ def _ask(
         del link.answers[number]
 
 
-def _id(link: Link, which: int | str) -> Steps[int]:
+def _resolve_node_id(link: Link, which: int | str) -> Steps[int]:
     return which if type(which) is int else (yield from node(link, which)).id
 
 
@@ -76,7 +76,7 @@ def request(
     self: Link, verb: str, args: dict[str, Any] | None = None, on_progress: Callable[[dict[str, Any]], None] | None = None
 ) -> Steps[Any]:
     """Send a raw request (see corolistener-json(7)) and return the answer. Calls `on_progress` for each progress report."""
-    return _ask(self, verb, args or {}, 0, on_progress)
+    return _send_request(self, verb, args or {}, 0, on_progress)
 
 
 # Queries about the cluster
@@ -84,12 +84,12 @@ def request(
 
 def status(self: Link) -> Steps[Status]:
     """Return the data that `corolistener status --json` prints. corolistener-json(7) describes the keys."""
-    return _ask(self, "status", {})
+    return _send_request(self, "status", {})
 
 
 def info(self: Link) -> Steps[Info]:
     """Return the cluster's name, votes and flags, and this node's id. In libcman: cman_get_cluster, cman_get_extra_info."""
-    return Info(**(yield from _ask(self, "info", {})))
+    return Info(**(yield from _send_request(self, "info", {})))
 
 
 def quorate(self: Link) -> Steps[bool]:
@@ -99,7 +99,7 @@ def quorate(self: Link) -> Steps[bool]:
 
 def nodes(self: Link) -> Steps[list[Node]]:
     """Return all configured nodes, any other nodes seen in the ring, and the quorum device. In libcman: cman_get_nodes."""
-    return [Node(**each) for each in (yield from _ask(self, "nodes", {}))["nodes"]]
+    return [Node(**each) for each in (yield from _send_request(self, "nodes", {}))["nodes"]]
 
 
 def node(self: Link, node: int | str | None = None) -> Steps[Node]:
@@ -122,7 +122,7 @@ def subscribe(self: Link, voter: bool = True) -> Steps[None]:
     the cluster.
     """
     if not self.subscribed:
-        yield from _ask(self, "subscribe", {"name": self.name, "voter": voter})
+        yield from _send_request(self, "subscribe", {"name": self.name, "voter": voter})
         self.subscribed = True
 
 
@@ -158,7 +158,7 @@ def reply_shutdown(self: Link, yes: bool, reason: str = "") -> Steps[bool]:
     Returns False if the vote is over or this session has already voted. Refusal: not-a-voter. In libcman:
     cman_replyto_shutdown.
     """
-    return bool((yield from _ask(self, "reply-shutdown", {"yes": bool(yes), "reason": reason}))["counted"])
+    return bool((yield from _send_request(self, "reply-shutdown", {"yes": bool(yes), "reason": reason}))["counted"])
 
 
 # Ports
@@ -170,17 +170,17 @@ def bind(self: Link, port: int) -> Steps[None]:
 
     Refusals: address-in-use, disallowed, no-corosync, timeout (60 s). In libcman: cman_start_recv_data.
     """
-    yield from _ask(self, "bind", {"port": port, "name": self.name}, RING_S)
+    yield from _send_request(self, "bind", {"port": port, "name": self.name}, RING_S)
 
 
 def unbind(self: Link, port: int) -> Steps[None]:
     """Stop listening on a port. Refusals: not-bound, no-corosync, timeout (60 s). In libcman: cman_end_recv_data."""
-    yield from _ask(self, "unbind", {"port": port}, RING_S)
+    yield from _send_request(self, "unbind", {"port": port}, RING_S)
 
 
 def listeners(self: Link, port: int) -> Steps[list[int]]:
     """Return the ids of the members on which a program listens on this port. Refusal: no-corosync."""
-    return list((yield from _ask(self, "listeners", {"port": port}, RING_S))["nodes"])
+    return list((yield from _send_request(self, "listeners", {"port": port}, RING_S))["nodes"])
 
 
 def is_listening(self: Link, node: int | str, port: int) -> Steps[bool]:
@@ -188,7 +188,7 @@ def is_listening(self: Link, node: int | str, port: int) -> Steps[bool]:
 
     Refusals: no-such-node (for a name), no-corosync.
     """
-    return (yield from _id(self, node)) in (yield from listeners(self, port))
+    return (yield from _resolve_node_id(self, node)) in (yield from listeners(self, port))
 
 
 def send(self: Link, port: int, data: bytes, node: int | str | None = None) -> Steps[None]:
@@ -209,7 +209,7 @@ def send(self: Link, port: int, data: bytes, node: int | str | None = None) -> S
         raise RequestRefused("bad-request", f"data: {len(data)} bytes; a message has at most {MESSAGE_MOST}")
     if self.refused:
         yield from flush(self)
-    to = b"null" if node is None else b"%d" % (yield from _id(self, node))
+    to = b"null" if node is None else b"%d" % (yield from _resolve_node_id(self, node))
     # The frame is formatted by hand, which is faster than the json module.
     body = b'{"send":%d,"node":%b,"data":"%b"}' % (port, to, binascii.b2a_base64(data, newline=False))
     self.unsent += LENGTH.pack(len(body)) + body
@@ -225,7 +225,7 @@ def flush(self: Link) -> Steps[None]:
     """
     self.unflushed = False
     try:
-        yield from _ask(self, "flush", {}, RING_S)
+        yield from _send_request(self, "flush", {}, RING_S)
     finally:
         self.refused = False
 
@@ -249,7 +249,7 @@ def barrier(self: Link, name: str, count: int | None = None, timeout: float | No
     args = {"name": name, "count": count, "timeout_ms": None if timeout is None else round(timeout * 1000)}
     number = self.last_id + 1
     try:
-        return list((yield from _ask(self, "barrier", args, None if timeout is None else max(0, timeout)))["nodes"])
+        return list((yield from _send_request(self, "barrier", args, None if timeout is None else max(0, timeout)))["nodes"])
     except GeneratorExit:  # the caller was interrupted or cancelled, so withdraw this node from the barrier
         self.cancel(number)
         raise
@@ -277,7 +277,7 @@ def register_quorum_device(self: Link, name: str, votes: int | None = None) -> S
     corosync.conf, because corosync uses that value.
     Refusals: not-configured, bad-request, address-in-use, no-corosync. In libcman: cman_register_quorum_device.
     """
-    yield from _ask(self, "quorum-device-register", {"name": name, "votes": votes}, RING_S)
+    yield from _send_request(self, "quorum-device-register", {"name": name, "votes": votes}, RING_S)
 
 
 def poll_quorum_device(self: Link, alive: bool) -> Steps[bool]:
@@ -288,17 +288,17 @@ def poll_quorum_device(self: Link, alive: bool) -> Steps[bool]:
 
     Refusals: no-device, no-corosync. In libcman: cman_poll_quorum_device.
     """
-    return bool((yield from _ask(self, "quorum-device-poll", {"alive": alive}, RING_S))["counted"])
+    return bool((yield from _send_request(self, "quorum-device-poll", {"alive": alive}, RING_S))["counted"])
 
 
 def unregister_quorum_device(self: Link) -> Steps[None]:
     """Admin: remove this node's quorum device. Refusals: no-device, no-corosync. In libcman: cman_unregister_quorum_device."""
-    yield from _ask(self, "quorum-device-unregister", {}, RING_S)
+    yield from _send_request(self, "quorum-device-unregister", {}, RING_S)
 
 
 def quorum_device(self: Link) -> Steps[QuorumDevice | None]:
     """Admin: return this node's quorum device, or None. Refusal: no-corosync. In libcman: cman_get_quorum_device."""
-    found = (yield from _ask(self, "quorum-device", {}, RING_S))["device"]
+    found = (yield from _send_request(self, "quorum-device", {}, RING_S))["device"]
     return None if found is None else QuorumDevice(**found)
 
 
@@ -308,7 +308,7 @@ def set_expected(self: Link, votes: int) -> Steps[int]:
     Refusals: bad-request, unsafe, disallowed, and those that any change of corosync.conf can cause. In libcman:
     cman_set_expected_votes.
     """
-    return int((yield from _ask(self, "expected", {"votes": votes}, None))["version"])
+    return int((yield from _send_request(self, "expected", {"votes": votes}, None))["version"])
 
 
 def set_votes(self: Link, node: int | str, votes: int) -> Steps[int]:
@@ -316,7 +316,11 @@ def set_votes(self: Link, node: int | str, votes: int) -> Steps[int]:
 
     Refusals: no-such-node, and the refusals of set_expected(). In libcman: cman_set_votes.
     """
-    return int((yield from _ask(self, "votes", {"node": (yield from _id(self, node)), "votes": votes}, None))["version"])
+    return int(
+        (yield from _send_request(self, "votes", {"node": (yield from _resolve_node_id(self, node)), "votes": votes}, None))[
+            "version"
+        ]
+    )
 
 
 def kill(self: Link, node: int | str, reason: str = "", forced: bool = False) -> Steps[None]:
@@ -325,7 +329,9 @@ def kill(self: Link, node: int | str, reason: str = "", forced: bool = False) ->
     Refusals: no-such-node, no-corosync, unsafe (the cluster would lose quorum, and `forced` is not set).
     In libcman: cman_kill_node.
     """
-    yield from _ask(self, "kill", {"node": (yield from _id(self, node)), "reason": reason, "forced": forced}, RING_S)
+    yield from _send_request(
+        self, "kill", {"node": (yield from _resolve_node_id(self, node)), "reason": reason, "forced": forced}, RING_S
+    )
 
 
 def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None]:
@@ -334,7 +340,7 @@ def leave(self: Link, removed: bool = False, forced: bool = False) -> Steps[None
     If `removed` is True, the expected votes are lowered too. If `forced` is True, vetoes are ignored.
     Refusals: vetoed, busy, unsafe, disallowed. In libcman: cman_shutdown.
     """
-    yield from _ask(self, "leave", {"removed": removed, "forced": forced}, None)
+    yield from _send_request(self, "leave", {"removed": removed, "forced": forced}, None)
 
 
 def reload(self: Link) -> Steps[int]:
@@ -343,7 +349,7 @@ def reload(self: Link) -> Steps[int]:
     Refusals: not-newer (config_version is too low), and those that any change of corosync.conf can cause.
     In libcman: cman_set_version.
     """
-    return int((yield from _ask(self, "reload", {}, None))["version"])
+    return int((yield from _send_request(self, "reload", {}, None))["version"])
 
 
 def set_debug(self: Link, room: str, level: str) -> Steps[None]:
@@ -351,4 +357,4 @@ def set_debug(self: Link, room: str, level: str) -> Steps[None]:
 
     Refusal: bad-request. In libcman: cman_set_debuglog.
     """
-    yield from _ask(self, "debug", {"room": room, "level": level}, RING_S)
+    yield from _send_request(self, "debug", {"room": room, "level": level}, RING_S)

@@ -81,19 +81,19 @@ class Link:
             if isinstance(error, BlockingIOError) and time.monotonic() < end:
                 return False
             self.close()
-            raise ClientError(_explain(self.path, error)) from None
+            raise ClientError(_explain_connect_error(self.path, error)) from None
         return True
 
     def cancel(self, number: int) -> None:
         """Ask the daemon to cancel the request with the id `number`. A cancelled request gets no answer."""
         self.unsent += encode({"cancel": number})
-        self._exchange()
+        self._write_and_read()
 
     def until(self, condition: Callable[[], object], timeout_s: float | None) -> Steps[bool]:
         """Read and write until `condition` is true. Return False after `timeout_s` seconds. Raises ClientError."""
         end = None if timeout_s is None else time.monotonic() + timeout_s
         while not condition():
-            self._exchange()
+            self._write_and_read()
             if condition():
                 break
             if self.failure:
@@ -120,15 +120,15 @@ class Link:
             yield from self.until(lambda: self._frames > begun, self.timeout_s)
         return bool(condition())
 
-    def _exchange(self) -> None:
+    def _write_and_read(self) -> None:
         if self.failure:
             return
-        wrote = self._write()
-        if self._read() or wrote:
-            self._signal()
+        wrote = self._write_unsent()
+        if self._read_frames() or wrote:
+            self._update_eventfd()
             self.changed()
 
-    def _write(self) -> bool:
+    def _write_unsent(self) -> bool:
         try:
             count = self.socket.send(self.unsent, socket.MSG_NOSIGNAL) if self.unsent else 0
         except OSError:  # the send buffer is full, or the daemon has closed the socket (its last frame says why)
@@ -136,14 +136,14 @@ class Link:
         del self.unsent[:count]
         return count > 0
 
-    def _read(self) -> bool:
+    def _read_frames(self) -> bool:
         """Read the available data, up to READS * READ bytes. Returns False if no data has arrived."""
         for count in range(READS):
             try:
                 if not (data := self.socket.recv(READ)):
                     raise ConnectionResetError
                 for frame in self._decoder.feed(data):
-                    self._sort(frame)
+                    self._route_frame(frame)
             except BlockingIOError:
                 return count > 0
             except OSError:
@@ -154,7 +154,7 @@ class Link:
                 break
         return True
 
-    def _sort(self, frame: dict[str, Any]) -> None:
+    def _route_frame(self, frame: dict[str, Any]) -> None:
         self._frames += 1
         match frame.pop("event", None):
             case None if frame.get("id") is None:  # the daemon could not parse a request, or has too many connections
@@ -186,7 +186,7 @@ class Link:
         _, event = queue.popleft()
         if isinstance(event, Message):
             self._kept -= len(event.data)
-        self._signal()
+        self._update_eventfd()
         return event
 
     def fileno(self) -> int:
@@ -198,10 +198,10 @@ class Link:
             self._selectable = both, kept = select.epoll(), os.eventfd(0)
             both.register(self.socket, select.EPOLLIN)
             both.register(kept, select.EPOLLIN)
-            self._signal()
+            self._update_eventfd()
         return self._selectable[0].fileno()
 
-    def _signal(self) -> None:
+    def _update_eventfd(self) -> None:
         if self._selectable is not None and self._signalled != bool(self.failure or self.waiting()):
             self._signalled = not self._signalled
             if self._signalled:
@@ -214,7 +214,7 @@ class Link:
         self.failure = self.failure or f"{self.path}: {why}"
         self.changed()
         self.socket.close()
-        self._signal()
+        self._update_eventfd()
         return ClientError(f"{self.path}: {why}")
 
     def close(self) -> None:
@@ -227,7 +227,7 @@ class Link:
             os.close(kept)
 
 
-def _remedy(run: str) -> str:
+def _advice_without_daemon(run: str) -> str:
     """Return the advice for a host without a daemon. cli/run leaves the last daemon's error, which only root can read."""
     start = "start it with `systemctl start corolistener`"
     repair = f"see `journalctl -u corolistener`; after the repair, {start}"
@@ -240,11 +240,11 @@ def _remedy(run: str) -> str:
         return start
 
 
-def _explain(path: str, error: OSError) -> str:
+def _explain_connect_error(path: str, error: OSError) -> str:
     if isinstance(error, PermissionError):
         return f"{path}: permission denied; run as root, or as a member of [control] group for read-only access"
     if isinstance(error, FileNotFoundError | ConnectionRefusedError):
-        return f"no daemon at {path}; {_remedy(os.path.dirname(path))}"
+        return f"no daemon at {path}; {_advice_without_daemon(os.path.dirname(path))}"
     if isinstance(error, BlockingIOError):
         return f"{path}: the daemon is not accepting connections"
     return f"{path}: {error.strerror or error}"

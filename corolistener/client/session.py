@@ -64,7 +64,7 @@ def connect_admin(run_dir: str = RUN_DIRECTORY, timeout_s: float = SILENCE_S) ->
     return Client(f"{run_dir}/{ADMIN}", timeout_s)
 
 
-def _blocking(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], T]:
+def _as_blocking_method(call: Callable[Concatenate[Link, P], Steps[T]]) -> Callable[Concatenate[Client, P], T]:
     """Wrap a generator from client/calls in a blocking method that runs the generator to completion."""
 
     def method(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -109,35 +109,35 @@ class Client:
     def timeout_s(self, seconds: float) -> None:
         self._link.timeout_s = seconds
 
-    status = _blocking(calls.status)
-    info = _blocking(calls.info)
-    quorate = _blocking(calls.quorate)
-    nodes = _blocking(calls.nodes)
-    node = _blocking(calls.node)
-    subscribe = _blocking(calls.subscribe)
-    next_event = _blocking(calls.next_event)
-    dispatch = _blocking(calls.dispatch)
-    reply_shutdown = _blocking(calls.reply_shutdown)
-    bind = _blocking(calls.bind)
-    unbind = _blocking(calls.unbind)
-    listeners = _blocking(calls.listeners)
-    is_listening = _blocking(calls.is_listening)
-    send = _blocking(calls.send)
-    flush = _blocking(calls.flush)
-    receive = _blocking(calls.receive)
-    barrier = _blocking(calls.barrier)
-    register_quorum_device = _blocking(calls.register_quorum_device)
-    poll_quorum_device = _blocking(calls.poll_quorum_device)
-    unregister_quorum_device = _blocking(calls.unregister_quorum_device)
-    quorum_device = _blocking(calls.quorum_device)
-    set_expected = _blocking(calls.set_expected)
-    set_votes = _blocking(calls.set_votes)
-    kill = _blocking(calls.kill)
-    leave = _blocking(calls.leave)
-    reload = _blocking(calls.reload)
-    set_debug = _blocking(calls.set_debug)
-    request = _blocking(calls.request)
-    close = _blocking(calls.close)
+    status = _as_blocking_method(calls.status)
+    info = _as_blocking_method(calls.info)
+    quorate = _as_blocking_method(calls.quorate)
+    nodes = _as_blocking_method(calls.nodes)
+    node = _as_blocking_method(calls.node)
+    subscribe = _as_blocking_method(calls.subscribe)
+    next_event = _as_blocking_method(calls.next_event)
+    dispatch = _as_blocking_method(calls.dispatch)
+    reply_shutdown = _as_blocking_method(calls.reply_shutdown)
+    bind = _as_blocking_method(calls.bind)
+    unbind = _as_blocking_method(calls.unbind)
+    listeners = _as_blocking_method(calls.listeners)
+    is_listening = _as_blocking_method(calls.is_listening)
+    send = _as_blocking_method(calls.send)
+    flush = _as_blocking_method(calls.flush)
+    receive = _as_blocking_method(calls.receive)
+    barrier = _as_blocking_method(calls.barrier)
+    register_quorum_device = _as_blocking_method(calls.register_quorum_device)
+    poll_quorum_device = _as_blocking_method(calls.poll_quorum_device)
+    unregister_quorum_device = _as_blocking_method(calls.unregister_quorum_device)
+    quorum_device = _as_blocking_method(calls.quorum_device)
+    set_expected = _as_blocking_method(calls.set_expected)
+    set_votes = _as_blocking_method(calls.set_votes)
+    kill = _as_blocking_method(calls.kill)
+    leave = _as_blocking_method(calls.leave)
+    reload = _as_blocking_method(calls.reload)
+    set_debug = _as_blocking_method(calls.set_debug)
+    request = _as_blocking_method(calls.request)
+    close = _as_blocking_method(calls.close)
 
     def events(self, timeout: float | None = None, messages: bool = False) -> Iterator[Event]:
         """Return an iterator that calls next_event(). It stops if no event arrives for `timeout` seconds (default: no limit).
