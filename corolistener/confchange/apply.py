@@ -69,7 +69,7 @@ class Store(Protocol):
         """Return the parsed facts and the raw bytes of corosync.conf."""
         ...
 
-    def kept(self, version: int) -> bytes:
+    def read_saved_version(self, version: int) -> bytes:
         """Return the saved copy of corosync.conf with this version."""
         ...
 
@@ -95,7 +95,7 @@ class Draft:
     version: int
 
 
-def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
+def perform_config_action(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
     """Perform an action on corosync.conf. For ReloadConfig, only check that the expected version is on disk.
 
     After a successful action, `Outcome.cluster` describes the installed file. After PrepareConfig, it describes the prepared
@@ -105,13 +105,13 @@ def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
         case ReadConfig() | ReloadConfig():
             cluster, text = store.load()
             if cluster.id != action.config:
-                return Outcome(Result.FAILED, why=_differs(store, me, cluster, action.config))
+                return Outcome(Result.FAILED, why=_describe_unexpected_file(store, me, cluster, action.config))
             return Outcome(Result.DONE, cluster=cluster, text=text)
         case PrepareConfig():
-            return _prepare(store, me, action)
+            return _prepare_changed_file(store, me, action)
         case InstallConfig():
             facts = store.install(action.config, action.text, me)
-            return Outcome(Result.DONE, facts=facts, cluster=cluster_of(action.text))
+            return Outcome(Result.DONE, facts=facts, cluster=parse_cluster(action.text))
         case WithdrawConfig():
             facts = store.withdraw(action.config, action.previous)
             return Outcome(Result.DONE, facts=facts, cluster=store.load()[0])
@@ -119,23 +119,23 @@ def carry_out(store: Store, me: NodeId, action: ConfigAction) -> Outcome:
             assert_never(action)
 
 
-def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
+def _prepare_changed_file(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     base, text = store.load()
     edited = PushText(text)  # the change that an operator sends by editing the local file in place and pushing it
     if base.id != action.base and action.change != edited:
-        return Outcome(Result.FAILED, why=_differs(store, me, base, action.base))
-    draft = _drafted(store, action, base, text)
+        return Outcome(Result.FAILED, why=_describe_unexpected_file(store, me, base, action.base))
+    draft = _draft_change(store, action, base, text)
     changed = with_version(draft.text, draft.version, draft.label)
-    _check(text, changed, draft.label, {*action.members, me}, me)
-    in_force = _in_force(store, action.base, text) if isinstance(action.change, PushText | RevertTo) else None
+    _validate_replacement(text, changed, draft.label, {*action.members, me}, me)
+    in_force = _read_text_in_force(store, action.base, text) if isinstance(action.change, PushText | RevertTo) else None
     if in_force is not None:
         changed = rekey.prepared(parse(in_force), parse(changed, draft.label)).to_bytes()
         _check_length(changed, draft.label)
-    facts = (("ring", "same"),) if _is_final(action, in_force, changed) else ()
-    return Outcome(Result.DONE, facts=facts, cluster=cluster_of(changed, draft.label), text=changed)
+    facts = (("ring", "same"),) if _skips_probation(action, in_force, changed) else ()
+    return Outcome(Result.DONE, facts=facts, cluster=parse_cluster(changed, draft.label), text=changed)
 
 
-def _is_final(action: PrepareConfig, in_force: bytes | None, new: bytes) -> bool:
+def _skips_probation(action: PrepareConfig, in_force: bytes | None, new: bytes) -> bool:
     """Return whether a change gets no probation. A removed node is no member, so a rollback brings no vote back."""
     if isinstance(action.change, RemoveNode):
         return True
@@ -144,19 +144,19 @@ def _is_final(action: PrepareConfig, in_force: bytes | None, new: bytes) -> bool
     return needs_no_probation(in_force, new) or only_removes_nodes(in_force, new)
 
 
-def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
+def _read_text_in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
     """Return the text of the corosync.conf that is in effect, or None if this node has no copy.
 
     `text` is the current file on disk, which may have been edited by hand.
     """
     try:
-        found = text if config_id(text) == base else store.kept(base.version)
+        found = text if config_id(text) == base else store.read_saved_version(base.version)
         return found if config_id(found) == base else None
     except ConfigError:
         return None
 
 
-def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
+def _describe_unexpected_file(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
     mend = (
         f"`{commands.config_push_command(str(store.path))}` on that node applies the edit, "
         "`config pull --from ADDRESS --force` discards it"
@@ -164,7 +164,7 @@ def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
     return f"{store.path} of {node_display_name(found.nodes, me)} is {found.id}, not {wanted}: somebody changed it; {mend}"
 
 
-def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) -> Draft:
+def _draft_change(store: Store, action: PrepareConfig, base: Cluster, text: bytes) -> Draft:
     """Apply the change and return a draft, which has no new version number and is not validated yet. Raises ConfigError."""
     path, change = str(store.path), action.change
     match change:
@@ -173,21 +173,21 @@ def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) ->
         case SetArbiter():
             return Draft(with_arbiter(text, change.on, path), path, action.version)
         case RevertTo():
-            return Draft(store.kept(change.version), f"{store.path.name}.{change.version}", action.version)
+            return Draft(store.read_saved_version(change.version), f"{store.path.name}.{change.version}", action.version)
         case AddNode() | AddNodes() | EditNode() | RemoveNode() | SetPriorities() | BumpVersion():
-            return Draft(_edited(text, change, base, action, path), path, action.version)
+            return Draft(_apply_edit(text, change, base, action, path), path, action.version)
         case _:
             assert_never(change)
 
 
-def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: NodeId) -> None:
+def _validate_replacement(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: NodeId) -> None:
     """Check that `new` is a valid replacement for the corosync.conf `old` in the running cluster. Raises ConfigError."""
     _check_length(new, label)
     document = parse(new, label)
     listed, lists = {node.nodeid for node in read_facts(document).nodes}, document.sections("nodelist")
     for member in sorted(members):
         if member not in listed:
-            name = node_display_name(cluster_of(old, label).nodes, member)
+            name = node_display_name(parse_cluster(old, label).nodes, member)
             why = f"{name} is running and not in this nodelist: put it back, or stop its corosync first"
             why += ", or run `corolistener leave --remove` there"
             raise ConfigError(label, lists[-1].line if lists else 0, why)
@@ -221,7 +221,7 @@ def _pushed_version(text: bytes, present: int) -> int:
     raise ConfigError(PUSHED, entry.line if entry else 0, why)
 
 
-def _edited(
+def _apply_edit(
     text: bytes,
     change: AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | BumpVersion,
     base: Cluster,
@@ -231,11 +231,11 @@ def _edited(
     taken = {*action.named, *(node.id for node in base.nodes)}
     match change:
         case AddNode():
-            return _with_added(text, (change,), taken, path)
+            return _with_nodes_added(text, (change,), taken, path)
         case AddNodes():
-            return _with_added(text, change.nodes, taken, path)
+            return _with_nodes_added(text, change.nodes, taken, path)
         case EditNode():
-            return with_node_edited(text, change.id, _changes(change, path), path)
+            return with_node_edited(text, change.id, _edited_node_keys(change, path), path)
         case RemoveNode():
             if change.id in action.members:
                 ways = "stop its corosync first, then remove it; or run `corolistener leave --remove` there, which does both"
@@ -249,21 +249,21 @@ def _edited(
             assert_never(change)
 
 
-def unlabelled(why: str) -> str:
+def strip_file_position(why: str) -> str:
     """Return the reason for a refused push without the place in the file, for a file that no operator has written."""
     return re.sub(rf"^{PUSHED}(:\d+)?: ", "", why)
 
 
-def _with_added(text: bytes, nodes: tuple[AddNode, ...], used: Iterable[int], path: str) -> bytes:
+def _with_nodes_added(text: bytes, nodes: tuple[AddNode, ...], used: Iterable[int], path: str) -> bytes:
     taken = set(used)
     for node in nodes:
-        spec = _spec(node, taken, path)
+        spec = _new_node_spec(node, taken, path)
         text = with_node_added(text, spec, path)
         taken.add(spec.nodeid)
     return text
 
 
-def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
+def _new_node_spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
     """Return the nodelist entry for a new node. Raises ConfigError for an invalid address.
 
     `change.address` contains one address for each link, separated by commas.
@@ -271,13 +271,13 @@ def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
     nodeid = change.id or next(number for number in itertools.count(FIRST_ID) if number not in taken)
     addresses = tuple(address.strip() for address in change.address.split(","))
     for address in addresses:
-        if not _address_or_name(address):
+        if not _is_address_or_host_name(address):
             raise ConfigError(path, 0, f"cannot add the node: {address!r} is neither an address nor a host name")
     name = change.name or (addresses[0] if len(addresses) > 1 else "")  # with several links, corosync needs a name
     return NodeSpec(nodeid, addresses, name, change.priority or None, change.replication)
 
 
-def _address_or_name(text: str) -> bool:
+def _is_address_or_host_name(text: str) -> bool:
     """Return True for an IP address or a host name. A name whose last part is a number is treated as a typo (RFC 3696, 2)."""
     try:
         return bool(ipaddress.ip_address(text))
@@ -285,7 +285,7 @@ def _address_or_name(text: str) -> bool:
         return bool(HOST_NAME.fullmatch(text)) and not text.rpartition(".")[2].isdigit()
 
 
-def _changes(change: EditNode, path: str) -> dict[str, str | None]:
+def _edited_node_keys(change: EditNode, path: str) -> dict[str, str | None]:
     """Return the new values of the node's keys; an empty name removes the key. Raises ConfigError if nothing changes."""
     changes: dict[str, str | None] = {}
     if change.name is not None:
@@ -301,31 +301,33 @@ def _changes(change: EditNode, path: str) -> dict[str, str | None]:
 
 def config_id(text: bytes, path: str = "corosync.conf") -> ConfigId:
     """Return the ConfigId (version and checksum) of a corosync.conf. Raises ConfigError if it cannot be parsed."""
-    return cluster_of(text, path).id
+    return parse_cluster(text, path).id
 
 
-def cluster_of(text: bytes, path: str = "corosync.conf") -> Cluster:
+def parse_cluster(text: bytes, path: str = "corosync.conf") -> Cluster:
     """Return the facts of a corosync.conf that the core needs. Raises ConfigError if it cannot be parsed."""
-    return cluster_facts(read_facts(parse(text, path)), text)
+    return cluster_from_facts(read_facts(parse(text, path)), text)
 
 
-def cluster_facts(facts: Facts, text: bytes) -> Cluster:
+def cluster_from_facts(facts: Facts, text: bytes) -> Cluster:
     """Return the facts that the core needs from a corosync.conf that is already parsed."""
     return Cluster(
         id=ConfigId(facts.config_version, hashlib.sha256(text).hexdigest()),
-        name=_shown(facts.cluster_name),
-        nodes=tuple(sorted((_entry(node) for node in facts.nodes), key=lambda node: node.id)),
+        name=_replace_invalid_utf8(facts.cluster_name),
+        nodes=tuple(sorted((_node_entry(node) for node in facts.nodes), key=lambda node: node.id)),
         ports=facts.ports,
         device=facts.device_votes,
         arbiter=facts.arbiter,
     )
 
 
-def _entry(node: NodeFacts) -> NodeEntry:
+def _node_entry(node: NodeFacts) -> NodeEntry:
     address = node.addresses[0] if node.addresses else ""
-    return NodeEntry(node.nodeid, _shown(node.name), _shown(address), node.prio, node.replication, node.votes)
+    return NodeEntry(
+        node.nodeid, _replace_invalid_utf8(node.name), _replace_invalid_utf8(address), node.prio, node.replication, node.votes
+    )
 
 
-def _shown(text: str) -> str:
+def _replace_invalid_utf8(text: str) -> str:
     """Return `text` with invalid UTF-8 bytes from corosync.conf replaced, so that the text can be sent and printed."""
     return encoded(text).decode("utf-8", "replace")

@@ -14,25 +14,27 @@ from corolistener.ids import NodeId
 CRYPTO = tuple(f"totem.{key}" for key in ("key", "keyfile", "secauth", "crypto_model", "crypto_cipher", "crypto_hash"))
 
 
-def prevailing(own: bytes, others: Mapping[NodeId, bytes], me: NodeId, known: ConfigId | None = None) -> tuple[NodeId, ...]:
+def nodes_with_prevailing_file(
+    own: bytes, others: Mapping[NodeId, bytes], me: NodeId, known: ConfigId | None = None
+) -> tuple[NodeId, ...]:
     """Return the nodes whose file must replace the file `own` of node `me`; () if `own` stays. Use the first node's text.
 
     `others` are valid files. `known` is the file that the daemon last stored or accepted, or None outside the daemon.
     """
     for text in others.values():
-        holders = [node for node, each in others.items() if _alike(text, each)]
+        holders = [node for node, each in others.items() if _are_equivalent(text, each)]
         listed = {node.nodeid for node in read_facts(parse(text)).nodes}
         if me in listed and 2 * len(listed.intersection(holders) - {me}) > len(listed):
             holders.sort(key=lambda node: (config_id(others[node]) != known, node))
-            return tuple(holders) if _gives_way(own, others[holders[0]], known) else ()
+            return tuple(holders) if _must_give_way(own, others[holders[0]], known) else ()
     return ()
 
 
-def _alike(one: bytes, other: bytes) -> bool:
+def _are_equivalent(one: bytes, other: bytes) -> bool:
     return config_id(one).version == config_id(other).version and same_for_ring(one, other)
 
 
-def _gives_way(own: bytes, theirs: bytes, known: ConfigId | None) -> bool:
+def _must_give_way(own: bytes, theirs: bytes, known: ConfigId | None) -> bool:
     """Return whether `own` is a damaged copy of `theirs`, and not a step in a change of the cluster's file."""
     common = config_id(theirs)
     try:
@@ -44,10 +46,10 @@ def _gives_way(own: bytes, theirs: bytes, known: ConfigId | None) -> bool:
     if mine.version == common.version:
         return True
     # The cluster may adopt a manual edit with a higher version, but not if the edit has already broken the ring.
-    return known not in (None, mine) and (mine.version < common.version or cuts_links(own, theirs))
+    return known not in (None, mine) and (mine.version < common.version or may_cut_links(own, theirs))
 
 
-def cuts_links(own: bytes, theirs: bytes) -> bool:
+def may_cut_links(own: bytes, theirs: bytes) -> bool:
     """Return whether a corosync that has loaded `own` may be unable to exchange packets with a node that uses `theirs`."""
     try:
         mine, common = parse(own), parse(theirs)

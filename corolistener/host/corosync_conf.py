@@ -23,7 +23,7 @@ from pathlib import Path
 
 import msgspec
 
-from corolistener.confchange.apply import cluster_of, config_id
+from corolistener.confchange.apply import config_id, parse_cluster
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.coroconf.successor import validate_successor
 from corolistener.errors import ConfigError, EffectError, MissingError
@@ -95,13 +95,13 @@ class Versions:
     def load(self) -> tuple[Cluster, bytes]:
         """Return the parsed configuration and the file's bytes. Raises ConfigError if the file is missing or unreadable."""
         text = self.read()
-        return cluster_of(text, str(self.path)), text
+        return parse_cluster(text, str(self.path)), text
 
     def read(self) -> bytes:
         """The file's bytes. Raises ConfigError if the file cannot be read or is too long."""
         return _readable(self.path)[0]
 
-    def kept(self, version: int) -> bytes:
+    def read_saved_version(self, version: int) -> bytes:
         """Return the saved copy of `version`. If the copy is missing, raises a ConfigError that lists the saved versions."""
         return _kept(self._target(), version)
 

@@ -11,7 +11,7 @@ from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from corolistener.confchange.apply import cluster_of, config_id
+from corolistener.confchange.apply import config_id, parse_cluster
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.edits import (
     AddNode,
@@ -47,7 +47,7 @@ def test_priorities_change_nothing_else(here: Here) -> None:
     assert outcome.result is Result.DONE
     assert changed_lines(conf(5), outcome.text) == [b"config_version: 6"]
     assert outcome.text == conf(6, nodes=((1, "10.7.0.1", 20), (2, "10.7.0.2", 30), (4, "10.7.0.4", 10)))
-    assert outcome.cluster == cluster_of(outcome.text)
+    assert outcome.cluster == parse_cluster(outcome.text)
 
 
 def test_a_pushed_file_gets_the_next_version(here: Here) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.confchange.apply import config_id
-from corolistener.confchange.majority import cuts_links, prevailing
+from corolistener.confchange.majority import may_cut_links, nodes_with_prevailing_file
 from corolistener.core.configuration import reloads
 from corolistener.core.configuration.transaction import Stage
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
@@ -25,7 +25,7 @@ DEBUG = conf(more="logging {\ndebug: on\n}\n")
 
 
 def winners(own: bytes, *others: bytes, known: ConfigId | None = KNOWN) -> tuple[int, ...]:
-    return prevailing(own, dict(zip(map(NodeId, (1, 2, 4, 5)), others, strict=False)), ME, known)
+    return nodes_with_prevailing_file(own, dict(zip(map(NodeId, (1, 2, 4, 5)), others, strict=False)), ME, known)
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def winners(own: bytes, *others: bytes, known: ConfigId | None = KNOWN) -> tuple
 )
 def test_which_edits_give_way_and_which_need_a_restart_of_corosync(own: bytes, yields: bool, cuts: bool) -> None:
     assert winners(own, GOOD, GOOD) == ((1, 2) if yields else ())
-    assert cuts_links(own, GOOD) is cuts
+    assert may_cut_links(own, GOOD) is cuts
 
 
 def test_only_a_majority_of_all_nodes_prevails() -> None:

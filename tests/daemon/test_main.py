@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from effects.conffiles import conf
 
-from corolistener.confchange.apply import cluster_of
+from corolistener.confchange.apply import parse_cluster
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Cluster, Config
 from corolistener.daemon import main
@@ -38,7 +38,7 @@ class Said:
         self.log, self.notifier, self.settings = log, self, Settings()
         self.unusable = ""
         self.path = path
-        cluster = cluster_of(path.read_bytes())
+        cluster = parse_cluster(path.read_bytes())
         self.core = Core(Config(NodeId(1), "boot", "run", cluster))
         self.shared = SimpleNamespace()
         self.state = self.core.state
@@ -141,7 +141,7 @@ def test_what_was_installed_meanwhile_is_not_forgotten(lived: Any, monkeypatch: 
         read.append(found[0].id.version)
         if len(read) == 1:  # a transaction ends just after the old file was read
             node.path.write_bytes(conf(6))
-            node.state.local_file.cluster = cluster_of(conf(6))
+            node.state.local_file.cluster = parse_cluster(conf(6))
         return found
 
     monkeypatch.setattr(main.Versions, "load", slow)

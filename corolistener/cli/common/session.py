@@ -139,7 +139,7 @@ def _read_conf_before_and_after(config: str | None, version: int) -> "tuple[Docu
         earlier = [each.id.version for each in versions.earlier() if each.id.version < version]
         if not earlier or versions.present().id.version < version:
             return None
-        return parse(versions.kept(earlier[-1])), parse(versions.read())
+        return parse(versions.read_saved_version(earlier[-1])), parse(versions.read())
     except ConfigError:
         return None
 

@@ -99,7 +99,7 @@ def _run_show(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
     versions = Versions(session.load_settings(args.config).cluster.corosync_conf)
-    text = versions.read() if args.version is None else versions.kept(args.version)
+    text = versions.read() if args.version is None else versions.read_saved_version(args.version)
     if sys.stdout.isatty():
         print(text.decode(errors="replace").replace("\r\n", "\n"), end="")
     else:
@@ -119,7 +119,7 @@ def _run_diff(args: argparse.Namespace) -> int:
             raise RequestRefused("nothing-kept", f"no earlier version of {path} is kept here")
         other = str(kept[-1].id.version)
     if other.isascii() and other.isdigit():
-        sides = (versions.kept(int(other)), _read_current_or_warn(versions), f"{path}.{other}", path)
+        sides = (versions.read_saved_version(int(other)), _read_current_or_warn(versions), f"{path}.{other}", path)
     else:
         sides = (_read_current_or_warn(versions), _read_conf_argument(other), path, other)
     text = diff(*sides)
@@ -155,7 +155,7 @@ def _complain_with_pull_hint(error: ConfigError) -> None:
 
 
 def _run_log(args: argparse.Namespace) -> int:
-    from corolistener.confchange.apply import cluster_of
+    from corolistener.confchange.apply import parse_cluster
     from corolistener.host.corosync_conf import Versions
 
     here = Versions(session.load_settings(args.config).cluster.corosync_conf)
@@ -178,7 +178,7 @@ def _run_log(args: argparse.Namespace) -> int:
         when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(version.modified))
         mark = "  in use" if version.current else ""
         if told := undone.get(version.id.version):
-            nodes = cluster_of(version.path.read_bytes()).nodes
+            nodes = parse_cluster(version.path.read_bytes()).nodes
             mark += f"  {render.rolled_back(told, {each.id: each.name for each in nodes})}"
         print(f"{version.id.version:>8}  {when}  {version.id.sha256[:8]}  {version.path}{mark}")
     return 0
@@ -318,7 +318,7 @@ def _run_push(args: argparse.Namespace) -> int:
 
 
 def _run_revert(args: argparse.Namespace) -> int:
-    _refuse_qnetd_namesake(args, lambda versions: versions.kept(args.version))
+    _refuse_qnetd_namesake(args, lambda versions: versions.read_saved_version(args.version))
     return _request_change(args, "config-revert", {"version": args.version})
 
 

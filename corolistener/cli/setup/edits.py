@@ -7,7 +7,7 @@ from typing import Any
 
 from corolistener.answers.changes import Changed
 from corolistener.cli.common import session, waiting
-from corolistener.confchange.apply import unlabelled
+from corolistener.confchange.apply import strip_file_position
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
 
@@ -35,5 +35,5 @@ def apply_on_all_nodes(config: str | None, edit: Callable[[bytes], bytes], send:
         except RequestRefused as refused:
             overtaken = refused.code == "refused" and file.present().id.version > base.id.version
             if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
-                raise RequestRefused(refused.code, unlabelled(refused.why)) from None
+                raise RequestRefused(refused.code, strip_file_position(refused.why)) from None
         time.sleep(waiting.POLL_S)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.cli.setup import edits
-from corolistener.confchange.apply import cluster_of
+from corolistener.confchange.apply import parse_cluster
 from corolistener.core.model.config import node_display_name
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import with_addresses, with_arbiter, with_node_removed, with_version
@@ -54,7 +54,7 @@ def assign_to_node(config: str | None, node: int, addresses: Sequence[str]) -> N
     """Change the node's addresses on all members, and print the next step. Raises RequestRefused, ConfigError, ClientError."""
     path, shown = session.load_settings(config).cluster.corosync_conf, ",".join(addresses)
     move = Move(path, node, addresses, Versions(path).read())
-    name = node_display_name(cluster_of(move.before, path).nodes, node)
+    name = node_display_name(parse_cluster(move.before, path).nodes, node)
     if move.conf_with_new_addresses() == move.before:
         print(f"{name} already has the address {shown}")
         return

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from corolistener.answers.changes import Changed
-from corolistener.confchange.apply import PUSHED, unlabelled
+from corolistener.confchange.apply import PUSHED, strip_file_position
 from corolistener.core.model.edits import Change, PushText
 from corolistener.core.status import vote_plans
 from corolistener.core.status.roster import Roster
@@ -84,7 +84,7 @@ class VoteRequests:
             except RequestRefused as refused:
                 overtaken = refused.code == "refused" and self._node.core.nodes_and_votes().config != roster.config
                 if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
-                    raise RequestRefused(refused.code, unlabelled(refused.why)) from None
+                    raise RequestRefused(refused.code, strip_file_position(refused.why)) from None
             await asyncio.sleep(AGAIN_S)
 
     async def _in_force(self) -> tuple[Roster, bytes]:

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
-from corolistener.confchange.apply import ConfigAction, carry_out, config_id
+from corolistener.confchange.apply import ConfigAction, config_id, perform_config_action
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig, MendConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
@@ -95,7 +95,7 @@ class ConfigFile:
                 and (why := await detached(partial(self._worse, before, action.text)))
             ):
                 return Outcome(Result.REFUSED, why=f"corosync would not start with this file here: {why}")
-            outcome = await detached(lambda: carry_out(self.versions, self._me, action))
+            outcome = await detached(lambda: perform_config_action(self.versions, self._me, action))
         except ConfigError as error:
             return Outcome(Result.FAILED, why=str(error))
         if isinstance(action, ReloadConfig) and outcome.result is Result.DONE:

@@ -43,13 +43,13 @@ def give_way(wanted: Pull, versions: Versions, known: ConfigId | None = None) ->
     me = wanted.me or next((each.here for each in answers.values() if each.here is not None), None)
     if me is None:
         return None
-    nodes = majority.prevailing(own, {node: each.text for node, each in answers.items()}, me, known)
+    nodes = majority.nodes_with_prevailing_file(own, {node: each.text for node, each in answers.items()}, me, known)
     if not nodes or versions.read() != own:
         return None
     theirs = answers[nodes[0]]
     versions.in_force = theirs.text  # the old file is then saved as a manual edit, and not as the copy of a valid version
     told = dict(versions.install(theirs.id, theirs.text, me, force=True))
-    return Outvoted(tuple(sorted(nodes)), told.get(EDITED, ""), majority.cuts_links(own, theirs.text))
+    return Outvoted(tuple(sorted(nodes)), told.get(EDITED, ""), majority.may_cut_links(own, theirs.text))
 
 
 def _answers(wanted: Pull, texts: list[bytes]) -> dict[NodeId, Answered]:

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
 
-from corolistener.confchange.apply import cluster_facts
+from corolistener.confchange.apply import cluster_from_facts
 from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import encoded, parse
@@ -278,7 +278,7 @@ def _local(wanted: Pull) -> Local | None:
         if wanted.source or wanted.nodes:
             return None
         raise ConfigError(error.path, error.line, f"{error.why}; `config pull --from ADDRESS` asks a member") from None
-    return Local(cluster_facts(facts, text).id, text, facts)
+    return Local(cluster_from_facts(facts, text).id, text, facts)
 
 
 def _addresses(wanted: Pull, local: Local | None) -> list[tuple[str, ...]]:
@@ -363,7 +363,7 @@ async def _exchange(address: str, asker: Asker) -> Answered:
     facts = _understood(address, file, asker)
     here = asker.wanted.me or await detached(lambda: node_here(facts.nodes))
     ahead_s = _ahead(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
-    which, hears = cluster_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
+    which, hears = cluster_from_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
     sent = (reply.keys, ahead_s, reply.settings, hears, reply.events, reply.shared)
     return Answered(address, NodeId(file.node), which, file.text, here, *sent)
 

@@ -19,8 +19,8 @@ PATH = Path("/etc/corosync/corosync.conf")
 
 @lru_cache(maxsize=512)
 def cluster_of(text: bytes) -> Cluster:
-    """Return the cached result of `apply.cluster_of`. The cache helps because most simulated nodes have the same file."""
-    return apply.cluster_of(text, str(PATH))
+    """Return the cached result of `apply.parse_cluster`. The cache helps because most simulated nodes have the same file."""
+    return apply.parse_cluster(text, str(PATH))
 
 
 @lru_cache(maxsize=512)
@@ -50,7 +50,7 @@ class Disk:
         """Return corosync.conf both parsed and as raw bytes. Raises ConfigError."""
         return cluster_of(self.text), self.text
 
-    def kept(self, version: int) -> bytes:
+    def read_saved_version(self, version: int) -> bytes:
         """Return a saved older version of corosync.conf. Raises ConfigError if that version was not saved."""
         if version not in self.old:
             raise ConfigError(f"{PATH}.{version}", 0, "no such version is kept here")
@@ -78,7 +78,7 @@ class Disk:
         found = cluster_of(self.text).id
         if found != config:
             return (("found", str(found)),)
-        text = self.kept(previous.version)
+        text = self.read_saved_version(previous.version)
         self._writable("withdraw")
         self.text = text
         return ()
@@ -93,7 +93,7 @@ def carry_out(disk: Disk, me: NodeId, action: apply.ConfigAction) -> Outcome:
     if disk.refused and isinstance(action, InstallConfig):
         return Outcome(Result.REFUSED, "corosync would not start with this file here: no such key")
     try:
-        return apply.carry_out(disk, me, action)
+        return apply.perform_config_action(disk, me, action)
     except ConfigError as error:
         return Outcome(Result.FAILED, str(error))
     except EffectError as error:

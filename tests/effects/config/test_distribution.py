@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.confchange.apply import cluster_of, config_id
+from corolistener.confchange.apply import config_id, parse_cluster
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.protocol.actions import InstallConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
@@ -35,13 +35,13 @@ def here(tmp_path: Path) -> Here:
 def test_the_facts_of_a_file(here: Here) -> None:
     cluster, text = here.file.load()
     assert text == conf(5)
-    assert cluster == cluster_of(text)
+    assert cluster == parse_cluster(text)
     assert (cluster.id.version, len(cluster.id.sha256), cluster.name, cluster.ports) == (5, 64, "VMmanager", (1500,))
     assert cluster.nodes == tuple(NodeEntry(NodeId(node), "", address, prio) for node, address, prio in NODES)
 
 
 def test_facts_can_be_sent_and_printed_whatever_bytes_the_file_has() -> None:
-    cluster = cluster_of(conf().replace(b"cluster_name: VMmanager", b"cluster_name: caf\xe9"))
+    cluster = parse_cluster(conf().replace(b"cluster_name: VMmanager", b"cluster_name: caf\xe9"))
     assert cluster.name.encode() == "caf\N{REPLACEMENT CHARACTER}".encode()
 
 
@@ -66,7 +66,7 @@ def test_a_file_that_cannot_be_loaded_is_the_administrator_s(here: Here, make: C
 
 
 def test_read_gives_text_and_facts(here: Here) -> None:
-    assert here.do(ReadConfig(T1, config_id(conf(5)))) == Outcome(Result.DONE, cluster=cluster_of(conf(5)), text=conf(5))
+    assert here.do(ReadConfig(T1, config_id(conf(5)))) == Outcome(Result.DONE, cluster=parse_cluster(conf(5)), text=conf(5))
 
 
 def test_read_of_a_file_that_somebody_changed_fails(here: Here) -> None:
@@ -83,7 +83,7 @@ def test_install_replaces_the_file_and_keeps_the_old_one(here: Here) -> None:
     os.utime(here.path, (1000, 1000))
     outcome = here.install(conf(6))
     facts = (("version", "6"), ("kept", "corosync.conf.5"))
-    assert outcome == Outcome(Result.DONE, facts=facts, cluster=cluster_of(conf(6)))
+    assert outcome == Outcome(Result.DONE, facts=facts, cluster=parse_cluster(conf(6)))
     assert names(here.directory) == ["corosync.conf", "corosync.conf.5"]
     assert here.path.read_bytes() == conf(6)
     assert (here.directory / "corosync.conf.5").read_bytes() == conf(5)
@@ -116,7 +116,7 @@ def test_the_same_file_again_is_done(here: Here) -> None:
     here.install(conf(6))
     look = here.path.stat()
     facts = (("version", "6"), ("present", "already"))
-    assert here.install(conf(6)) == Outcome(Result.DONE, facts=facts, cluster=cluster_of(conf(6)))
+    assert here.install(conf(6)) == Outcome(Result.DONE, facts=facts, cluster=parse_cluster(conf(6)))
     assert here.path.stat() == look
 
 
@@ -219,7 +219,7 @@ def test_withdraw_puts_the_previous_file_back(here: Here) -> None:
     here.install(conf(6))
     outcome = here.do(WithdrawConfig(T1, config_id(conf(6)), config_id(conf(5))))
     facts = (("restored", str(config_id(conf(5)))),)
-    assert outcome == Outcome(Result.DONE, facts=facts, cluster=cluster_of(conf(5)))
+    assert outcome == Outcome(Result.DONE, facts=facts, cluster=parse_cluster(conf(5)))
     assert here.path.read_bytes() == conf(5)
     assert stat.S_IMODE(here.path.stat().st_mode) == 0o600
 
@@ -229,7 +229,7 @@ def test_withdraw_of_a_file_that_is_not_there_any_more_leaves_what_is(here: Here
     here.install(conf(7))
     outcome = here.do(WithdrawConfig(T1, config_id(conf(6)), config_id(conf(5))))
     facts = (("found", str(config_id(conf(7)))),)
-    assert outcome == Outcome(Result.DONE, facts=facts, cluster=cluster_of(conf(7)))
+    assert outcome == Outcome(Result.DONE, facts=facts, cluster=parse_cluster(conf(7)))
     assert here.path.read_bytes() == conf(7)
 
 

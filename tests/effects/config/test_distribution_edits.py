@@ -36,7 +36,7 @@ def test_a_replaced_edit_is_kept_and_reported(tmp_path: Path, edit: bytes) -> No
     for version in (7, 8):
         install(file, with_version(FIVE, version))
     assert [Path(each).read_bytes() for each in replaced] == [edit]
-    assert file.versions.kept(5) == FIVE
+    assert file.versions.read_saved_version(5) == FIVE
 
 
 @pytest.mark.parametrize("version", [5, 6])
