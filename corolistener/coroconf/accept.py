@@ -36,11 +36,11 @@ class Refusal:
 def number(least: int, most: int) -> Check:
     """Return a check that accepts an integer from `least` to `most`, as strtoll reads it."""
 
-    def check(value: str) -> str:
+    def check_range(value: str) -> str:
         match = WHOLE.fullmatch(value)
         return "" if match and least <= int(match[1]) <= most else f"a number from {least} to {most}"
 
-    return check
+    return check_range
 
 
 def unsigned64(value: str) -> str:
@@ -58,13 +58,13 @@ U8, U16, U32, I32 = number(0, 2**8 - 1), number(0, 2**16 - 1), number(0, 2**32 -
 YES_NO = one_of("yes", "no")
 
 
-def _keys(check: Check, names: str) -> dict[str, Check]:
+def _same_check_for_keys(check: Check, names: str) -> dict[str, Check]:
     return dict.fromkeys(names.split(), check)
 
 
 RULES: dict[str, dict[str, Check]] = {
     "totem": {
-        **_keys(
+        **_same_check_for_keys(
             U32,
             "version nodeid threads token token_coefficient token_retransmit token_retransmits_before_loss_const"
             " token_warning hold join send_join consensus merge downcheck fail_recv_const seqno_unchanged_const"
@@ -81,16 +81,18 @@ RULES: dict[str, dict[str, Check]] = {
         "knet_compression_model": one_of("zlib", "lz4", "lz4hc", "lzo2", "lzma", "bzip2", "zstd"),
     },
     "totem.interface": {
-        **_keys(U8, "linknumber ttl knet_link_priority"),
-        **_keys(U16, "mcastport"),
-        **_keys(U32, "knet_ping_interval knet_ping_timeout knet_ping_precision knet_pong_count"),
+        **_same_check_for_keys(U8, "linknumber ttl knet_link_priority"),
+        **_same_check_for_keys(U16, "mcastport"),
+        **_same_check_for_keys(U32, "knet_ping_interval knet_ping_timeout knet_ping_precision knet_pong_count"),
     },
     "totem.interface.member": {},
     "quorum": {
-        **_keys(U32, "expected_votes votes last_man_standing_window leaving_timeout"),
-        **_keys(U8, "two_node expected_votes_tracking allow_downscale wait_for_all auto_tie_breaker last_man_standing"),
+        **_same_check_for_keys(U32, "expected_votes votes last_man_standing_window leaving_timeout"),
+        **_same_check_for_keys(
+            U8, "two_node expected_votes_tracking allow_downscale wait_for_all auto_tie_breaker last_man_standing"
+        ),
     },
-    "quorum.device": {**_keys(U32, "timeout sync_timeout votes"), "master_wins": U8},
+    "quorum.device": {**_same_check_for_keys(U32, "timeout sync_timeout votes"), "master_wins": U8},
     "nodelist": {},
     "nodelist.node": {},
     "uidgid": {},
@@ -111,7 +113,7 @@ RULES: dict[str, dict[str, Check]] = {
 """Maps each corosync.conf section that has validation rules to the validators for its keys."""
 
 ANYWHERE_INSIDE: dict[str, dict[str, Check]] = {
-    "nodelist.node": _keys(U32, "nodeid quorum_votes"),
+    "nodelist.node": _same_check_for_keys(U32, "nodeid quorum_votes"),
     "resources": {"watchdog_timeout": U32},
     **{name: {"poll_period": unsigned64} for name in RULES if name.startswith("resources.")},
 }
@@ -128,45 +130,50 @@ subsection inside such a section causes a double free in corosync."""
 
 def refusals(document: Document) -> list[Refusal]:
     """Return the values that corosync's parser would reject, in parsing order."""
-    return list(_inside(document.root, ""))
+    return list(_content_refusals(document.root, ""))
 
 
 def misplaced(document: Document) -> list[Entry]:
     """Return the entries that set a known key by its dotted path from outside the key's section. corosync
     ignores such entries."""
-    return [entry for section, rules in _sections(document.root, "") for entry in section.entries if _stray(entry, rules)]
+    return [
+        entry
+        for section, rules in _sections_with_rule_sets(document.root, "")
+        for entry in section.entries
+        if _is_outside_its_section(entry, rules)
+    ]
 
 
-def _stray(entry: Entry, rules: str) -> bool:
+def _is_outside_its_section(entry: Entry, rules: str) -> bool:
     section, _, key = entry.path.rpartition(".")
     return section != rules and key in {**RULES.get(section, {}), **ANYWHERE_INSIDE.get(section, {})}
 
 
-def _sections(section: Section, rules: str) -> Iterator[tuple[Section, str]]:
+def _sections_with_rule_sets(section: Section, rules: str) -> Iterator[tuple[Section, str]]:
     """Yield each section with the name of its rule set. A section may inherit the rule set of a parent section."""
     yield section, rules
     for inner in section.subsections:
-        yield from _sections(inner, inner.path if inner.path in RULES else rules)
+        yield from _sections_with_rule_sets(inner, inner.path if inner.path in RULES else rules)
 
 
-def _inside(section: Section, rules: str) -> Iterator[Refusal]:
+def _content_refusals(section: Section, rules: str) -> Iterator[Refusal]:
     for item in section.items:
         if isinstance(item, Entry):
-            yield from _entry(item, rules)
+            yield from _entry_refusals(item, rules)
         else:
-            yield from _section(item, rules)
+            yield from _subsection_refusals(item, rules)
     if section.path in NAMED_BY:
-        yield from _named(section)
+        yield from _section_name_refusals(section)
 
 
-def _section(section: Section, outer: str) -> Iterator[Refusal]:
+def _subsection_refusals(section: Section, outer: str) -> Iterator[Refusal]:
     rules = section.path if section.path in RULES else outer
     if rules in NAMED_BY and section.path != rules:
         yield Refusal(section.line, f"corosync does not survive a section inside {rules}")
-    yield from _inside(section, rules)
+    yield from _content_refusals(section, rules)
 
 
-def _entry(entry: Entry, rules: str) -> Iterator[Refusal]:
+def _entry_refusals(entry: Entry, rules: str) -> Iterator[Refusal]:
     if rules in ONLY and entry.key not in ONLY[rules]:
         yield Refusal(entry.line, f"only {' and '.join(ONLY[rules])} are allowed in {rules}")
     section, _, key = entry.path.rpartition(".")
@@ -177,7 +184,7 @@ def _entry(entry: Entry, rules: str) -> Iterator[Refusal]:
         yield Refusal(entry.line, f"{entry.path} must be {expected}{remark(encoded(entry.value))}")
 
 
-def _named(section: Section) -> Iterator[Refusal]:
+def _section_name_refusals(section: Section) -> Iterator[Refusal]:
     wanted = NAMED_BY[section.path]
     if section.get(wanted) is None:
         yield Refusal(section.end, f"{section.path} without {wanted}")

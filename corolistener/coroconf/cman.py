@@ -76,17 +76,17 @@ class _Work:
     read: set[Element] = field(default_factory=set)
     devices: dict[str | None, Element] = field(default_factory=dict)
 
-    def all(self, path: str, parent: Element | None = None) -> list[Element]:
+    def consume_elements(self, path: str, parent: Element | None = None) -> list[Element]:
         """Return the elements at `path`, and mark them as converted."""
         found = (self.root if parent is None else parent).findall(path)
         self.read.update(found)
         return found
 
-    def attributes(self, path: str, parent: Element | None = None) -> Values:
+    def consume_attributes(self, path: str, parent: Element | None = None) -> Values:
         """Return the attributes of the first element at `path`; {} if it does not exist."""
-        return next((each.attrib for each in self.all(path, parent)), {})
+        return next((each.attrib for each in self.consume_elements(path, parent)), {})
 
-    def add(self, path: str, *sections: Mapping[str, str]) -> None:
+    def add_conf_sections(self, path: str, *sections: Mapping[str, str]) -> None:
         """Add sections to corosync.conf. Keys with empty values are omitted."""
         above, _, name = path.rpartition(".")
         parent = self.document.sections(above)[-1] if above else self.document.root
@@ -96,7 +96,7 @@ class _Work:
         except ConfigError as error:
             raise ConfigError(self.path, 0, error.why) from None
 
-    def number(self, attributes: Values, key: str) -> str:
+    def pop_number(self, attributes: Values, key: str) -> str:
         """Remove a whole number from `attributes` and return it; '' if the key is missing."""
         text = attributes.pop(key, "").strip()
         if text and not (text.isascii() and text.isdigit() and len(text) <= 16):
@@ -107,35 +107,39 @@ class _Work:
 def convert(text: bytes | str, path: str) -> Converted:
     """Convert the content of a cluster.conf. Raises ConfigError if the content is invalid, or corosync
     would reject the result."""
-    root = _parsed(text, path)
+    root = _parse_xml(text, path)
     work = _Work(path, root, parse(b""))
-    nodes = work.all("clusternodes/clusternode")
+    nodes = work.consume_elements("clusternodes/clusternode")
     if root.tag != "cluster" or not nodes:
         raise ConfigError(path, 0, "not a cluster.conf: expected <cluster> with <clusternodes> and <clusternode> in it")
     if len(nodes) > NODES_MOST:
         raise ConfigError(path, 0, f"{len(nodes)} nodes: at most {NODES_MOST} can be converted")
     work.devices = {each.get("name"): each for each in reversed(root.findall("fencedevices/fencedevice"))}
-    ids = _ids(work, nodes)
-    _totem(work)
-    links = _links(work, nodes)
-    work.add("quorum", {"provider": PROVIDER, "two_node": work.number(work.attributes("cman"), "two_node")})
-    _nodelist(work, ids, links)
-    _logging(work)
-    settings = "\n".join([*_settings(work), *(table for node in nodes for table in _agents(work, node, ids[node]))])
+    ids = _assign_node_ids(work, nodes)
+    _convert_totem(work)
+    links = _convert_links(work, nodes)
+    work.add_conf_sections(
+        "quorum", {"provider": PROVIDER, "two_node": work.pop_number(work.consume_attributes("cman"), "two_node")}
+    )
+    _convert_nodelist(work, ids, links)
+    _convert_logging(work)
+    settings = "\n".join(
+        [*_convert_durations(work), *(table for node in nodes for table in _convert_fence_methods(work, node, ids[node]))]
+    )
     for problem in problems(work.document):
         if problem.severity is Severity.ERROR:
             raise ConfigError(path, 0, f"corosync cannot use this: {problem.text}")
         if problem.severity is Severity.WARNING:
             work.notes.append(f"corosync.conf:{problem.line}: {problem.text}")
-    work.all("clusternodes")
-    work.all("fencedevices")
-    for device in work.all("fencedevices/fencedevice"):
+    work.consume_elements("clusternodes")
+    work.consume_elements("fencedevices")
+    for device in work.consume_elements("fencedevices/fencedevice"):
         device.attrib.clear()  # mark fence devices as converted only after all nodes, which may share them
-    notes = dict.fromkeys([*work.notes, *_remaining(work, root)])
+    notes = dict.fromkeys([*work.notes, *_notes_on_unconverted(work, root)])
     return Converted(decoded(work.document.to_bytes()), settings, list(notes))
 
 
-def _parsed(text: bytes | str, path: str) -> Element:
+def _parse_xml(text: bytes | str, path: str) -> Element:
     bare = text.lstrip()  # XML allows nothing before its declaration, but pasted text often begins with an empty line
     readable = decoded(text) if isinstance(text, bytes) else text
     if readable.count("<") - readable.count("</") > ELEMENTS_MOST or readable.count("=") > ATTRIBUTES_MOST:
@@ -151,9 +155,9 @@ def _parsed(text: bytes | str, path: str) -> Element:
         raise ConfigError(path, 1, f"{error}: save the file as UTF-8") from None
 
 
-def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
+def _assign_node_ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
     """Return the id of each node. Nodes without an id get the lowest free ids, as `ccs_tool addnodeids` would assign them."""
-    ids = {node: work.number(node.attrib, "nodeid") for node in nodes}
+    ids = {node: work.pop_number(node.attrib, "nodeid") for node in nodes}
     taken = set(ids.values())
     free = (str(number) for number in itertools.count(1) if str(number) not in taken)
     for node in nodes:
@@ -165,16 +169,16 @@ def _ids(work: _Work, nodes: Sequence[Element]) -> dict[Element, str]:
     return ids
 
 
-def _known(attributes: Values, section: str) -> Values:
+def _pop_known_keys(attributes: Values, section: str) -> Values:
     """Remove and return the attributes that are also valid keys in the given section of corosync.conf."""
     return {key: attributes.pop(key) for key in list(attributes) if key in KNOWN[section] - OBSOLETE and key[:4] != "rrp_"}
 
 
-def _totem(work: _Work) -> None:
-    cluster, old = work.root.attrib, work.attributes("totem")
-    version = work.number(cluster, "config_version") or "1"
+def _convert_totem(work: _Work) -> None:
+    cluster, old = work.root.attrib, work.consume_attributes("totem")
+    version = work.pop_number(cluster, "config_version") or "1"
     values = {"version": "2", "cluster_name": cluster.pop("name", ""), "config_version": version}
-    values["keyfile"] = keyfile = work.attributes("cman").pop("keyfile", "") or old.pop("keyfile", "")
+    values["keyfile"] = keyfile = work.consume_attributes("cman").pop("keyfile", "") or old.pop("keyfile", "")
     if keyfile:
         usual = "as /etc/corosync/authkey, without totem.keyfile, `corolistener config keygen --rotate` can replace it"
         work.notes.append(f"the key file {keyfile} is kept: all nodes need it, with at least 128 bytes; {usual}")
@@ -188,10 +192,10 @@ def _totem(work: _Work) -> None:
         values["token_coefficient"] = "0"  # cman's token timeout did not grow with the number of nodes
     else:
         work.notes.append("no token timeout was set: corosync's default of 3 s is shorter than cman's")
-    work.add("totem", values | _known(old, "totem"))
+    work.add_conf_sections("totem", values | _pop_known_keys(old, "totem"))
 
 
-def _links(work: _Work, nodes: Sequence[Element]) -> int:
+def _convert_links(work: _Work, nodes: Sequence[Element]) -> int:
     """Add the ports of the links, and return the number of links."""
     counts = {len(node.findall("altname")) for node in nodes}
     if len(counts) > 1 or max(counts) >= LINKS:
@@ -199,31 +203,31 @@ def _links(work: _Work, nodes: Sequence[Element]) -> int:
     links = 1 + max(counts)
     for link in range(links):
         if link == 0:
-            places = [work.attributes("cman"), work.attributes("cman/multicast")]
+            places = [work.consume_attributes("cman"), work.consume_attributes("cman/multicast")]
         else:
-            places = [work.all("altname", node)[link - 1].attrib for node in nodes]
-            places += [work.attributes("cman/altmulticast")] if link == 1 else []
-        ports = {work.number(place, "port") for place in places} - {""}
+            places = [work.consume_elements("altname", node)[link - 1].attrib for node in nodes]
+            places += [work.consume_attributes("cman/altmulticast")] if link == 1 else []
+        ports = {work.pop_number(place, "port") for place in places} - {""}
         groups = {place.pop(key, "") for place in places for key in ("mcast", "addr")} - {""}
         if len(ports) > 1 or len(groups) > 1:
             raise ConfigError(work.path, 0, f"link {link} needs one port and one group: {', '.join(sorted(ports | groups))}")
-        _link(work, link, "".join(ports), "".join(groups))
+        _convert_link(work, link, "".join(ports), "".join(groups))
     return links
 
 
-def _link(work: _Work, link: int, old: str, old_group: str) -> None:
+def _convert_link(work: _Work, link: int, old: str, old_group: str) -> None:
     """Add the port of a link. Its <interface> overrides the port `old` and the multicast group that cman's elements give."""
-    own = _interface(work, link)
-    port = work.number(own, "mcastport")
+    own = _consume_interface(work, link)
+    port = work.pop_number(own, "mcastport")
     if old and port not in ("", old):
         work.notes.append(f"link {link} gets the port {port} of its <interface>, not {old}")
     if port or old:
-        work.add("totem.interface", {"linknumber": str(link), "mcastport": port or old})
+        work.add_conf_sections("totem.interface", {"linknumber": str(link), "mcastport": port or old})
     if group := own.pop("mcastaddr", "") or old_group:
         work.notes.append(f"link {link} does not need its multicast group {group}: knet sends by unicast")
 
 
-def _interface(work: _Work, link: int) -> Values:
+def _consume_interface(work: _Work, link: int) -> Values:
     """Return the attributes of the link's <interface> in <totem>; {} if it does not exist."""
     for each in work.root.findall("totem/interface"):
         if each not in work.read and each.get("ringnumber", "0").strip() == str(link):
@@ -233,19 +237,19 @@ def _interface(work: _Work, link: int) -> Values:
     return {}
 
 
-def _nodelist(work: _Work, ids: Mapping[Element, str], links: int) -> None:
+def _convert_nodelist(work: _Work, ids: Mapping[Element, str], links: int) -> None:
     sections = []
     for node, number in ids.items():
         names = [each.attrib.pop("name") for each in (node, *node.findall("altname"))]
         addresses = {f"ring{link}_addr": names[link] for link in range(links)}
-        votes = work.number(node.attrib, "votes")
+        votes = work.pop_number(node.attrib, "votes")
         sections.append({**addresses, "name": names[0], "nodeid": number, "quorum_votes": votes})
-    work.add("nodelist", {})
-    work.add("nodelist.node", *sections)
+    work.add_conf_sections("nodelist", {})
+    work.add_conf_sections("nodelist.node", *sections)
 
 
-def _logging(work: _Work) -> None:
-    top = {"to_syslog": "yes"} | _known(work.attributes("logging"), "logging")
+def _convert_logging(work: _Work) -> None:
+    top = {"to_syslog": "yes"} | _pop_known_keys(work.consume_attributes("logging"), "logging")
     subsystems = []
     for each in [*work.root.findall("logging/logger"), *work.root.findall("logging/logging_daemon[@name='corosync']")]:
         name = each.get("ident") or each.get("subsys")
@@ -255,20 +259,20 @@ def _logging(work: _Work) -> None:
         for key in ("ident", "subsys", "name"):
             each.attrib.pop(key, None)
         if name is None:
-            top |= _known(each.attrib, "logging")
+            top |= _pop_known_keys(each.attrib, "logging")
         else:
-            subsystems.append({"subsys": name} | _known(each.attrib, "logging.logger_subsys"))
+            subsystems.append({"subsys": name} | _pop_known_keys(each.attrib, "logging.logger_subsys"))
     if top.get("to_logfile") == "yes":
         top.setdefault("logfile", "/var/log/corosync/corosync.log")  # cman had a default log file, but corosync does not
-    work.add("logging", top)
+    work.add_conf_sections("logging", top)
     if subsystems:
-        work.add("logging.logger_subsys", *subsystems)
+        work.add_conf_sections("logging.logger_subsys", *subsystems)
 
 
-def _settings(work: _Work) -> Iterator[str]:
+def _convert_durations(work: _Work) -> Iterator[str]:
     for element, old, table, new, least, most in DURATIONS:
-        attributes = work.attributes(element)
-        text = attributes.pop(old) if attributes.get(old) == FOR_EVER else work.number(attributes, old)
+        attributes = work.consume_attributes(element)
+        text = attributes.pop(old) if attributes.get(old) == FOR_EVER else work.pop_number(attributes, old)
         if text:
             value = most if text == FOR_EVER else min(max(int(text), least), most)
             if value != int(text):
@@ -276,16 +280,16 @@ def _settings(work: _Work) -> Iterator[str]:
             yield f"[{table}]\n{new} = {value}\n"
 
 
-def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
+def _convert_fence_methods(work: _Work, node: Element, number: str) -> Iterator[str]:
     """Yield one `[[fencing.agent]]` TOML table for each device of each fence method of a node.
 
     The daemon tries the methods in order until one succeeds, just as cman did. The devices of one method become a group.
     """
-    work.all("fence", node)
-    for position, method in enumerate(work.all("fence/method", node), 1):
+    work.consume_elements("fence", node)
+    for position, method in enumerate(work.consume_elements("fence/method", node), 1):
         which = f"fence method {method.attrib.pop('name', '')!r} of node {number} is left out"
         devices: dict[frozenset[tuple[str, str]], tuple[Values, set[str]]] = {}
-        for call in [_call(work, device) for device in work.all("device", method)]:
+        for call in [_consume_agent_options(work, device) for device in work.consume_elements("device", method)]:
             action = call.pop("action", call.pop("option", "reboot")).lower()
             devices.setdefault(frozenset(call.items()), (call, set()))[1].add(action)
         if weak := next((call["agent"] for call, _ in devices.values() if powerless.is_powerless(call["agent"])), ""):
@@ -295,18 +299,23 @@ def _agents(work: _Work, node: Element, number: str) -> Iterator[str]:
         else:
             group = f"node{number}-method{position}" if len(devices) > 1 else ""
             yield from (
-                _agent(number, call, "off" if actions == {"off"} else "on", group) for call, actions in devices.values()
+                _format_agent_table(number, call, "off" if actions == {"off"} else "on", group)
+                for call, actions in devices.values()
             )
 
 
-def _agent(number: str, call: Values, then: str, group: str) -> str:
-    pairs = [f"{key if key.isidentifier() else _quoted(key)} = {_quoted(text)}" for key, text in call.items() if key != "agent"]
-    lines = [f"nodes = [{number}]", f"program = {_quoted(call['agent'])}", f'then = "{then}"']
+def _format_agent_table(number: str, call: Values, then: str, group: str) -> str:
+    pairs = [
+        f"{key if key.isidentifier() else _quote_toml_string(key)} = {_quote_toml_string(text)}"
+        for key, text in call.items()
+        if key != "agent"
+    ]
+    lines = [f"nodes = [{number}]", f"program = {_quote_toml_string(call['agent'])}", f'then = "{then}"']
     lines += [f'group = "{group}"'] if group else []
     return "\n".join(("[[fencing.agent]]", *lines, f"options = {{ {', '.join(pairs)} }}", ""))
 
 
-def _call(work: _Work, device: Element) -> Values:
+def _consume_agent_options(work: _Work, device: Element) -> Values:
     """Return the options that cman passed to the fence agent: the attributes of <fencedevice> and of the node's <device>."""
     name = device.get("name")
     shared = work.devices.get(name)
@@ -319,17 +328,17 @@ def _call(work: _Work, device: Element) -> Values:
     return call
 
 
-def _quoted(text: str) -> str:
+def _quote_toml_string(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)  # JSON string escapes are also valid in TOML
 
 
-def _remaining(work: _Work, element: Element) -> Iterator[str]:
+def _notes_on_unconverted(work: _Work, element: Element) -> Iterator[str]:
     """Yield a note for each attribute and element that no step has converted. The notes omit values, which may be passwords."""
     for key in element.attrib:
         yield f"{key} of <{element.tag}> is left out: {ADVICE.get(key, 'it has no counterpart')}"
     for child in element:
         if child in work.read:
-            yield from _remaining(work, child)
+            yield from _notes_on_unconverted(work, child)
         elif any(each.attrib for each in child.iter()):
             names = [child.tag, *(child.attrib[key] for key in ("name", "ident", "subsys") if key in child.attrib)]
             yield f"<{' '.join(names)}> is left out: {ADVICE.get(child.tag, 'it has no counterpart')}"

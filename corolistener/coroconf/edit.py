@@ -31,34 +31,36 @@ def set_values(document: Document, key: str, values: Iterable[tuple[Section, str
             continue
         shown = f"{key}: {value}"
         if entry is not None:
-            edits.append((entry.line - 1, entry.line, (_with_value(document, entry, value),)))
+            edits.append((entry.line - 1, entry.line, (_line_with_value(document, entry, value),)))
         else:
             at = section.entries[-1].line if section.entries else section.line
-            line = _model_entry(document, section)._replace(name=_raw(document, key), value=_raw(document, value))
+            line = _entry_template(document, section)._replace(
+                name=_encode_for_file(document, key), value=_encode_for_file(document, value)
+            )
             edits.append((at, at, (line,)))
-    return _edited(document, sorted(edits, key=lambda edit: edit[:2]), shown) if edits else document
+    return _apply_edits(document, sorted(edits, key=lambda edit: edit[:2]), shown) if edits else document
 
 
 def replace_value(document: Document, entry: Entry, value: str) -> Document:
     """Return the document with a new value for this entry. If the value does not change, return the same document."""
     if entry.value == value:
         return document
-    line = _with_value(document, entry, value)
-    return _changed(document, entry.line - 1, entry.line, (line,), f"{entry.key}: {value}")
+    line = _line_with_value(document, entry, value)
+    return _replace_lines(document, entry.line - 1, entry.line, (line,), f"{entry.key}: {value}")
 
 
-def _with_value(document: Document, entry: Entry, value: str) -> Line:
-    return document.lines[entry.line - 1]._replace(value=_raw(document, value))
+def _line_with_value(document: Document, entry: Entry, value: str) -> Line:
+    return document.lines[entry.line - 1]._replace(value=_encode_for_file(document, value))
 
 
 def remove(document: Document, entry: Entry) -> Document:
     """Return the document without the line of this entry."""
-    return _changed(document, entry.line - 1, entry.line, (), entry.key)
+    return _replace_lines(document, entry.line - 1, entry.line, (), entry.key)
 
 
 def remove_section(document: Document, section: Section) -> Document:
     """Return the document without the section: all lines from its opening to its closing line, including comments."""
-    return _changed(document, section.line - 1, section.end, (), section.name)
+    return _replace_lines(document, section.line - 1, section.end, (), section.name)
 
 
 def add_section(document: Document, parent: Section, name: str, entries: Pairs) -> Document:
@@ -70,22 +72,25 @@ def add_sections(document: Document, parent: Section, name: str, sections: Itera
     """Add several sections of one name, as `add_section` does. Parses the result once."""
     siblings = [sibling for sibling in parent.subsections if sibling.name == name]
     at = siblings[-1].end if siblings else parent.end - 1
-    opening = _model_opening(document, parent, siblings)
-    model = _model_entry(document, siblings[-1]) if siblings else _first_entry(document, opening)
+    opening = _opening_template(document, parent, siblings)
+    model = _entry_template(document, siblings[-1]) if siblings else _first_entry_template(document, opening)
     closing = Line(Kind.CLOSE, opening.before, b"}", b"", b"", opening.after)
     new: list[Line] = []
     for entries in sections:
-        body = [model._replace(name=_raw(document, key), value=_raw(document, value)) for key, value in entries]
-        new += (opening._replace(name=_raw(document, name)), *body, closing)
-    return _changed(document, at, at, new, f"section {name}")
+        body = [
+            model._replace(name=_encode_for_file(document, key), value=_encode_for_file(document, value))
+            for key, value in entries
+        ]
+        new += (opening._replace(name=_encode_for_file(document, name)), *body, closing)
+    return _replace_lines(document, at, at, new, f"section {name}")
 
 
-def _changed(document: Document, start: int, end: int, new: Sequence[Line], what: str) -> Document:
+def _replace_lines(document: Document, start: int, end: int, new: Sequence[Line], what: str) -> Document:
     """Replace `document.lines[start:end]` with `new`. The result is parsed again to verify that it reads back as intended."""
-    return _edited(document, [(start, end, new)], what)
+    return _apply_edits(document, [(start, end, new)], what)
 
 
-def _edited(document: Document, edits: Sequence[Edit], what: str) -> Document:
+def _apply_edits(document: Document, edits: Sequence[Edit], what: str) -> Document:
     """Apply the edits, which must be in file order and must not overlap.
 
     The result is parsed again to verify that it reads back as intended.
@@ -95,7 +100,7 @@ def _edited(document: Document, edits: Sequence[Edit], what: str) -> Document:
     for start, end, new in edits:
         wanted += document.lines[done:start]
         if wanted and start == len(document.lines) and not wanted[-1].ending:
-            wanted[-1] = wanted[-1]._replace(after=wanted[-1].after + _ending(document))
+            wanted[-1] = wanted[-1]._replace(after=wanted[-1].after + _file_line_ending(document))
         wanted += new
         done = end
     wanted += document.lines[done:]
@@ -109,7 +114,7 @@ def _edited(document: Document, edits: Sequence[Edit], what: str) -> Document:
     return result
 
 
-def _raw(document: Document, text: str) -> bytes:
+def _encode_for_file(document: Document, text: str) -> bytes:
     """Encode text for writing to corosync.conf. Raises ConfigError if the text cannot be encoded."""
     try:
         return encoded(text)
@@ -117,12 +122,12 @@ def _raw(document: Document, text: str) -> bytes:
         raise ConfigError(document.path, 0, f"cannot write {text!r}: it cannot be encoded as UTF-8") from None
 
 
-def _ending(document: Document) -> bytes:
+def _file_line_ending(document: Document) -> bytes:
     """The line ending of the file's first line, or LF if there is none."""
     return document.lines[0].ending if document.lines and document.lines[0].ending else b"\n"
 
 
-def _step(document: Document) -> bytes:
+def _indent_step(document: Document) -> bytes:
     """Return one level of indentation, as used by the first section that has indented content. The default is a tab."""
     for section in (document.root, *(item for item in document.root.walk() if isinstance(item, Section))):
         if section.path and section.items:
@@ -133,7 +138,7 @@ def _step(document: Document) -> bytes:
     return b"\t"
 
 
-def _model_entry(document: Document, section: Section) -> Line:
+def _entry_template(document: Document, section: Section) -> Line:
     """Return a line that serves as the formatting template for a new entry in this section.
 
     The template is the section's last entry. In a section without entries, the template is indented one level deeper than the
@@ -142,30 +147,30 @@ def _model_entry(document: Document, section: Section) -> Line:
     if section.entries:
         line = document.lines[section.entries[-1].line - 1]
         between = line.between if line.value else line.between.rstrip(BLANKS) + b" "
-        return line._replace(between=between, after=_after(document, line))
+        return line._replace(between=between, after=_line_ending_of(document, line))
     if not section.path:
-        return Line(Kind.ENTRY, b"", b"", b": ", b"", _ending(document))
-    return _first_entry(document, document.lines[section.line - 1])
+        return Line(Kind.ENTRY, b"", b"", b": ", b"", _file_line_ending(document))
+    return _first_entry_template(document, document.lines[section.line - 1])
 
 
-def _first_entry(document: Document, opening: Line) -> Line:
-    return Line(Kind.ENTRY, opening.before + _step(document), b"", b": ", b"", _after(document, opening))
+def _first_entry_template(document: Document, opening: Line) -> Line:
+    return Line(Kind.ENTRY, opening.before + _indent_step(document), b"", b": ", b"", _line_ending_of(document, opening))
 
 
-def _model_opening(document: Document, parent: Section, siblings: Sequence[Section]) -> Line:
+def _opening_template(document: Document, parent: Section, siblings: Sequence[Section]) -> Line:
     """A template for the opening line of a new section in the parent."""
     if siblings:
         line = document.lines[siblings[-1].line - 1]
-        return line._replace(after=_after(document, line))
+        return line._replace(after=_line_ending_of(document, line))
     if not parent.path:
-        return Line(Kind.OPEN, b"", b"", b" {", b"", _ending(document))
+        return Line(Kind.OPEN, b"", b"", b" {", b"", _file_line_ending(document))
     within = document.lines[parent.line - 1]
-    return Line(Kind.OPEN, within.before + _step(document), b"", b" {", b"", _after(document, within))
+    return Line(Kind.OPEN, within.before + _indent_step(document), b"", b" {", b"", _line_ending_of(document, within))
 
 
-def _after(document: Document, line: Line) -> bytes:
+def _line_ending_of(document: Document, line: Line) -> bytes:
     """Return only the line ending of `line`, dropping trailing blanks and any bytes after a NUL.
 
     If the line has no ending, return the ending that the file uses.
     """
-    return line.ending or _ending(document)
+    return line.ending or _file_line_ending(document)

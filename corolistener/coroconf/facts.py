@@ -81,7 +81,7 @@ class Facts(NamedTuple):
 
 def read_facts(document: Document) -> Facts:
     """Extract the values that corolistener needs, with nodes in file order. Raises ConfigError for an invalid line."""
-    nodes = _nodes(document)
+    nodes = _read_nodes(document)
     return Facts(
         cluster_name=document.get("totem.cluster_name") or "",
         config_version=document.integer("totem.config_version", 0, VERSION_MAX) or 0,
@@ -90,10 +90,10 @@ def read_facts(document: Document) -> Facts:
         two_node=bool(document.integer("quorum.two_node", 0, 255)),
         qdevice=bool(document.get("quorum.device.model")),
         arbiter=document.get("quorum.device.model") == ARBITER,
-        ports=_ports(document),
+        ports=_read_ihttpd_ports(document),
         transport=document.get("totem.transport") or "knet",
         token_ms=document.integer("totem.token") or TOKEN_MS,
-        token_coefficient_ms=_given(document.integer("totem.token_coefficient"), TOKEN_COEFFICIENT_MS),
+        token_coefficient_ms=_value_or_default(document.integer("totem.token_coefficient"), TOKEN_COEFFICIENT_MS),
         device_votes=_device_votes(document, nodes),
         **{flag: bool(document.integer(f"quorum.{flag}", 0, 255)) for flag in FLAGS},
     )
@@ -111,14 +111,14 @@ def _device_votes(document: Document, nodes: tuple[NodeFacts, ...]) -> int:
     """Return the quorum device's votes; 0 without a device. corosync's default is the votes of all nodes minus one."""
     if not document.get("quorum.device.model"):
         return 0
-    return _given(document.integer("quorum.device.votes"), max(0, sum(node.votes for node in nodes) - 1))
+    return _value_or_default(document.integer("quorum.device.votes"), max(0, sum(node.votes for node in nodes) - 1))
 
 
-def _given(value: int | None, default: int) -> int:
+def _value_or_default(value: int | None, default: int) -> int:
     return default if value is None else value
 
 
-def _nodes(document: Document) -> tuple[NodeFacts, ...]:
+def _read_nodes(document: Document) -> tuple[NodeFacts, ...]:
     lists = [each for each in document.sections("nodelist") if any(sub.name == "node" for sub in each.subsections)]
     if len(lists) > 1:
         # corosync numbers the nodes of each nodelist from 0, so the second list would overwrite the keys of the first list.
@@ -144,9 +144,9 @@ def read_node(document: Document, section: Section) -> NodeFacts:
         nodeid=NodeId(integer(document, nodeid, 1, NODEID_MAX)),
         name=section.get("name") or "",
         addresses=tuple(address for link in range(LINKS) if (address := section.get(f"ring{link}_addr"))),
-        prio=_number(document, section.entry("prio"), 0, 0, PRIO_MAX),
-        replication=_switch(document, section.entry("replication")),
-        votes=_number(document, section.entry("quorum_votes"), 1, 0, 2**32 - 1),
+        prio=_integer_or_default(document, section.entry("prio"), 0, 0, PRIO_MAX),
+        replication=_parse_on_off(document, section.entry("replication")),
+        votes=_integer_or_default(document, section.entry("quorum_votes"), 1, 0, 2**32 - 1),
         line=section.line,
     )
 
@@ -170,11 +170,11 @@ def without_nodeid(document: Document) -> dict[int, str]:
     return found
 
 
-def _number(document: Document, entry: Entry | None, default: int, least: int, most: int) -> int:
+def _integer_or_default(document: Document, entry: Entry | None, default: int, least: int, most: int) -> int:
     return default if entry is None else integer(document, entry, least, most)
 
 
-def _switch(document: Document, entry: Entry | None) -> bool | None:
+def _parse_on_off(document: Document, entry: Entry | None) -> bool | None:
     if entry is None:
         return None
     if entry.value.lower() not in ON_OFF:
@@ -182,13 +182,13 @@ def _switch(document: Document, entry: Entry | None) -> bool | None:
     return ON_OFF[entry.value.lower()]
 
 
-def _ports(document: Document) -> tuple[int, ...]:
+def _read_ihttpd_ports(document: Document) -> tuple[int, ...]:
     """Return the ports in the ihttpd section, port0 first. Raises ConfigError if the number of ports
     differs from ihttpd.count."""
     entries = {entry.key: entry for entry in document.entries() if entry.path.startswith("ihttpd.")}
     ports = {key: entry for key, entry in entries.items() if key.startswith("port")}
     counted = entries.get("count")
-    count = _number(document, counted, 0, 0, 65535)
+    count = _integer_or_default(document, counted, 0, 0, 65535)
     missing = next((f"port{n}" for n in range(count) if f"port{n}" not in ports), None)
     if counted is not None and missing:
         raise document.refuse(counted.line, f"ihttpd has count {count}, but no {missing}")

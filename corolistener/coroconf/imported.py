@@ -41,13 +41,13 @@ def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document
     can correct.
     """
     document, changes = startable(document)
-    while (wrong := _wrong_votes(document)) is not None:
+    while (wrong := _first_vote_problem(document)) is not None:
         entry = next(each for each in document.entries() if each.line == wrong.line)
         why = wrong.text.partition("; ")[0]  # omit the advice for administrators after the semicolon
         changes.append(f"remove {entry.path}: {entry.value} ({why})")
         document = remove(document, entry)
-    document = _with_names(document, {here: host_name}, changes)
-    document = _with_priorities(document, changes)
+    document = _with_node_names(document, {here: host_name}, changes)
+    document = _with_default_priorities(document, changes)
     if document.get("totem.config_version") is None:
         document = parse(with_version(document.to_bytes(), 1, document.path), document.path)
         changes.append("add totem.config_version, which every change increases")
@@ -57,12 +57,12 @@ def imported(document: Document, here: NodeId, host_name: str) -> tuple[Document
     return document, changes
 
 
-def _wrong_votes(document: Document) -> Problem | None:
+def _first_vote_problem(document: Document) -> Problem | None:
     found = [each for each in problems(document) if each.severity is not Severity.INFO and each.line]
     return next((each for code in WRONG_VOTES for each in found if each.code == code), None)
 
 
-def _with_names(document: Document, known: dict[NodeId, str], changes: list[str]) -> Document:
+def _with_node_names(document: Document, known: dict[NodeId, str], changes: list[str]) -> Document:
     """Add names to unnamed nodes. Use the node's first ring address if it is a host name; otherwise use the name in `known`.
 
     If neither source has a name, the node stays unnamed. Guessing is unsafe, because corosync identifies the local node by
@@ -80,7 +80,7 @@ def _with_names(document: Document, known: dict[NodeId, str], changes: list[str]
     return document
 
 
-def _with_priorities(document: Document, changes: list[str]) -> Document:
+def _with_default_priorities(document: Document, changes: list[str]) -> Document:
     """If no node has a priority, add priorities that keep the default order: the lowest id comes first."""
     nodes = sorted(read_facts(document).nodes, key=lambda node: node.nodeid)
     if any(node.prio for node in nodes):

@@ -116,9 +116,9 @@ def read(raw: bytes, last: bool) -> Line:
         return Line(Kind.BLANK, b"", b"", b"", b"", raw)
     before, after = text[: len(text) - len(bare)], raw[len(text) :]
     if b"{" in bare:
-        return _opening(before, bare, after)
+        return _parse_opening_line(before, bare, after)
     if b":" in bare:
-        return _entry(before, bare, after)
+        return _parse_entry_line(before, bare, after)
     if b"}" in bare:
         if bare != b"}":
             raise Refused("extra characters before or after the closing brace" + remark(bare.partition(b"}")[2]))
@@ -126,7 +126,7 @@ def read(raw: bytes, last: bool) -> Line:
     raise Refused("neither a section's start or end nor a key with a colon" + strange(bare))
 
 
-def _opening(before: bytes, bare: bytes, after: bytes) -> Line:
+def _parse_opening_line(before: bytes, bare: bytes, after: bytes) -> Line:
     head, _, rest = bare.partition(b"{")
     name = head[:1] + head[1:].rstrip(BLANKS + b":")
     if not name:
@@ -136,7 +136,7 @@ def _opening(before: bytes, bare: bytes, after: bytes) -> Line:
     return Line(Kind.OPEN, before, name, bare[len(name) :], b"", after)
 
 
-def _entry(before: bytes, bare: bytes, after: bytes) -> Line:
+def _parse_entry_line(before: bytes, bare: bytes, after: bytes) -> Line:
     head, colon, rest = bare.partition(b":")
     name, value = head.rstrip(BLANKS), rest.lstrip(BLANKS)
     if not value:  # keep the blanks after the colon in `between`, so that a value that is set later follows them

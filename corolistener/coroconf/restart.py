@@ -28,15 +28,19 @@ DEFAULTS = {"totem.transport": "knet", "totem.link_mode": "passive", f"{LINK}.kn
 
 def changed(before: Document, after: Document) -> list[str]:
     """Return the changed settings that take effect only after a restart of corosync."""
-    plain = [path for path in (*NAMED, *SILENT) if _value(before.get(path), path) != _value(after.get(path), path)]
+    plain = [
+        path
+        for path in (*NAMED, *SILENT)
+        if _text_or_default(before.get(path), path) != _text_or_default(after.get(path), path)
+    ]
     sockets = OF_UDP if after.get("totem.transport") == "udp" else OF_KNET
-    return [*plain, *(path for path in sockets if _of_links(before, path) != _of_links(after, path))]
+    return [*plain, *(path for path in sockets if _values_by_link(before, path) != _values_by_link(after, path))]
 
 
 def outdated(document: Document, running: Mapping[str, object]) -> list[str]:
     """Return the settings that have different values in the running corosync (cmap) and in the file."""
     paths = [path for path in NAMED if path.startswith("totem.")]
-    return [path for path in paths if _value(document.get(path), path) != _value(running.get(path), path)]
+    return [path for path in paths if _text_or_default(document.get(path), path) != _text_or_default(running.get(path), path)]
 
 
 def advice(paths: Iterable[str]) -> str:
@@ -48,11 +52,11 @@ def advice(paths: Iterable[str]) -> str:
     return f"{text}, one after the other"
 
 
-def _value(value: object, path: str) -> str:
+def _text_or_default(value: object, path: str) -> str:
     return DEFAULTS.get(path, "") if value is None else str(value)
 
 
-def _of_links(document: Document, path: str) -> dict[str, str]:
+def _values_by_link(document: Document, path: str) -> dict[str, str]:
     """Return the value of a per-link setting for each link. Links that use the default value are omitted."""
     key, links = path.removeprefix(f"{LINK}."), document.sections(LINK)
     return {link.get("linknumber") or "0": value for link in links if (value := link.get(key)) and value != DEFAULTS.get(path)}

@@ -70,14 +70,14 @@ def with_node_added(data: bytes, node: NodeSpec, path: str = "corosync.conf") ->
     """
     before = parse(data, path)
     facts = read_facts(before)
-    _check_spec(before, facts, node)
+    _validate_new_node(before, facts, node)
     document = before
     if not document.sections("nodelist"):
         document = add_section(document, document.root, "nodelist", ())
     lists = document.sections("nodelist")
     within = next((each for each in lists if any(sub.name == "node" for sub in each.subsections)), lists[-1])
     document = add_section(document, within, "node", node.pairs())
-    return _checked(before, _counted(document, facts)).to_bytes()
+    return _require_no_new_errors(before, _with_votes_adjusted(document, facts)).to_bytes()
 
 
 def with_node_removed(data: bytes, nodeid: int, path: str = "corosync.conf") -> bytes:
@@ -87,11 +87,11 @@ def with_node_removed(data: bytes, nodeid: int, path: str = "corosync.conf") -> 
     quorum while a new node joins. Removing the last node raises ConfigError.
     """
     document = parse(data, path)
-    section = _section(document, nodeid)
+    section = _node_section(document, nodeid)
     facts = read_facts(document)
     if len(facts.nodes) == 1:
         raise document.refuse(section.line, f"node {nodeid} is the last node of the cluster")
-    return with_two_node(_counted(remove_section(document, section), facts)).to_bytes()
+    return with_two_node(_with_votes_adjusted(remove_section(document, section), facts)).to_bytes()
 
 
 def with_two_node(document: Document) -> Document:
@@ -106,7 +106,7 @@ def with_device(data: bytes, host: str, port: int, tls: bool, path: str = "coros
 
     expected_votes is removed, because corosync does not start if that number leaves a device fewer than two nodes.
     """
-    document = _without_votes(parse(data, path))
+    document = _without_device_and_expected(parse(data, path))
     if read_facts(document).two_node:
         document = with_setting(document, "quorum", "two_node", "0")
     device = {"model": "net", "votes": "1", "timeout": str(DEVICE_MS), "sync_timeout": str(DEVICE_SYNC_MS)}
@@ -117,14 +117,14 @@ def with_device(data: bytes, host: str, port: int, tls: bool, path: str = "coros
 
 def without_device(data: bytes, path: str = "corosync.conf") -> bytes:
     """Return the file without a quorum device. Two nodes get two_node. So does one node, so that a second can join."""
-    document = _without_votes(parse(data, path))
+    document = _without_device_and_expected(parse(data, path))
     facts = read_facts(document)
     if len(facts.nodes) == 1 and not facts.auto_tie_breaker:
         return with_setting(document, "quorum", "two_node", "1").to_bytes()
     return with_two_node(document).to_bytes()
 
 
-def _without_votes(document: Document) -> Document:
+def _without_device_and_expected(document: Document) -> Document:
     """Return the document without quorum.device and expected_votes. corosync then counts the votes in the nodelist."""
     while sections := document.sections("quorum.device"):
         document = remove_section(document, sections[-1])
@@ -135,7 +135,7 @@ def _without_votes(document: Document) -> Document:
 
 def with_arbiter(data: bytes, on: bool, path: str = "corosync.conf") -> bytes:
     """Return the file with the heartbeat disk as its quorum device, or without a device. One or two nodes then get two_node."""
-    document = _without_votes(parse(data, path))
+    document = _without_device_and_expected(parse(data, path))
     facts = read_facts(document)
     if not on:
         return (with_setting(document, "quorum", "two_node", "1") if len(facts.nodes) <= 2 else document).to_bytes()
@@ -156,8 +156,8 @@ def with_node_edited(data: bytes, nodeid: int, changes: Mapping[str, str | None]
     if "nodeid" in changes:
         raise ConfigError(path, 0, f"the nodeid of node {nodeid} cannot be changed: remove the node and add another")
     for key, value in changes.items():
-        document = _with_key(document, _section(document, nodeid), key, value)
-    return _checked(before, _counted(document, facts)).to_bytes()
+        document = _with_key_set_or_removed(document, _node_section(document, nodeid), key, value)
+    return _require_no_new_errors(before, _with_votes_adjusted(document, facts)).to_bytes()
 
 
 def with_addresses(data: bytes, nodeid: int, addresses: Sequence[str], path: str = "corosync.conf") -> bytes:
@@ -165,7 +165,7 @@ def with_addresses(data: bytes, nodeid: int, addresses: Sequence[str], path: str
 
     A name that is the node's old address changes too, because corosync also finds its own entry by resolving the names.
     """
-    section = _section(parse(data, path), nodeid)
+    section = _node_section(parse(data, path), nodeid)
     old = {key: value for link in range(LINKS) if (value := section.get(key := f"ring{link}_addr"))}
     if len(addresses) != len(old):
         raise ConfigError(path, section.line, f"node {nodeid} has {','.join(old.values())}: give one address for each link")
@@ -175,7 +175,7 @@ def with_addresses(data: bytes, nodeid: int, addresses: Sequence[str], path: str
     return with_node_edited(data, nodeid, changes, path)
 
 
-def _with_key(document: Document, section: Section, key: str, value: str | None) -> Document:
+def _with_key_set_or_removed(document: Document, section: Section, key: str, value: str | None) -> Document:
     if value is not None:
         return set_value(document, section, key, value)
     while (entry := section.entry(key)) is not None:
@@ -199,7 +199,7 @@ def with_setting(document: Document, name: str, key: str, value: str) -> Documen
     return add_section(document, document.root, name, ((key, value),))
 
 
-def _section(document: Document, nodeid: int) -> Section:
+def _node_section(document: Document, nodeid: int) -> Section:
     """Return the node's section. Raises ConfigError if the node is not listed, or if the file is invalid."""
     node = read_facts(document).node(nodeid)
     if node is None:
@@ -207,7 +207,7 @@ def _section(document: Document, nodeid: int) -> Section:
     return next(section for section in document.sections("nodelist.node") if section.line == node.line)
 
 
-def _check_spec(document: Document, facts: Facts, node: NodeSpec) -> None:
+def _validate_new_node(document: Document, facts: Facts, node: NodeSpec) -> None:
     present = facts.node(node.nodeid)
     if present is not None:
         raise document.refuse(present.line, f"node {node.nodeid} is already in the nodelist")
@@ -215,14 +215,14 @@ def _check_spec(document: Document, facts: Facts, node: NodeSpec) -> None:
         raise ConfigError(document.path, 0, f"node {node.nodeid} needs 1 to {LINKS} addresses")
 
 
-def _checked(before: Document, after: Document) -> Document:
+def _require_no_new_errors(before: Document, after: Document) -> Document:
     """Return `after`. Raises ConfigError if the file `after` has an error that the file `before` does not have."""
     for problem in new_errors(before, after):
         raise after.refuse(problem.line, problem.text)
     return after
 
 
-def _counted(document: Document, before: Facts) -> Document:
+def _with_votes_adjusted(document: Document, before: Facts) -> Document:
     """Update expected_votes and two_node after a change of the nodelist. Raises ConfigError if the result is invalid."""
     after = read_facts(document)
     votes = sum(node.votes for node in after.nodes) - sum(node.votes for node in before.nodes)

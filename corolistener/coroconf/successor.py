@@ -46,12 +46,12 @@ def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str
 
 def same_for_corosync(old: bytes, new: bytes) -> bool:
     """Whether both files are equivalent for corosync, except for the version. Raises ConfigError if a file cannot be parsed."""
-    return _read(parse(old).root) == _read(parse(new).root)
+    return _comparable_content(parse(old).root) == _comparable_content(parse(new).root)
 
 
 def same_for_ring(old: bytes, new: bytes) -> bool:
     """Whether the files differ only in settings that cannot break the ring. Raises ConfigError if a file cannot be parsed."""
-    return _read(parse(old).root, HARMLESS) == _read(parse(new).root, HARMLESS)
+    return _comparable_content(parse(old).root, HARMLESS) == _comparable_content(parse(new).root, HARMLESS)
 
 
 def only_removes_nodes(old: bytes, new: bytes) -> bool:
@@ -73,14 +73,14 @@ def needs_no_probation(old: bytes, new: bytes) -> bool:
     was, facts = read_facts(before), read_facts(after)
     counted = facts.expected_votes in (None, sum(node.votes for node in facts.nodes) + facts.device_votes)
     if was.qdevice != facts.qdevice and counted:
-        return _read(before.root, HARMLESS | TIE_BREAK) == _read(after.root, HARMLESS | TIE_BREAK)
+        return _comparable_content(before.root, HARMLESS | TIE_BREAK) == _comparable_content(after.root, HARMLESS | TIE_BREAK)
     return same_for_ring(old, new)
 
 
-def _read(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:
+def _comparable_content(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:
     """Return the (name, value) pairs of a section in file order, except `ignored`. A subsection becomes a nested list."""
     return [
-        (item.name, _read(item, ignored)) if isinstance(item, Section) else (item.key, item.value)
+        (item.name, _comparable_content(item, ignored)) if isinstance(item, Section) else (item.key, item.value)
         for item in section.items
         if item.path not in ignored
     ]
@@ -88,12 +88,12 @@ def _read(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:
 
 def diff(old: bytes, new: bytes, old_name: str = "old", new_name: str = "new") -> str:
     """A unified diff as text, empty if nothing changed. Control characters and bytes that are not UTF-8 are escaped."""
-    return "\n".join(unified_diff(_shown(old), _shown(new), old_name, new_name, lineterm=""))
+    return "\n".join(unified_diff(_printable_lines(old), _printable_lines(new), old_name, new_name, lineterm=""))
 
 
-def _shown(data: bytes) -> list[str]:
-    return ["".join(map(_visible, decoded(line))) for line in data.split(b"\n")]
+def _printable_lines(data: bytes) -> list[str]:
+    return ["".join(map(_escape_unprintable, decoded(line))) for line in data.split(b"\n")]
 
 
-def _visible(letter: str) -> str:
+def _escape_unprintable(letter: str) -> str:
     return letter if letter == "\t" or letter.isprintable() else repr(letter)[1:-1]

@@ -155,23 +155,23 @@ def decoded_for_message(raw: bytes) -> str:
 def parse(data: bytes, path: str = "corosync.conf") -> Document:
     """Parse the file's bytes. Raises ConfigError, with line and text, if corosync's parser would refuse them."""
     try:
-        return _parse(data, path)
+        return _build_document(data, path)
     except ConfigError:
         if why := wrong_encoding(data):
             raise ConfigError(path, 1, why) from None
         raise
 
 
-def _parse(data: bytes, path: str) -> Document:
+def _build_document(data: bytes, path: str) -> Document:
     builder = _Builder(path)
     start = 0
     for raw in cut(data):
         start += len(raw)
         try:
-            builder.take(read(raw, last=start == len(data)))
+            builder.add_line(read(raw, last=start == len(data)))
         except Refused as refused:
             raise ConfigError(path, len(builder.lines) + 1, str(refused), decoded_for_message(raw)) from None
-    return builder.document()
+    return builder.build_document()
 
 
 class _Open:
@@ -181,7 +181,7 @@ class _Open:
         self.path, self.name, self.line = path, name, line
         self.items: list[Entry | Section] = []
 
-    def inside(self, name: str) -> str:
+    def child_path(self, name: str) -> str:
         """Return the full path of the key or subsection `name` of this section."""
         return f"{self.path}.{name}" if self.path else name
 
@@ -196,17 +196,17 @@ class _Builder:
         self.last: dict[str, Entry] = {}
         self.sections: dict[str, list[Section]] = {}
 
-    def take(self, line: Line) -> None:
+    def add_line(self, line: Line) -> None:
         """Add one line. Raises Refused."""
         if line.kind is Kind.OPEN:
-            self._open(decoded(line.name))
+            self._open_section(decoded(line.name))
         elif line.kind is Kind.ENTRY:
-            self._entry(decoded(line.name), decoded(line.value))
+            self._add_entry(decoded(line.name), decoded(line.value))
         elif line.kind is Kind.CLOSE:
-            self._close()
+            self._close_section()
         self.lines.append(line)
 
-    def document(self) -> Document:
+    def build_document(self) -> Document:
         """Return the finished tree. Raises ConfigError if a section is not closed."""
         if len(self.open) > 1:
             section = self.open[-1]
@@ -216,20 +216,20 @@ class _Builder:
         by_path = {path: tuple(sections) for path, sections in self.sections.items()}
         return Document(self.path, tuple(self.lines), root, self.last, by_path)
 
-    def _open(self, name: str) -> None:
+    def _open_section(self, name: str) -> None:
         within = self.open[-1]
-        _check_length(within.path, name)
-        self.open.append(_Open(within.inside(name), name, len(self.lines) + 1))
+        _validate_path_length(within.path, name)
+        self.open.append(_Open(within.child_path(name), name, len(self.lines) + 1))
 
-    def _entry(self, key: str, value: str) -> None:
+    def _add_entry(self, key: str, value: str) -> None:
         within = self.open[-1]
-        _check_length(within.path, key)
-        path = within.inside(key)
-        _check_name(path)
+        _validate_path_length(within.path, key)
+        path = within.child_path(key)
+        _validate_key_name(path)
         self.last[path] = entry = Entry(path, key, value, len(self.lines) + 1)
         within.items.append(entry)
 
-    def _close(self) -> None:
+    def _close_section(self) -> None:
         if len(self.open) == 1:
             raise Refused("a closing brace without a section to close")
         done = self.open.pop()
@@ -239,12 +239,12 @@ class _Builder:
         self.sections.setdefault(section.path, []).append(section)
 
 
-def _check_length(path: str, name: str) -> None:
+def _validate_path_length(path: str, name: str) -> None:
     if len(encoded(path)) + len(encoded(name)) + 1 > PATH_BYTES:
         raise Refused(f"the full name, including its section path, is longer than {PATH_BYTES - 1} bytes")
 
 
-def _check_name(path: str) -> None:
+def _validate_key_name(path: str) -> None:
     raw = encoded(path)
     if len(raw) < KEY_BYTES_MIN:
         raise Refused(f"a key outside a section needs at least {KEY_BYTES_MIN} characters")

@@ -32,12 +32,12 @@ def problems(document: Document) -> list[Problem]:
         *(error(refusal.line, "refused-value", refusal.why) for refusal in refusals(document)),
         *totem_problems(document),
         *node_problems(document),
-        *_quorum(document),
+        *_quorum_problems(document),
         *logging_problems(document),
-        *_general(document),
+        *_key_and_section_problems(document),
     ]
-    found += _unread(document, found)
-    found += _remarks(document, found)
+    found += _unreadable_fact_problems(document, found)
+    found += _comment_in_value_problems(document, found)
     return sorted(set(found), key=lambda problem: (problem.line, problem.code, problem.text))
 
 
@@ -52,7 +52,7 @@ def new_errors(old: Document, new: Document) -> list[Problem]:
     return [problem for problem in now if counts[problem.code] > before[problem.code]]
 
 
-def _unread(document: Document, found: list[Problem]) -> Iterator[Problem]:
+def _unreadable_fact_problems(document: Document, found: list[Problem]) -> Iterator[Problem]:
     """If `read_facts` fails on the file, report its error. Skip the error if `found` already has one for the same line."""
     try:
         read_facts(document)
@@ -61,7 +61,7 @@ def _unread(document: Document, found: list[Problem]) -> Iterator[Problem]:
             yield error(refused.line, "not-understood", refused.why)
 
 
-def _remarks(document: Document, found: list[Problem]) -> Iterator[Problem]:
+def _comment_in_value_problems(document: Document, found: list[Problem]) -> Iterator[Problem]:
     """Warn about comments and quotes that corosync reads as part of a value. Hints already in `found` are not repeated."""
     told = {(problem.line, problem.text.rpartition("; ")[2]) for problem in found}
     for entry in document.entries():
@@ -70,7 +70,7 @@ def _remarks(document: Document, found: list[Problem]) -> Iterator[Problem]:
             yield warning(entry.line, "remark", f"the value is {entry.value!r}: {why}")
 
 
-def _quorum(document: Document) -> Iterator[Problem]:
+def _quorum_problems(document: Document) -> Iterator[Problem]:
     provider = document.entry("quorum.provider")
     if provider is None:
         sections = document.sections("quorum")
@@ -80,13 +80,13 @@ def _quorum(document: Document) -> Iterator[Problem]:
         yield error(provider.line, "quorum-provider", f"the only quorum.provider that corosync supports is {PROVIDER}")
     yield from claim_problems(document)
     if document.get("quorum.device.model"):
-        yield from _device(document)
+        yield from _quorum_device_problems(document)
     elif number(document, "quorum.two_node") and number(document, "quorum.auto_tie_breaker"):
         line = line_of(document, "quorum.two_node")
         yield warning(line, "two-node", "corosync ignores two_node if auto_tie_breaker is set")
 
 
-def _device(document: Document) -> Iterator[Problem]:
+def _quorum_device_problems(document: Document) -> Iterator[Problem]:
     """Report votequorum options that conflict with a quorum device, such as expected_votes without quorum.device.votes."""
     for key in ("two_node", "last_man_standing", "auto_tie_breaker", "allow_downscale"):
         if number(document, f"quorum.{key}"):
@@ -101,16 +101,16 @@ def _device(document: Document) -> Iterator[Problem]:
         yield error(line_of(document, "quorum.device.votes"), "quorum-device", why)
 
 
-def _general(document: Document) -> Iterator[Problem]:
+def _key_and_section_problems(document: Document) -> Iterator[Problem]:
     yield from word_problems(document)
     for entry in misplaced(document):
         yield warning(entry.line, "misplaced-key", f"corosync reads {entry.path} only inside its own section")
     for item in (document.root, *document.root.walk()):
         if isinstance(item, Section):
-            yield from _repeated(item)
+            yield from _repeated_key_problems(item)
 
 
-def _repeated(section: Section) -> Iterator[Problem]:
+def _repeated_key_problems(section: Section) -> Iterator[Problem]:
     if section.path in ("uidgid", "totem.interface.member"):  # these may repeat a key
         return
     last = {entry.key: entry for entry in section.entries}

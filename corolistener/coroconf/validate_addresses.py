@@ -16,8 +16,8 @@ family for host names."""
 
 def address_problems(document: Document, nodes: tuple[Section, ...]) -> list[Problem]:
     """Return the problems found in the ring addresses of all nodes."""
-    found = [problem for node in nodes for entry in node.entries for problem in _address(entry)]
-    return [*found, *_loopback(nodes), *_twice(nodes), *_families(document, nodes)]
+    found = [problem for node in nodes for entry in node.entries for problem in _ring_address_problems(entry)]
+    return [*found, *_loopback_problems(nodes), *_duplicate_address_problems(nodes), *_address_family_problems(document, nodes)]
 
 
 def ring_addresses(nodes: Iterable[Section]) -> Iterator[Entry]:
@@ -39,7 +39,7 @@ def needed_family(document: Document) -> tuple[str, str]:
     return "", ""
 
 
-def _address(entry: Entry) -> Iterator[Problem]:
+def _ring_address_problems(entry: Entry) -> Iterator[Problem]:
     ring = RING_ADDRESS.fullmatch(entry.key)
     if ring is None:
         return
@@ -60,7 +60,7 @@ def _address(entry: Entry) -> Iterator[Problem]:
         yield warning(entry.line, "link-local", f"{entry.value}: {why}")
 
 
-def _loopback(nodes: tuple[Section, ...]) -> Iterator[Problem]:
+def _loopback_problems(nodes: tuple[Section, ...]) -> Iterator[Problem]:
     """Report loopback ring addresses. They are an error only if the nodelist has more than one node.
 
     A distribution's default file has a single node with a loopback address.
@@ -72,7 +72,7 @@ def _loopback(nodes: tuple[Section, ...]) -> Iterator[Problem]:
         yield error(found[0].line, "loopback", why) if len(nodes) > 1 else info(found[0].line, "loopback", why)
 
 
-def _twice(nodes: tuple[Section, ...]) -> Iterator[Problem]:
+def _duplicate_address_problems(nodes: tuple[Section, ...]) -> Iterator[Problem]:
     """Report duplicate ring addresses, even if they are written differently or belong to two links of the same node."""
     seen: dict[str, Entry] = {}
     for node in nodes:
@@ -84,7 +84,7 @@ def _twice(nodes: tuple[Section, ...]) -> Iterator[Problem]:
                 yield error(node.line, "duplicate-address", why)
 
 
-def _families(document: Document, nodes: tuple[Section, ...]) -> Iterator[Problem]:
+def _address_family_problems(document: Document, nodes: tuple[Section, ...]) -> Iterator[Problem]:
     """Report addresses of a family that corosync rejects, and links that mix IPv4 and IPv6.
 
     Host names are skipped, because their address family is unknown.

@@ -16,7 +16,7 @@ def claim_problems(document: Document) -> Iterator[Problem]:
     """Report settings that could let two partitions of the cluster be quorate at the same time."""
     nodes = document.sections("nodelist.node")
     device = bool(document.get("quorum.device.model"))
-    yield from _expected(document, nodes, device)
+    yield from _expected_votes_problems(document, nodes, device)
     if number(document, "quorum.last_man_standing"):
         why = f"last_man_standing allows two quorate partitions: {NOTHING}; write last_man_standing: 0, or remove the line"
         yield error(line_of(document, "quorum.last_man_standing"), "claim-last-man-standing", why)
@@ -27,7 +27,7 @@ def claim_problems(document: Document) -> Iterator[Problem]:
         why = "two_node: each node is quorate alone, so no timeout proves that the other is down: failover needs fence agents"
         yield info(line_of(document, "quorum.two_node"), "claim-two-node", why)
     if number(document, "quorum.auto_tie_breaker") and not device:
-        even = sum(_votes(node) for node in nodes) % 2 == 0
+        even = sum(_node_votes(node) for node in nodes) % 2 == 0
         why = f"auto_tie_breaker makes half of the votes quorate: {NOTHING}, so the winning half is blocked too"
         line = line_of(document, "quorum.auto_tie_breaker")
         yield (
@@ -37,9 +37,9 @@ def claim_problems(document: Document) -> Iterator[Problem]:
         )
 
 
-def _expected(document: Document, nodes: tuple[Section, ...], device: bool) -> Iterator[Problem]:
+def _expected_votes_problems(document: Document, nodes: tuple[Section, ...], device: bool) -> Iterator[Problem]:
     """Report an error if expected_votes is lower than the sum of all votes, including the votes of the quorum device."""
-    expected, everything = number(document, "quorum.expected_votes"), sum(_votes(node) for node in nodes)
+    expected, everything = number(document, "quorum.expected_votes"), sum(_node_votes(node) for node in nodes)
     most = everything + (number(document, "quorum.device.votes", max(0, everything - 1)) if device else 0)
     if nodes and 0 < expected < most:
         what = f"all nodes{' and the quorum device' if device else ''} have {most} votes"
@@ -49,6 +49,6 @@ def _expected(document: Document, nodes: tuple[Section, ...], device: bool) -> I
         )
 
 
-def _votes(node: Section) -> int:
+def _node_votes(node: Section) -> int:
     value = node.get("quorum_votes")
     return int(value) if value is not None and value.isascii() and value.isdigit() else 1

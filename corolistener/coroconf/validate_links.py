@@ -26,46 +26,46 @@ Link = Mapping[str, Entry]
 def link_problems(document: Document, transport: str) -> list[Problem]:
     """Return the problems found in the totem.interface sections, given the configured transport."""
     interfaces = document.sections("totem.interface")
-    found = [*_numbers(interfaces)]
+    found = [*_link_number_problems(interfaces)]
     for section in interfaces:
-        found += _ignored(document, section, transport)
-    links = _links(interfaces)
+        found += _ignored_key_problems(document, section, transport)
+    links = _settings_by_link(interfaces)
     for number, link in links.items():
         if transport != "udp" or number == 0 or "bindnetaddr" in link:
-            found += _link(document, number, link, transport)
+            found += _used_link_problems(document, number, link, transport)
     if transport == "udp":
-        found += _multicast(document, links.get(0, {}))
+        found += _udp_destination_problems(document, links.get(0, {}))
     return found
 
 
-def _number(section: Section) -> int:
+def _link_number(section: Section) -> int:
     """Return the section's linknumber, or 0 if the value is missing or not a number. corosync rejects a non-number anyway."""
     value = section.get("linknumber") or "0"
     return int(value) if value.isascii() and value.isdigit() else 0
 
 
-def _links(interfaces: tuple[Section, ...]) -> Mapping[int, Link]:
+def _settings_by_link(interfaces: tuple[Section, ...]) -> Mapping[int, Link]:
     links: dict[int, dict[str, Entry]] = {}
     for section in interfaces:
         for entry in section.entries:
             if entry.key in STORED:
-                links.setdefault(_number(section), {})[entry.key] = entry
+                links.setdefault(_link_number(section), {})[entry.key] = entry
     return links
 
 
 def ping_timeouts(document: Document, token: int) -> dict[int, int]:
     """Return the knet_ping_timeout (ms) of each link. corosync's default is half the token timeout."""
-    nodes, given = document.sections("nodelist.node"), _links(document.sections("totem.interface"))
+    nodes, given = document.sections("nodelist.node"), _settings_by_link(document.sections("totem.interface"))
     used = [link for link in range(LINKS) if link == 0 or any(node.get(f"ring{link}_addr") for node in nodes)]
     values = {link: entry.value for link, keys in given.items() if (entry := keys.get("knet_ping_timeout"))}
     return {link: int(value) if (value := values.get(link, "")).isdecimal() else token // 2 for link in used}
 
 
-def _numbers(interfaces: tuple[Section, ...]) -> Iterator[Problem]:
+def _link_number_problems(interfaces: tuple[Section, ...]) -> Iterator[Problem]:
     """Warn if several interface sections configure the same link, because the author probably meant different links."""
     seen: dict[int, int] = {}
     for section in interfaces:
-        number, given = _number(section), section.get("linknumber") is not None
+        number, given = _link_number(section), section.get("linknumber") is not None
         if number in seen:
             why = f"overrides values in the section for link {number} in line {seen[number]}"
             yield warning(section.line, "linknumber", why if given else f"without a linknumber: {why}")
@@ -74,13 +74,13 @@ def _numbers(interfaces: tuple[Section, ...]) -> Iterator[Problem]:
         seen.setdefault(number, section.line)
 
 
-def _ignored(document: Document, section: Section, transport: str) -> Iterator[Problem]:
+def _ignored_key_problems(document: Document, section: Section, transport: str) -> Iterator[Problem]:
     nodelist = document.sections("nodelist.node")
     for entry in section.entries:
         if entry.key == "bindnetaddr" and nodelist:
             yield warning(entry.line, "bindnetaddr", "ignored because there is a nodelist: the ring address is used")
         elif entry.key in UNCAST and transport in ("knet", "udpu"):
-            yield warning(entry.line, entry.key, f"ignored: {_sends_none(document, transport)}")
+            yield warning(entry.line, entry.key, f"ignored: {_explain_no_multicast(document, transport)}")
         elif entry.key == "ringnumber":
             yield warning(entry.line, "ringnumber", "ignored: corosync 3 calls it linknumber")
     for member in section.subsections:
@@ -88,7 +88,7 @@ def _ignored(document: Document, section: Section, transport: str) -> Iterator[P
             yield warning(member.line, "member", "ignored because there is a nodelist")
 
 
-def _sends_none(document: Document, transport: str) -> str:
+def _explain_no_multicast(document: Document, transport: str) -> str:
     """Return a message explaining that this transport does not use multicast.
 
     A file without totem.transport gets its own message, because the file may come from corosync 2, where the default was udp.
@@ -98,40 +98,40 @@ def _sends_none(document: Document, transport: str) -> str:
     return f"transport {transport} sends no multicast, only transport udp does"
 
 
-def _link(document: Document, number: int, link: Link, transport: str) -> Iterator[Problem]:
+def _used_link_problems(document: Document, number: int, link: Link, transport: str) -> Iterator[Problem]:
     """Report the problems of a link that corosync uses."""
     nodes, line = document.sections("nodelist.node"), min(entry.line for entry in link.values())
     if number >= LINKS:
         yield error(line, "linknumber", f"links are numbered 0 to {LINKS - 1}")
     elif nodes and nodes[0].get(f"ring{number}_addr") is None:
         yield error(line, "linknumber", f"no node has an address for link {number}: corosync does not start")
-    if transport in ("knet", "udpu") and _other(link, "ttl", 1):
-        yield error(link["ttl"].line, "ttl", f"ttl must be 1: {_sends_none(document, transport)}")
-    if transport in ("udp", "udpu") and _other(link, "knet_link_priority", 1):
+    if transport in ("knet", "udpu") and _is_number_other_than(link, "ttl", 1):
+        yield error(link["ttl"].line, "ttl", f"ttl must be 1: {_explain_no_multicast(document, transport)}")
+    if transport in ("udp", "udpu") and _is_number_other_than(link, "knet_link_priority", 1):
         yield error(link["knet_link_priority"].line, "link-priority", f"transport {transport} has no link priorities")
     kind = link.get("knet_transport")
     if kind is not None and kind.value not in ("udp", "sctp"):
         yield error(kind.line, "knet-transport", "knet_transport must be one of udp, sctp")
     if (group := link.get("mcastaddr")) is not None:
-        yield from _group_address(document, group)
+        yield from _mcastaddr_problems(document, group)
 
 
-def _group_address(document: Document, group: Entry) -> Iterator[Problem]:
+def _mcastaddr_problems(document: Document, group: Entry) -> Iterator[Problem]:
     """Report an mcastaddr that is not an IP address of the required family."""
     needed, reason = needed_family(document)
-    if _address(group.value) is None:
+    if _is_multicast_address(group.value) is None:
         yield error(group.line, "mcastaddr", f"{group.value!r} is not an IP address")
     elif needed and family(group.value) != needed:
         yield error(group.line, "mcastaddr", f"an {family(group.value)} address, but {reason}: write an {needed} address")
 
 
-def _other(link: Link, key: str, than: int) -> bool:
+def _is_number_other_than(link: Link, key: str, than: int) -> bool:
     """Return whether `key` is set for this link, and its value is a number different from `than`."""
     entry = link.get(key)
     return entry is not None and entry.value.isascii() and entry.value.isdigit() and int(entry.value) != than
 
 
-def _multicast(document: Document, link: Link) -> Iterator[Problem]:
+def _udp_destination_problems(document: Document, link: Link) -> Iterator[Problem]:
     """Check that the udp transport has a destination on link 0: broadcast or a multicast group.
 
     The group is either set explicitly or derived from the cluster name.
@@ -141,14 +141,14 @@ def _multicast(document: Document, link: Link) -> Iterator[Problem]:
         return
     if group is None and document.get("totem.cluster_name") is None:
         yield error(line_of(document, "totem.transport"), "mcastaddr", "udp needs a mcastaddr or a cluster_name")
-    if group is not None and _address(group.value) is False:
+    if group is not None and _is_multicast_address(group.value) is False:
         yield error(group.line, "mcastaddr", f"{group.value} is not a multicast address")
     of_nodes = next(filter(None, (family(entry.value) for entry in ring_addresses(document.sections("nodelist.node")))), "")
     if group is not None and not needed_family(document)[0] and of_nodes and family(group.value) != of_nodes:
         yield error(group.line, "mcastaddr", f"an {family(group.value)} address, but the nodes have {of_nodes} addresses")
 
 
-def _address(value: str) -> bool | None:
+def _is_multicast_address(value: str) -> bool | None:
     """Return whether `value` is a multicast address. Return None if `value` is not an IP address or has a `%zone` suffix."""
     try:
         return None if "%" in value else ip_address(value).is_multicast

@@ -30,16 +30,16 @@ AT_THE_TOP = {
 def logging_problems(document: Document) -> Iterator[Problem]:
     """Report logging values that would prevent corosync from starting."""
     for section in document.sections("logging"):
-        yield from _words(section, AT_THE_TOP)
+        yield from _unknown_value_problems(section, AT_THE_TOP)
     for section in document.sections("logging.logger_subsys"):
         if "." not in (section.get("subsys") or ""):  # corosync ignores a subsystem with a dot in its name
-            yield from _words(section, EVERYWHERE)
+            yield from _unknown_value_problems(section, EVERYWHERE)
     for section in document.sections("logging.logging_daemon"):
         if section.get("name") == "corosync":  # skip the sections of other daemons, which accept different values
-            yield from _words(section, AT_THE_TOP if section.get("subsys") is None else EVERYWHERE)
+            yield from _unknown_value_problems(section, AT_THE_TOP if section.get("subsys") is None else EVERYWHERE)
 
 
-def _words(section: Section, keys: dict[str, tuple[str, ...]]) -> Iterator[Problem]:
+def _unknown_value_problems(section: Section, keys: dict[str, tuple[str, ...]]) -> Iterator[Problem]:
     for entry in section.entries:
         words = keys.get(entry.key)
         value = entry.value.lower() if words is PRIORITIES else entry.value

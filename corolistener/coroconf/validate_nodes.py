@@ -21,11 +21,11 @@ def node_problems(document: Document) -> list[Problem]:
     sections = document.sections("nodelist.node")
     if not sections:
         return [error(line_of(document, "nodelist."), "nodelist", "the nodelist is missing or empty: corosync 3 needs one")]
-    found = list(_lists(document))
+    found = list(_second_nodelist_problems(document))
     nodes: list[NodeFacts] = []
     nameless = without_nodeid(document)
     for section in sections:
-        found += _node(document, section)
+        found += _node_section_problems(document, section)
         if section.line in nameless:
             found.append(error(section.line, "node", nameless[section.line]))
             continue
@@ -33,20 +33,20 @@ def node_problems(document: Document) -> list[Problem]:
             nodes.append(read_node(document, section))
         except ConfigError as refused:
             found.append(error(refused.line, "node", refused.why))
-    found += [*_twice(nodes), *_links(document, sections), *address_problems(document, sections)]
+    found += [*_duplicate_node_problems(nodes), *_node_link_problems(document, sections), *address_problems(document, sections)]
     if len(nodes) == len(sections):
-        found += _votes(document, nodes)
+        found += _vote_problems(document, nodes)
     return found
 
 
-def _lists(document: Document) -> Iterator[Problem]:
+def _second_nodelist_problems(document: Document) -> Iterator[Problem]:
     lists = [each for each in document.sections("nodelist") if any(sub.name == "node" for sub in each.subsections)]
     for again in lists[1:]:
         why = f"these nodes overwrite the nodes of the nodelist in line {lists[0].line}"
         yield error(again.line, "nodelist", why)
 
 
-def _node(document: Document, section: Section) -> Iterator[Problem]:
+def _node_section_problems(document: Document, section: Section) -> Iterator[Problem]:
     nodeid = section.entry("nodeid")
     knet = (document.get("totem.transport") or "knet") == "knet"
     if knet and nodeid is not None and nodeid.value.isdecimal() and int(nodeid.value) > KNET_NODEID_MAX:
@@ -55,7 +55,7 @@ def _node(document: Document, section: Section) -> Iterator[Problem]:
         yield error(section.line, "node-address", "a node without ring0_addr is ignored and unreachable")
 
 
-def _twice(nodes: list[NodeFacts]) -> Iterator[Problem]:
+def _duplicate_node_problems(nodes: list[NodeFacts]) -> Iterator[Problem]:
     """Report duplicate node ids and node names."""
     seen: dict[tuple[str, str], int] = {}
     for node in nodes:
@@ -67,13 +67,15 @@ def _twice(nodes: list[NodeFacts]) -> Iterator[Problem]:
                 seen[claim] = node.line
 
 
-def _links(document: Document, sections: tuple[Section, ...]) -> Iterator[Problem]:
+def _node_link_problems(document: Document, sections: tuple[Section, ...]) -> Iterator[Problem]:
     transport = document.get("totem.transport") or "knet"
     links = [tuple(link for link in range(LINKS) if section.get(f"ring{link}_addr")) for section in sections]
     for section, own in zip(sections, links, strict=True):
         if own and own != links[0]:
             yield error(
-                section.line, "node-links", f"this node has links {_words(own)}, but the first node has {_words(links[0])}"
+                section.line,
+                "node-links",
+                f"this node has links {_format_link_numbers(own)}, but the first node has {_format_link_numbers(links[0])}",
             )
         if len(own) > 1 and transport in ("udp", "udpu"):
             yield error(section.line, "node-links", f"transport {transport} has one link only")
@@ -85,11 +87,11 @@ def _links(document: Document, sections: tuple[Section, ...]) -> Iterator[Proble
             yield info(section.line, "node-name", "a node without a name: corosync identifies it by its address")
 
 
-def _words(links: tuple[int, ...]) -> str:
+def _format_link_numbers(links: tuple[int, ...]) -> str:
     return ", ".join(map(str, links)) or "none"
 
 
-def _votes(document: Document, nodes: list[NodeFacts]) -> Iterator[Problem]:
+def _vote_problems(document: Document, nodes: list[NodeFacts]) -> Iterator[Problem]:
     expected = number(document, "quorum.expected_votes")
     total = sum(node.votes for node in nodes)
     votes = total + (number(document, "quorum.device.votes") if document.get("quorum.device.model") else 0)

@@ -30,11 +30,15 @@ PING_STEADY_MS = 500
 def totem_problems(document: Document) -> list[Problem]:
     """Return the problems found in the totem section and its interface subsections."""
     transport = document.get("totem.transport") or "knet"
-    found = [*_version(document), *_transport(document, transport), *_crypto(document, transport)]
-    return [*found, *_timers(document, transport), *link_problems(document, transport)]
+    found = [
+        *_version_and_name_problems(document),
+        *_transport_problems(document, transport),
+        *_crypto_problems(document, transport),
+    ]
+    return [*found, *_timer_problems(document, transport), *link_problems(document, transport)]
 
 
-def _version(document: Document) -> Iterator[Problem]:
+def _version_and_name_problems(document: Document) -> Iterator[Problem]:
     version = document.entry("totem.version")
     if version is None:
         yield error(line_of(document, "totem.version"), "totem-version", "totem.version is missing: it must be 2")
@@ -50,7 +54,7 @@ def _version(document: Document) -> Iterator[Problem]:
         yield warning(line_of(document, "totem.nodeid"), "totem-nodeid", "ignored: the nodeid comes from the nodelist")
 
 
-def _transport(document: Document, transport: str) -> Iterator[Problem]:
+def _transport_problems(document: Document, transport: str) -> Iterator[Problem]:
     line = line_of(document, "totem.transport")
     if transport not in TRANSPORTS:
         yield error(line, "transport", f"transport must be one of {', '.join(TRANSPORTS)}")
@@ -71,7 +75,7 @@ def crypto(document: Document) -> tuple[str, str]:
     return cipher, document.get("totem.crypto_hash") or ("sha256" if on else "none")
 
 
-def _crypto(document: Document, transport: str) -> Iterator[Problem]:
+def _crypto_problems(document: Document, transport: str) -> Iterator[Problem]:
     cipher, digest = crypto(document)
     if cipher != "none" and digest == "none":
         yield error(line_of(document, "totem.crypto_cipher"), "crypto", "crypto_cipher needs a crypto_hash")
@@ -79,10 +83,10 @@ def _crypto(document: Document, transport: str) -> Iterator[Problem]:
         yield info(line_of(document, "totem.crypto_cipher"), "crypto", "nothing is encrypted or authenticated")
     elif transport in ("udp", "udpu"):
         yield error(line_of(document, "totem.transport"), "crypto", "only knet encrypts and authenticates")
-    yield from _secauth(document)
+    yield from _secauth_problems(document)
 
 
-def _secauth(document: Document) -> Iterator[Problem]:
+def _secauth_problems(document: Document) -> Iterator[Problem]:
     """Report the effect of the legacy setting secauth. corosync silently treats every value except "on" as "off"."""
     entry = document.entry("totem.secauth")
     if entry is None:
@@ -97,7 +101,7 @@ def _secauth(document: Document) -> Iterator[Problem]:
         yield warning(entry.line, "secauth", f"corosync treats {entry.value!r} as off, which means {meant}: write on, or off")
 
 
-def _timers(document: Document, transport: str) -> Iterator[Problem]:
+def _timer_problems(document: Document, transport: str) -> Iterator[Problem]:
     nodes = len(document.sections("nodelist.node"))
     coefficient = number(document, "totem.token_coefficient", TOKEN_COEFFICIENT_MS)
     token = (number(document, "totem.token") or TOKEN_MS) + max(0, nodes - 2) * coefficient
@@ -107,7 +111,7 @@ def _timers(document: Document, transport: str) -> Iterator[Problem]:
     if token < LEAST_MS or (not number(document, "totem.token_retransmit") and token / (retransmits + 0.2) < LEAST_MS):
         yield error(line, "token", f"a token of {token} ms is too short for {retransmits} retransmits of {LEAST_MS} ms")
     elif transport == "knet":
-        yield from _pings(document, token, consensus)
+        yield from _knet_ping_problems(document, token, consensus)
     if nodes > 2 and consensus < token:
         why = f"with a consensus of {consensus} ms, below the token's {token} ms, a ring may form without a healthy node"
         yield warning(line_of(document, "totem.consensus"), "timeout", f"{why}: remove consensus to get 1.2 tokens")
@@ -122,7 +126,7 @@ def _timers(document: Document, transport: str) -> Iterator[Problem]:
         yield error(line_of(document, "totem.token_warning"), "timeout", "token_warning is a percentage: 0 to 100")
 
 
-def _pings(document: Document, token: int, consensus: int) -> Iterator[Problem]:
+def _knet_ping_problems(document: Document, token: int, consensus: int) -> Iterator[Problem]:
     """Warn if knet gives up a link that works, or gives up a dead link too late for another link to save the node."""
     line, timeouts = line_of(document, "totem.token"), ping_timeouts(document, token)
     hasty = [str(link) for link, timeout in timeouts.items() if timeout < PING_STEADY_MS]

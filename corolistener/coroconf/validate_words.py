@@ -65,19 +65,19 @@ MEANT = {
 
 def word_problems(document: Document) -> Iterator[Problem]:
     """Report unknown keys and sections, and suggest the name that was probably meant."""
-    yield from _sections(document.root, "")
+    yield from _subsection_word_problems(document.root, "")
     for entry in document.root.entries:
-        yield from _key(entry, "")
+        yield from _unknown_key_problems(entry, "")
 
 
-def _sections(parent: Section, path: str) -> Iterator[Problem]:
+def _subsection_word_problems(parent: Section, path: str) -> Iterator[Problem]:
     for section in parent.subsections:
         if section.path in KNOWN:
             for entry in section.entries:
-                yield from _key(entry, section.path)
-            yield from _sections(section, section.path)
+                yield from _unknown_key_problems(entry, section.path)
+            yield from _subsection_word_problems(section, section.path)
             continue
-        meant = _nearest(section.name, _inside(path))
+        meant = _most_similar_word(section.name, _known_subsection_names(path))
         where = f" in {path}" if path else ""
         why = f"corosync does not know the section {section.name!r}{where}"
         if meant:
@@ -87,23 +87,23 @@ def _sections(parent: Section, path: str) -> Iterator[Problem]:
 
 
 @lru_cache
-def _inside(path: str) -> frozenset[str]:
+def _known_subsection_names(path: str) -> frozenset[str]:
     """Return the names of the known sections directly inside the section `path`."""
     parts = ((known.rpartition(".")[0], known.rpartition(".")[2]) for known in KNOWN)
     return frozenset(name for outer, name in parts if outer == path)
 
 
-def _key(entry: Entry, path: str) -> Iterator[Problem]:
+def _unknown_key_problems(entry: Entry, path: str) -> Iterator[Problem]:
     section, _, key = entry.path.rpartition(".")
     if section != path and section in KNOWN and key in KNOWN[section]:
         return  # a known key with a dotted path outside its section is reported by `misplaced`
-    level, why = _judged(key if section in KNOWN else entry.key, section if section in KNOWN else path)
+    level, why = _classify_key(key if section in KNOWN else entry.key, section if section in KNOWN else path)
     if why:
         yield (warning if level else info)(entry.line, "mistyped-key" if level else "unknown-key", why)
 
 
 @lru_cache(maxsize=4096)
-def _judged(key: str, path: str) -> tuple[bool, str]:
+def _classify_key(key: str, path: str) -> tuple[bool, str]:
     """Check a key in the section `path`, and return (mistake, message).
 
     `mistake` is True if the key is probably mistyped or misplaced. `message` is "" if the key is valid.
@@ -117,13 +117,13 @@ def _judged(key: str, path: str) -> tuple[bool, str]:
     meant = MEANT.get(path, {}).get(key.lower()) or next((word for word in known if word == key.lower()), "")
     if not meant and elsewhere:
         return True, f"unknown key {key!r} {where}: it belongs in {' or '.join(elsewhere)}"
-    meant = meant or _nearest(key, known)
+    meant = meant or _most_similar_word(key, known)
     if meant:
         return True, f"unknown key {key!r} {where}: did you mean {meant!r}?"
     return False, f"neither corosync nor corolistener reads {key!r} {where}"
 
 
-def _nearest(word: str, known: frozenset[str]) -> str:
+def _most_similar_word(word: str, known: frozenset[str]) -> str:
     """Return the most similar known word, or "" if no known word is similar."""
     wanted = word.lower().replace("-", "_")
     likeness = {each: SequenceMatcher(None, each, wanted).ratio() for each in sorted(known)}
