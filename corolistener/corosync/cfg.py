@@ -85,12 +85,12 @@ class Cfg(Handle):
 
     def dispatch(self) -> list[ShutdownRequested]:
         """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
-        return self._dispatch()
+        return self._dispatch_events()
 
     def local_get(self) -> int:
         """This node's id."""
         node = ffi.new("unsigned int *")
-        self._call(lib.corosync_cfg_local_get, node)
+        self._call_checked(lib.corosync_cfg_local_get, node)
         return node[0]
 
     def get_node_addrs(self, node: int) -> tuple[str, ...]:
@@ -101,13 +101,13 @@ class Cfg(Handle):
         links, use only the first address, and take the others from node_status().
         """
         addresses, count = ffi.new("corosync_cfg_node_address_t[]", lib.CFG_MAX_LINKS), ffi.new("int *")
-        self._call(lib.corosync_cfg_get_node_addrs, node, lib.CFG_MAX_LINKS, count, addresses)
-        return tuple(_address(addresses[i]) for i in range(count[0]))
+        self._call_checked(lib.corosync_cfg_get_node_addrs, node, lib.CFG_MAX_LINKS, count, addresses)
+        return tuple(_format_sockaddr(addresses[i]) for i in range(count[0]))
 
     def node_status(self, node: int) -> NodeStatus:
         """Return knet's status of a node and its links. Raises FailedOperation for a node that is not configured."""
         status = ffi.new("struct corosync_cfg_node_status_v1 *")
-        self._call(lib.corosync_cfg_node_status_get, node, lib.CFG_NODE_STATUS_V1, status)
+        self._call_checked(lib.corosync_cfg_node_status_get, node, lib.CFG_NODE_STATUS_V1, status)
         links = enumerate(status.link_status[i] for i in range(lib.CFG_MAX_LINKS))
         return NodeStatus(
             status.nodeid,
@@ -117,7 +117,7 @@ class Cfg(Handle):
             status.onwire_min,
             status.onwire_max,
             status.onwire_ver,
-            tuple(_link(number, link) for number, link in links if link.enabled),
+            tuple(_link_from_struct(number, link) for number, link in links if link.enabled),
         )
 
     def reload_config(self) -> None:
@@ -131,44 +131,44 @@ class Cfg(Handle):
         - If the file cannot be parsed, `config.reload_status` does not change, but `config.totemconfig_reload_in_progress`
           stays 1 until the next reload.
         """
-        self._call(lib.corosync_cfg_reload_config)
+        self._call_checked(lib.corosync_cfg_reload_config)
 
     def reopen_log_files(self) -> None:
         """Make corosync on this node reopen its log files, after a log rotation."""
-        self._call(lib.corosync_cfg_reopen_log_files)
+        self._call_checked(lib.corosync_cfg_reopen_log_files)
 
     def kill_node(self, node: int, reason: str) -> None:
         """Make corosync on a node log `reason` (at most 255 bytes) and exit at once. This does not fence the node.
 
         Raises NotExist for a node that is not on the ring.
         """
-        self._call(lib.corosync_cfg_kill_node, node, c_string("corosync_cfg_kill_node", reason, MOST_REASON))
+        self._call_checked(lib.corosync_cfg_kill_node, node, c_string("corosync_cfg_kill_node", reason, MOST_REASON))
 
     def try_shutdown(self, flags: Shutdown = Shutdown.REQUEST) -> None:
         """Shut down corosync on this node. The call waits for the trackers' votes, so it needs its own thread and handle.
 
         Raises Busy if a tracker refused or did not answer in time. Raises Exist while another shutdown request is in progress.
         """
-        self._call(lib.corosync_cfg_try_shutdown, flags)
+        self._call_checked(lib.corosync_cfg_try_shutdown, flags)
 
     def reply_to_shutdown(self, agree: bool) -> None:
         """Vote on the pending shutdown request, if any. In the mode REQUEST, a single "no" cancels the shutdown."""
         reply = lib.COROSYNC_CFG_SHUTDOWN_FLAG_YES if agree else lib.COROSYNC_CFG_SHUTDOWN_FLAG_NO
-        self._call(lib.corosync_cfg_replyto_shutdown, reply)
+        self._call_checked(lib.corosync_cfg_replyto_shutdown, reply)
 
     def trackstart(self) -> None:
         """Register as a tracker, so that dispatch() reports shutdown requests.
 
         A shutdown in the mode REQUEST fails if any tracker does not reply.
         """
-        self._call(lib.corosync_cfg_trackstart, 0)
+        self._call_checked(lib.corosync_cfg_trackstart, 0)
 
     def trackstop(self) -> None:
         """Stop receiving shutdown requests. This undoes trackstart()."""
-        self._call(lib.corosync_cfg_trackstop)
+        self._call_checked(lib.corosync_cfg_trackstop)
 
 
-def _address(address: Address) -> str:
+def _format_sockaddr(address: Address) -> str:
     """Convert a sockaddr_in or sockaddr_in6 to an address string."""
     if ffi.cast("struct sockaddr *", address.address).sa_family == lib.AF_INET6:
         in6 = ffi.addressof(ffi.cast("struct sockaddr_in6 *", address.address), "sin6_addr")
@@ -177,7 +177,7 @@ def _address(address: Address) -> str:
     return socket.inet_ntop(socket.AF_INET, ffi.buffer(in4)[:])
 
 
-def _link(number: int, link: LinkStruct) -> Link:
+def _link_from_struct(number: int, link: LinkStruct) -> Link:
     return Link(
         number,
         bool(link.connected),
@@ -189,5 +189,5 @@ def _link(number: int, link: LinkStruct) -> Link:
 
 
 @ffi.def_extern("cfg_shutdown_requested", onerror=_library.failed)
-def _shutdown_requested(handle: int, flags: int) -> None:
+def _on_shutdown_requested(handle: int, flags: int) -> None:
     _library.inboxes[handle].values.append(ShutdownRequested(Shutdown(flags)))

@@ -6,7 +6,7 @@ from enum import IntEnum, IntFlag
 from typing import NamedTuple
 
 from ._cmap import ffi, lib
-from .cmap_reader import _NUMBERS, Reader, _key, _library, _value
+from .cmap_reader import _NUMBERS, Reader, _decode_value, _encode_key, _library
 from .cmap_reader import FIRST_SIZE as FIRST_SIZE
 from .cmap_reader import Value as Value
 from .errors import NoSections, NotExist
@@ -79,47 +79,47 @@ class Cmap(Reader):
 
     def dispatch(self) -> list[KeyChanged]:
         """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
-        return self._dispatch()
+        return self._dispatch_events()
 
     def get_typed(self, key: str) -> tuple[Type, Value]:
         """Return the type and the value of `key`. Raises NotExist if the key does not exist."""
-        kind, raw = self._read(_key("cmap_get", key))
-        return Type(kind), _value(kind, raw)
+        kind, raw = self._read_type_and_bytes(_encode_key("cmap_get", key))
+        return Type(kind), _decode_value(kind, raw)
 
     def set(self, key: str, value: Value, kind: Type) -> None:
         """Create `key`, or change its value and type. Raises InvalidParam for BINARY or STRING above 16 KiB.
 
         Raises Access if the key is read-only. Raises OverflowError or TypeError if `value` does not fit the type `kind`.
         """
-        raw = _raw(value, kind)
-        self._call(lib.cmap_set, _key("cmap_set", key), ffi.from_buffer(raw), len(raw), kind)
+        raw = _encode_value(value, kind)
+        self._call_checked(lib.cmap_set, _encode_key("cmap_set", key), ffi.from_buffer(raw), len(raw), kind)
 
     def delete(self, key: str) -> None:
         """Remove `key`. Raises NotExist if the key does not exist, and Access if the key is read-only."""
-        self._call(lib.cmap_delete, _key("cmap_delete", key))
+        self._call_checked(lib.cmap_delete, _encode_key("cmap_delete", key))
 
     def inc(self, key: str) -> None:
         """Add 1 to the value of `key`. Raises NotExist if the key is missing, InvalidParam if the value is not an integer."""
-        self._call(lib.cmap_inc, _key("cmap_inc", key))
+        self._call_checked(lib.cmap_inc, _encode_key("cmap_inc", key))
 
     def dec(self, key: str) -> None:
         """Subtract 1 from `key`. Raises NotExist if the key is missing, InvalidParam if the value is not an integer."""
-        self._call(lib.cmap_dec, _key("cmap_dec", key))
+        self._call_checked(lib.cmap_dec, _encode_key("cmap_dec", key))
 
     def keys(self, prefix: str = "") -> list[str]:
         """The keys that begin with `prefix`, or all keys, sorted."""
         start = c_string("cmap_iter_init", prefix, lib.CMAP_KEYNAME_MAXLEN) if prefix else ffi.NULL
         iteration, name = ffi.new("cmap_iter_handle_t *"), ffi.new("char[]", lib.CMAP_KEYNAME_MAXLEN + 1)
-        self._call(lib.cmap_iter_init, start, iteration)
+        self._call_checked(lib.cmap_iter_init, start, iteration)
         found = []
         try:
             while True:
-                self._call(lib.cmap_iter_next, iteration[0], name, ffi.NULL, ffi.NULL)
+                self._call_checked(lib.cmap_iter_next, iteration[0], name, ffi.NULL, ffi.NULL)
                 found.append(text(ffi.string(name)))
         except NoSections:
             return sorted(found)
         finally:
-            self._alone(lib.cmap_iter_finalize, self._handle, iteration[0])
+            self._call_under_lock(lib.cmap_iter_finalize, self._handle, iteration[0])
 
     def iterate(self, prefix: str = "") -> Iterator[tuple[str, Value]]:
         """Iterate over the keys that begin with `prefix`, sorted, with their values. Skips keys that are deleted meanwhile."""
@@ -138,16 +138,16 @@ class Cmap(Reader):
         name = c_string("cmap_track_add", key, lib.CMAP_KEYNAME_MAXLEN) if key else ffi.NULL
         flags = events | (lib.CMAP_TRACK_PREFIX if prefix else 0)
         track = ffi.new("cmap_track_handle_t *")
-        self._call(lib.cmap_track_add, name, flags, lib.cmap_key_changed, ffi.NULL, track)
+        self._call_checked(lib.cmap_track_add, name, flags, lib.cmap_key_changed, ffi.NULL, track)
         return track[0]
 
     def track_delete(self, track: int) -> None:
         """Cancel a subscription made with track_add(). Raises BadHandle if the tracking handle `track` is unknown."""
-        self._call(lib.cmap_track_delete, track)
+        self._call_checked(lib.cmap_track_delete, track)
 
 
-def _raw(value: Value, kind: Type) -> bytes:
-    """The inverse of `_value`. Raises TypeError or OverflowError if `value` does not fit the type `kind`."""
+def _encode_value(value: Value, kind: Type) -> bytes:
+    """The inverse of `_decode_value`. Raises TypeError or OverflowError if `value` does not fit the type `kind`."""
     if isinstance(value, (str, bytes)):
         if kind != (Type.STRING if isinstance(value, str) else Type.BINARY):
             raise TypeError(f"{value!r} is not a valid {kind.name}")
@@ -157,11 +157,13 @@ def _raw(value: Value, kind: Type) -> bytes:
     return ffi.buffer(ffi.new(_NUMBERS[kind], value))[:]
 
 
-def _noted(value: NotifyValue) -> Value | None:
-    return _value(value.type, ffi.buffer(value.data, value.len)[:]) if value.type else None
+def _decode_notify_value(value: NotifyValue) -> Value | None:
+    return _decode_value(value.type, ffi.buffer(value.data, value.len)[:]) if value.type else None
 
 
 @ffi.def_extern("cmap_key_changed", onerror=_library.failed)
-def _key_changed(handle: int, track: int, event: int, key: Chars, new: NotifyValue, old: NotifyValue, context: CData) -> None:
-    value = KeyChanged(Event(event), text(ffi.string(key)), _noted(new), _noted(old))
+def _on_key_changed(
+    handle: int, track: int, event: int, key: Chars, new: NotifyValue, old: NotifyValue, context: CData
+) -> None:
+    value = KeyChanged(Event(event), text(ffi.string(key)), _decode_notify_value(new), _decode_notify_value(old))
     _library.inboxes[handle].values.append(value)

@@ -26,29 +26,29 @@ class Reader(Handle):
 
     def get(self, key: str) -> Value:
         """The value of `key`. Raises NotExist."""
-        return _value(*self._read(_key("cmap_get", key)))
+        return _decode_value(*self._read_type_and_bytes(_encode_key("cmap_get", key)))
 
-    def _read(self, key: bytes) -> tuple[int, bytes]:
+    def _read_type_and_bytes(self, key: bytes) -> tuple[int, bytes]:
         """Return the type and the raw bytes of a value of any size. Retries if the value grows during the read."""
         size, kind = ffi.new("size_t *", FIRST_SIZE), ffi.new("cmap_value_types_t *")
         while True:
             offered = size[0]
             buffer = ffi.new("char[]", offered)
             try:
-                self._call(lib.cmap_get, key, buffer, size, kind)
+                self._call_checked(lib.cmap_get, key, buffer, size, kind)
             except InvalidParam:
-                self._call(lib.cmap_get, key, ffi.NULL, size, kind)
+                self._call_checked(lib.cmap_get, key, ffi.NULL, size, kind)
                 if size[0] <= offered:
                     raise
             else:
                 return kind[0], ffi.buffer(buffer, size[0])[:]
 
 
-def _key(call: str, key: str) -> bytes:
+def _encode_key(call: str, key: str) -> bytes:
     return c_string(call, key, lib.CMAP_KEYNAME_MAXLEN)
 
 
-def _value(kind: int, raw: bytes) -> Value:
+def _decode_value(kind: int, raw: bytes) -> Value:
     """Convert bytes from corosync to a Python value. A value of an unknown type is returned as bytes."""
     if kind == _STRING:
         return text(raw.partition(b"\0")[0])

@@ -88,7 +88,7 @@ class Cpg(Handle):
 
     def dispatch(self) -> list[Value]:
         """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
-        return self._dispatch()
+        return self._dispatch_events()
 
     def join(self, group: str | bytes) -> None:
         """Join `group`, a name of at most 128 bytes. The join is complete when a GroupChanged contains this process.
@@ -98,13 +98,13 @@ class Cpg(Handle):
         """
         if self._group is not None:  # after a leave, corosync 3.1 refuses a new join, and libcpg would retry for ever
             raise Exist("cpg_join")
-        name = _name("cpg_join", group)
-        self._call(lib.cpg_join, name)
+        name = _encode_group_name("cpg_join", group)
+        self._call_checked(lib.cpg_join, name)
         self._group = name
 
     def leave(self) -> None:
         """Leave the group. After that, the handle can only be closed. Raises NotExist if no group is joined."""
-        self._call(lib.cpg_leave, self._joined("cpg_leave"))
+        self._call_checked(lib.cpg_leave, self._require_joined_group("cpg_leave"))
         self._left = True
 
     def mcast(self, message: bytes) -> None:
@@ -113,7 +113,8 @@ class Cpg(Handle):
         A message larger than max_atomic_msgsize() is sent in pieces and delivered as a whole. Sending such a message takes
         longer. If the group changes during that time, the call raises Interrupt and no member receives the message.
         """
-        self._joined("cpg_mcast_joined")  # if no group is joined, corosync would only log an error and drop the message
+        # if no group is joined, corosync would only log an error and drop the message
+        self._require_joined_group("cpg_mcast_joined")
         base = ffi.from_buffer(message)
         iovec = ffi.new("struct iovec *", {"iov_base": base, "iov_len": len(message)})
         with self._calling:  # no await_turn: libcpg sees corosync's flow control for this call, and sends nothing
@@ -122,42 +123,42 @@ class Cpg(Handle):
     def membership(self, group: str | bytes) -> tuple[Process, ...]:
         """Return the processes in `group`, even if this handle has not joined that group. Empty if there is no such group."""
         members, count = ffi.new("struct cpg_address[]", lib.CPG_MEMBERS_MAX), ffi.new("int *")
-        self._call(lib.cpg_membership_get, _name("cpg_membership_get", group), members, count)
-        return _processes(members, count[0])
+        self._call_checked(lib.cpg_membership_get, _encode_group_name("cpg_membership_get", group), members, count)
+        return _decode_processes(members, count[0])
 
     def groups(self) -> dict[str, tuple[Process, ...]]:
         """All groups on this ring, and the processes in each group."""
         iteration, description = ffi.new("cpg_iteration_handle_t *"), ffi.new("struct cpg_iteration_description_t *")
-        self._call(lib.cpg_iteration_initialize, lib.CPG_ITERATION_ALL, ffi.NULL, iteration)
+        self._call_checked(lib.cpg_iteration_initialize, lib.CPG_ITERATION_ALL, ffi.NULL, iteration)
         found: dict[str, tuple[Process, ...]] = {}
         try:
-            while (status := self._alone(lib.cpg_iteration_next, iteration[0], description)) != NoSections.status:
+            while (status := self._call_under_lock(lib.cpg_iteration_next, iteration[0], description)) != NoSections.status:
                 check("cpg_iteration_next", status)
-                group = _text(description.group)
+                group = _decode_group_name(description.group)
                 found[group] = (*found.get(group, ()), Process(description.nodeid, description.pid))
         finally:
-            self._alone(lib.cpg_iteration_finalize, iteration[0])
+            self._call_under_lock(lib.cpg_iteration_finalize, iteration[0])
         return found
 
     def local_nodeid(self) -> int:
         """This node's id."""
         node = ffi.new("unsigned int *")
-        self._call(lib.cpg_local_get, node)
+        self._call_checked(lib.cpg_local_get, node)
         return node[0]
 
     def max_atomic_msgsize(self) -> int:
         """The size in bytes of the largest message that is not sent in pieces."""
         size = ffi.new("uint32_t *")
-        self._call(lib.cpg_max_atomic_msgsize_get, size)
+        self._call_checked(lib.cpg_max_atomic_msgsize_get, size)
         return size[0]
 
     def flow_controlled(self) -> bool:
         """Whether mcast() would raise TryAgain now."""
         state = ffi.new("cpg_flow_control_state_t *")
-        self._call(lib.cpg_flow_control_state_get, state)
+        self._call_checked(lib.cpg_flow_control_state_get, state)
         return state[0] == lib.CPG_FLOW_CONTROL_ENABLED
 
-    def _joined(self, call: str) -> Name:
+    def _require_joined_group(self, call: str) -> Name:
         """Return the name of the joined group. Raises NotExist if no group is joined.
 
         This check is needed because leaving a group that was not joined would block the handle forever.
@@ -169,29 +170,29 @@ class Cpg(Handle):
         return self._group
 
 
-def _name(call: str, group: str | bytes) -> Name:
+def _encode_group_name(call: str, group: str | bytes) -> Name:
     raw = encoded(group)
     if len(raw) > lib.CPG_MAX_NAME_LENGTH:
         raise NameTooLong(call)
     return ffi.new("struct cpg_name *", {"length": len(raw), "value": raw})
 
 
-def _text(name: Name) -> str:
+def _decode_group_name(name: Name) -> str:
     return text(ffi.unpack(name.value, name.length))
 
 
-def _processes(addresses: Array[Address], count: int) -> tuple[Process, ...]:
+def _decode_processes(addresses: Array[Address], count: int) -> tuple[Process, ...]:
     found = (addresses[i] for i in range(count))
     return tuple(Process(one.nodeid, one.pid, _REASONS.get(one.reason, Reason.UNDEFINED)) for one in found)
 
 
 @ffi.def_extern("cpg_delivered", onerror=_library.failed)
-def _delivered(handle: int, group: Name, node: int, pid: int, message: CData, size: int) -> None:
-    _library.inboxes[handle].values.append(Delivered(_text(group), node, pid, ffi.buffer(message, size)[:]))
+def _on_delivered(handle: int, group: Name, node: int, pid: int, message: CData, size: int) -> None:
+    _library.inboxes[handle].values.append(Delivered(_decode_group_name(group), node, pid, ffi.buffer(message, size)[:]))
 
 
 @ffi.def_extern("cpg_group_changed", onerror=_library.failed)
-def _group_changed(
+def _on_group_changed(
     handle: int,
     group: Name,
     members: Array[Address],
@@ -202,10 +203,10 @@ def _group_changed(
     joined_count: int,
 ) -> None:
     lists = ((members, members_count), (left, left_count), (joined, joined_count))
-    _library.inboxes[handle].values.append(GroupChanged(_text(group), *(_processes(*one) for one in lists)))
+    _library.inboxes[handle].values.append(GroupChanged(_decode_group_name(group), *(_decode_processes(*one) for one in lists)))
 
 
 @ffi.def_extern("cpg_ring_changed", onerror=_library.failed)
-def _ring_changed(handle: int, ring: Ring, count: int, members: Array[int]) -> None:
+def _on_ring_changed(handle: int, ring: Ring, count: int, members: Array[int]) -> None:
     value = RingChanged(RingId(ring.nodeid, ring.seq), tuple(ffi.unpack(members, count)))
     _library.inboxes[handle].values.append(value)

@@ -20,7 +20,7 @@ MOST_AT_ONCE = 64
 """The maximum number of callbacks in one dispatch(), so that a burst of messages cannot block the caller's other work."""
 
 
-def _at_once() -> None:
+def _skip_waiting() -> None:
     """Let a request go without waiting."""
 
 
@@ -84,12 +84,12 @@ class Handle:
         """Take over a `handle` that the C library has just opened."""
         self._library, self._handle = library, handle
         turns = type(self).turns
-        self.await_turn = _at_once if turns is None else turns()
+        self.await_turn = _skip_waiting if turns is None else turns()
         self._calling = allocate_lock()
         self._inbox = library.inboxes[handle] = Inbox()
         fd = library.ffi.new("int *")
         try:
-            self._call(library.fd_get, fd)
+            self._call_checked(library.fd_get, fd)
         except BaseException:
             self.close()
             raise
@@ -105,7 +105,8 @@ class Handle:
         """Close the connection. Never raises, even if the connection is already closed or corosync has ended."""
         handle, self._handle = self._handle, 0
         if handle:
-            self._alone(self._library.finalize, handle)  # the status is ignored: it only shows whether corosync was running
+            # the status is ignored: it only shows whether corosync was running
+            self._call_under_lock(self._library.finalize, handle)
             del self._library.inboxes[handle]
 
     def __enter__(self) -> Self:
@@ -114,19 +115,19 @@ class Handle:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _call(self, function: Callable[[int, *Arguments], int], *arguments: *Arguments) -> None:
+    def _call_checked(self, function: Callable[[int, *Arguments], int], *arguments: *Arguments) -> None:
         """Call the C `function` with this handle. If the function returns an error status, raise the matching CsError."""
         if not self._handle:
             raise BadHandle(function.__name__)
-        check(function.__name__, self._alone(function, self._handle, *arguments))
+        check(function.__name__, self._call_under_lock(function, self._handle, *arguments))
 
-    def _alone(self, function: Callable[[*Arguments], int], *arguments: *Arguments) -> int:
+    def _call_under_lock(self, function: Callable[[*Arguments], int], *arguments: *Arguments) -> int:
         """Call the C `function` while no other thread makes a request on this connection. Returns its status."""
         self.await_turn()
         with self._calling:
             return function(*arguments)
 
-    def _dispatch(self) -> list[Any]:
+    def _dispatch_events(self) -> list[Any]:
         """Run the pending callbacks, and return their events, oldest first. Runs at most MOST_AT_ONCE callbacks. Never blocks.
 
         If the connection breaks, the buffered events are returned first, and the next dispatch() raises the error. If a

@@ -58,9 +58,9 @@ class Quorum(Tracker):
     def getquorate(self) -> bool:
         """Whether this node's partition is quorate now."""
         quorate = ffi.new("int *")
-        self._call(lib.quorum_getquorate, quorate)
+        self._call_checked(lib.quorum_getquorate, quorate)
         return bool(quorate[0])
 
     def trackstop(self) -> None:
         """Stop tracking. Succeeds even if trackstart() was never called."""
-        self._call(lib.quorum_trackstop)
+        self._call_checked(lib.quorum_trackstop)

@@ -29,7 +29,7 @@ class Tracker(Handle):
 
     def changes(self) -> list[tuple[bool | None, tuple[int, int], tuple[tuple[int, ...], ...]]]:
         """Return (quorate, ring, lists of nodes) for each new event. `quorate` is None for a `NodelistChanged`."""
-        return self._dispatch()
+        return self._dispatch_events()
 
     def trackstart(self, *, current: bool = True, changes: bool = True) -> None:
         """Subscribe to events for dispatch(): the current state (`current`), and every later change (`changes`).
@@ -38,21 +38,21 @@ class Tracker(Handle):
         sends the current state in that case.
         """
         flags = (lib.CS_TRACK_CURRENT if current else 0) | (lib.CS_TRACK_CHANGES_ONLY if changes else 0)
-        self._call(lib.quorum_trackstart, flags)
+        self._call_checked(lib.quorum_trackstart, flags)
 
 
-def _nodes(nodes: Array[int], count: int) -> tuple[int, ...]:
+def _decode_node_ids(nodes: Array[int], count: int) -> tuple[int, ...]:
     return tuple(ffi.unpack(nodes, count)) if count else ()
 
 
 @ffi.def_extern("quorum_changed", onerror=_library.failed)
-def _quorum_changed(handle: int, quorate: int, ring: Ring, count: int, nodes: Array[int]) -> None:
-    value = bool(quorate), (ring.nodeid, ring.seq), (_nodes(nodes, count),)
+def _on_quorum_changed(handle: int, quorate: int, ring: Ring, count: int, nodes: Array[int]) -> None:
+    value = bool(quorate), (ring.nodeid, ring.seq), (_decode_node_ids(nodes, count),)
     _library.inboxes[handle].values.append(value)
 
 
 @ffi.def_extern("quorum_nodelist_changed", onerror=_library.failed)
-def _nodelist_changed(
+def _on_nodelist_changed(
     handle: int,
     ring: Ring,
     members_count: int,
@@ -63,5 +63,5 @@ def _nodelist_changed(
     left: Array[int],
 ) -> None:
     lists = ((members, members_count), (joined, joined_count), (left, left_count))
-    value = None, (ring.nodeid, ring.seq), tuple(_nodes(*one) for one in lists)
+    value = None, (ring.nodeid, ring.seq), tuple(_decode_node_ids(*one) for one in lists)
     _library.inboxes[handle].values.append(value)

@@ -118,12 +118,12 @@ class VoteQuorum(Handle):
 
     def dispatch(self) -> list[Value]:
         """Return the events since the last call, oldest first. Never blocks. See `Handle` for the errors."""
-        return self._dispatch()
+        return self._dispatch_events()
 
     def getinfo(self, node: int) -> Info:
         """Return the votes and state of `node`; 0 is this node. Raises NotExist if votequorum has no record of the node."""
         info = ffi.new("struct votequorum_info *")
-        self._call(lib.votequorum_getinfo, node, info)
+        self._call_checked(lib.votequorum_getinfo, node, info)
         return Info(
             info.node_id,
             _STATES.get(info.node_state, NodeState.UNKNOWN),
@@ -143,20 +143,20 @@ class VoteQuorum(Handle):
         Raises InvalidParam if `votes` is less than the total votes of the current members, or so high that quorum would be
         lost.
         """
-        self._call(lib.votequorum_setexpected, votes)
+        self._call_checked(lib.votequorum_setexpected, votes)
 
     def setvotes(self, node: int, votes: int) -> None:
         """Set the votes of a node. Raises NameNotFound for an unknown node, InvalidParam if quorum would be lost."""
-        self._call(lib.votequorum_setvotes, node, votes)
+        self._call_checked(lib.votequorum_setvotes, node, votes)
 
     def trackstart(self, *, current: bool = True, changes: bool = True) -> None:
         """Subscribe to events for dispatch(): the present state (`current`), and every later change (`changes`)."""
         flags = (lib.CS_TRACK_CURRENT if current else 0) | (lib.CS_TRACK_CHANGES_ONLY if changes else 0)
-        self._call(lib.votequorum_trackstart, 0, flags)
+        self._call_checked(lib.votequorum_trackstart, 0, flags)
 
     def trackstop(self) -> None:
         """Stop tracking. Raises NotExist if there was no trackstart(changes=True)."""
-        self._call(lib.votequorum_trackstop)
+        self._call_checked(lib.votequorum_trackstop)
 
     def qdevice_register(self, name: str) -> None:
         """Register a quorum device for this node. Raises Exist if a different device is already registered.
@@ -164,16 +164,16 @@ class VoteQuorum(Handle):
         The device counts as dead until the first qdevice_poll(). Its votes are counted only if `quorum.device.model` is
         configured. The registration is not tied to this connection: any program can poll or unregister the device by name.
         """
-        self._call(lib.votequorum_qdevice_register, _device("votequorum_qdevice_register", name))
+        self._call_checked(lib.votequorum_qdevice_register, _encode_device_name("votequorum_qdevice_register", name))
 
     def qdevice_unregister(self, name: str) -> None:
         """Unregister the quorum device. Raises InvalidParam if `name` is wrong, NotExist if no device is registered."""
-        self._call(lib.votequorum_qdevice_unregister, _device("votequorum_qdevice_unregister", name))
+        self._call_checked(lib.votequorum_qdevice_unregister, _encode_device_name("votequorum_qdevice_unregister", name))
 
     def qdevice_update(self, name: str, new_name: str) -> None:
         """Rename the quorum device. Raises InvalidParam if `name` is wrong, NotExist if no device is registered."""
         call = "votequorum_qdevice_update"
-        self._call(lib.votequorum_qdevice_update, _device(call, name), _device(call, new_name))
+        self._call_checked(lib.votequorum_qdevice_update, _encode_device_name(call, name), _encode_device_name(call, new_name))
 
     def qdevice_poll(self, name: str, cast_vote: bool, ring: RingId) -> None:
         """Report that the device is alive, and whether it votes. The call must be repeated within `quorum.device.timeout` ms.
@@ -182,33 +182,37 @@ class VoteQuorum(Handle):
         NotExist if no device is registered.
         """
         ring_id = ffi.new("votequorum_ring_id_t *", {"nodeid": ring.node, "seq": ring.seq})
-        self._call(lib.votequorum_qdevice_poll, _device("votequorum_qdevice_poll", name), cast_vote, ring_id[0])
+        self._call_checked(
+            lib.votequorum_qdevice_poll, _encode_device_name("votequorum_qdevice_poll", name), cast_vote, ring_id[0]
+        )
 
     def qdevice_master_wins(self, name: str, allow: bool) -> None:
         """Set whether the quorum device's vote alone may keep this partition quorate.
 
         Raises InvalidParam if `name` is wrong, NotExist if no device is registered.
         """
-        self._call(lib.votequorum_qdevice_master_wins, _device("votequorum_qdevice_master_wins", name), allow)
+        self._call_checked(
+            lib.votequorum_qdevice_master_wins, _encode_device_name("votequorum_qdevice_master_wins", name), allow
+        )
 
 
-def _device(call: str, name: str) -> bytes:
+def _encode_device_name(call: str, name: str) -> bytes:
     return c_string(call, name, lib.VOTEQUORUM_QDEVICE_MAX_NAME_LEN - 1)
 
 
 @ffi.def_extern("votequorum_states_changed", onerror=_library.failed)
-def _states_changed(handle: int, context: int, quorate: int, count: int, nodes: Array[NodeStruct]) -> None:
+def _on_states_changed(handle: int, context: int, quorate: int, count: int, nodes: Array[NodeStruct]) -> None:
     found = (nodes[i] for i in range(count))
     states = tuple(Node(one.nodeid, _STATES.get(one.state, NodeState.UNKNOWN)) for one in found)
     _library.inboxes[handle].values.append(StatesChanged(bool(quorate), states))
 
 
 @ffi.def_extern("votequorum_nodelist_changed", onerror=_library.failed)
-def _nodelist_changed(handle: int, context: int, ring: Ring, count: int, nodes: Array[int]) -> None:
+def _on_nodelist_changed(handle: int, context: int, ring: Ring, count: int, nodes: Array[int]) -> None:
     members = tuple(ffi.unpack(nodes, count)) if count else ()
     _library.inboxes[handle].values.append(NodelistChanged(RingId(ring.nodeid, ring.seq), members))
 
 
 @ffi.def_extern("votequorum_expected_changed", onerror=_library.failed)
-def _expected_changed(handle: int, context: int, expected_votes: int) -> None:
+def _on_expected_changed(handle: int, context: int, expected_votes: int) -> None:
     _library.inboxes[handle].values.append(ExpectedVotesChanged(expected_votes))

@@ -59,39 +59,39 @@ def opened(*script):
 
 
 def test_nothing_there():
-    assert opened()._dispatch() == []
+    assert opened()._dispatch_events() == []
 
 
 def test_values_in_order():
     handle = opened("a", "b", "c")
-    assert handle._dispatch() == ["a", "b", "c"]
-    assert handle._dispatch() == []
+    assert handle._dispatch_events() == ["a", "b", "c"]
+    assert handle._dispatch_events() == []
 
 
 def test_bad_news_waits_behind_good():
     handle = opened("a", LibraryUnavailable, LibraryUnavailable)
-    assert handle._dispatch() == ["a"]
+    assert handle._dispatch_events() == ["a"]
     with pytest.raises(LibraryUnavailable, match="fake_dispatch"):
-        handle._dispatch()
+        handle._dispatch_events()
 
 
 def test_bad_news_alone_is_raised_at_once():
     with pytest.raises(Busy):
-        opened(Busy)._dispatch()
+        opened(Busy)._dispatch_events()
 
 
 def test_a_flood_is_cut_into_portions():
     handle = opened(*range(2 * MOST_AT_ONCE + 1))
-    assert [len(handle._dispatch()) for _ in range(4)] == [MOST_AT_ONCE, MOST_AT_ONCE, 1, 0]
+    assert [len(handle._dispatch_events()) for _ in range(4)] == [MOST_AT_ONCE, MOST_AT_ONCE, 1, 0]
 
 
 @pytest.mark.parametrize("failure", [LookupError("copy"), MemoryError(), KeyboardInterrupt()])
 def test_what_a_callback_raises_is_raised_once_and_loses_no_other_value(failure):
     handle = opened("a", failure, "b")
     with pytest.raises(type(failure)) as raised:
-        handle._dispatch()
+        handle._dispatch_events()
     assert raised.value is failure
-    assert handle._dispatch() == ["a", "b"]
+    assert handle._dispatch_events() == ["a", "b"]
 
 
 def test_close_is_final_and_silent():
@@ -102,7 +102,7 @@ def test_close_is_final_and_silent():
     handle.close()
     assert fake.finalized == [NUMBER]
     assert fake.library.inboxes == {}
-    for call in (handle.fileno, handle._dispatch, lambda: handle._call(fake.fd_get, None)):
+    for call in (handle.fileno, handle._dispatch_events, lambda: handle._call_checked(fake.fd_get, None)):
         with pytest.raises(BadHandle):
             call()
 
@@ -134,7 +134,7 @@ def test_calls_from_several_threads_do_not_overlap():
         return OK
 
     with ThreadPoolExecutor(4) as threads:
-        list(threads.map(lambda _: handle._call(call), range(20)))
+        list(threads.map(lambda _: handle._call_checked(call), range(20)))
     assert most == [1] * 20
 
 
@@ -142,7 +142,7 @@ def test_two_handles_do_not_mix():
     fake = Fake()
     one, two = Handle(fake.library, NUMBER), Handle(fake.library, NUMBER + 1)
     fake.library.inboxes[NUMBER + 1].values.append("two's")
-    assert one._dispatch() == []
+    assert one._dispatch_events() == []
     assert two._inbox.values == ["two's"]
 
 
