@@ -23,11 +23,15 @@ def run(args: argparse.Namespace) -> int:
 
     Return 1 if something could not be released, else 0.
     """
-    if args.after_stop and (held := _read_held_record(args.config)) is not None and restart_job.followed(held.invocation):
+    if (
+        args.after_stop
+        and (held := _read_held_record(args.config)) is not None
+        and restart_job.will_successor_take_over(held.invocation)
+    ):
         return 0
     from corolistener.daemon import let_go  # slow, so a restart must not import it
 
-    return let_go.run(args.config) if args.overdue is None else let_go.overdue(args.overdue)
+    return let_go.run(args.config) if args.overdue is None else let_go.run_for_keeper(args.overdue)
 
 
 def _read_held_record(config: str | None) -> Held | None:

@@ -39,7 +39,7 @@ def _run_daemon(args: argparse.Namespace) -> int:
     gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
     from corolistener.daemon.process import sdnotify
 
-    sdnotify.hold_inherited(likely_run_directory(args.config))  # before anything that a bad update can break
+    sdnotify.pass_watchdog_to_holder(likely_run_directory(args.config))  # before anything that a bad update can break
     _refuse_old_corosync()
     from corolistener.daemon import main
 

@@ -24,7 +24,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.process.clock import boot_id
-from corolistener.daemon.process.log import STDERR, for_journal, journal_reads
+from corolistener.daemon.process.log import STDERR, is_journal_stream, with_journal_priority
 from corolistener.daemon.ring.membership import GROUP
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.keeper import files, groups
@@ -55,28 +55,28 @@ def run(path: str | None) -> int:
     """Run `let-go`. Return the exit status 1 if the cloud IP, a lock or the service could not be released, and 0 otherwise."""
     directory = last_good.run_directory(path)
     if left(directory) is None:
-        _say("nothing to release: no cloud IP, lock or service is recorded, or a running daemon still manages them")
+        _print_message("nothing to release: no cloud IP, lock or service is recorded, or a running daemon still manages them")
         return 0
-    return 0 if let_go(directory) else 1
+    return 0 if release_recorded_duties(directory) else 1
 
 
-def overdue(deadline: int) -> int:
+def run_for_keeper(deadline: int) -> int:
     """Run `let-go` for the keeper, which passes held.json on standard input. A daemon that hangs may hold the file's lock."""
     try:
         held = decode(sys.stdin.buffer.read(1 << 16))
     except ValueError as error:
-        _say(f"--overdue is for the keeper, and needs {NAME} on standard input: {error}", logging.ERROR)
+        _print_message(f"--overdue is for the keeper, and needs {NAME} on standard input: {error}", logging.ERROR)
         return 1
     if files.read(held.run, files.DEADLINE) not in (None, deadline):
-        _say("the daemon is back, and manages the cloud IP, locks and service again")
+        _print_message("the daemon is back, and manages the cloud IP, locks and service again")
         return 0
-    if not asyncio.run(_everything(held, orderly=not held.kills)):
+    if not asyncio.run(_release_all_duties(held, orderly=not held.kills)):
         return 1
-    _tell_others()
+    _try_announce_release()
     return 0
 
 
-def let_go(directory: str) -> bool:
+def release_recorded_duties(directory: str) -> bool:
     """Release the cloud IP, locks and service that are recorded in the run directory `directory`. Notify the other nodes.
 
     Returns True if nothing is held any more.
@@ -84,106 +84,112 @@ def let_go(directory: str) -> bool:
     held = left(directory)
     if held is None:
         return True
-    gone = held.boot != boot_id() or asyncio.run(_everything(held))
+    gone = held.boot != boot_id() or asyncio.run(_release_all_duties(held))
     if gone:
         with contextlib.suppress(OSError):  # the keeper would only repeat the release
             files.write(directory, files.DEADLINE, 0)
-        _tell_others()
+        _try_announce_release()
         Path(directory, NAME).unlink(missing_ok=True)
     return gone
 
 
-async def _everything(held: Held, orderly: bool = True) -> bool:
+async def _release_all_duties(held: Held, orderly: bool = True) -> bool:
     """Release the service, the locks and the cloud IP.
 
     The timeout for stopping the service is the same as after the loss of a lease. Without `orderly`, it is killed at once.
     """
-    found = await asyncio.gather(_service(held, orderly), _locks(held), _address(held), return_exceptions=True)
+    found = await asyncio.gather(
+        _stop_or_kill_service(held, orderly), _release_locks(held), _release_address(held), return_exceptions=True
+    )
     for each in found:
         if isinstance(each, BaseException):
-            _say(f"not released: {each}", logging.ERROR)
+            _print_message(f"not released: {each}", logging.ERROR)
     return all(each is True for each in found)
 
 
-async def _service(held: Held, orderly: bool) -> bool:
+async def _stop_or_kill_service(held: Held, orderly: bool) -> bool:
+    """End the service, and return whether it has ended."""
     service = Service(Programs(held.hook, held.unit), held.corosync_conf, held.run, held.database, held.facts)
     try:
-        if orderly and await _stopped(service, held):
+        if orderly and await _try_stop_service(service, held):
             return True
-        return _ended("service", await service.perform(KillService(NO_TICKET, Reason.LEAVING)), held.serves)
+        return _report_release("service", await service.perform(KillService(NO_TICKET, Reason.LEAVING)), held.serves)
     finally:
         await service.close()
 
 
-async def _stopped(service: Service, held: Held) -> bool:
+async def _try_stop_service(service: Service, held: Held) -> bool:
     try:
         async with asyncio.timeout(held.orderly_ms / 1000):
             outcome = await service.perform(StopService(NO_TICKET, Reason.LEAVING))
     except (TimeoutError, EffectError) as error:
         outcome = Outcome(Result.FAILED, str(error) or "did not finish in time")
     if outcome.result is Result.DONE:
-        return _ended("service", outcome, held.serves)
-    _say(f"the service is killed: {outcome.why}", logging.WARNING)
+        return _report_release("service", outcome, held.serves)
+    _print_message(f"the service is killed: {outcome.why}", logging.WARNING)
     return False
 
 
-async def _locks(held: Held) -> bool:
+async def _release_locks(held: Held) -> bool:
     locks = LockFiles(held.locks, held.node, held.boot)
     try:
         released = True
         for lock in Lock:
             outcome = await locks.perform(ReleaseLock(NO_TICKET, lock, Reason.LEAVING))
-            released &= _ended(lock.value, outcome, held.serves)
+            released &= _report_release(lock.value, outcome, held.serves)
         return released
     finally:
         await locks.close()
 
 
-async def _address(held: Held) -> bool:
+async def _release_address(held: Held) -> bool:
     if not held.address:
         return True
     cloud = CloudAddress(held.address, held.prefix, held.device)
     addresses = Addresses(cloud, lambda event: None)
     await addresses.open()
     try:
-        return _ended("address", await addresses.perform(DropAddress(NO_TICKET, cloud, Reason.LEAVING)))
+        return _report_release("address", await addresses.perform(DropAddress(NO_TICKET, cloud, Reason.LEAVING)))
     finally:
         await addresses.close()
 
 
-def _ended(what: str, outcome: Outcome, in_use: bool = True) -> bool:
+def _report_release(what: str, outcome: Outcome, in_use: bool = True) -> bool:
+    """Print the result of a release, and return whether it has succeeded. A success is printed only if `in_use`."""
     done = outcome.result is Result.DONE
     if not done:
-        _say(f"{what}: not released: {outcome.why}", logging.ERROR)
+        _print_message(f"{what}: not released: {outcome.why}", logging.ERROR)
     elif in_use:
-        _say(f"{what}: let go")
+        _print_message(f"{what}: let go")
     return done
 
 
-def _tell_others() -> None:
+def _try_announce_release() -> None:
     """Announce that this node has released the cloud IP, locks and service, so that the others need not wait for a proof.
 
     Nothing is sent if corosync is down or if a daemon is running on this node.
     """
     try:
-        _say_duties_released()
+        _multicast_duties_released()
     except (CsError, OSError, TimeoutError) as error:
-        _say(f"cannot notify the other nodes: {error}", logging.WARNING)
+        _print_message(f"cannot notify the other nodes: {error}", logging.WARNING)
 
 
-def _say_duties_released() -> None:
+def _multicast_duties_released() -> None:
     with cpg.Cpg() as marker, cpg.Cpg() as handle:
         me = handle.local_nodeid()
         if any(process.node == me for process in handle.membership(GROUP)):
             return
         marker.join(groups.MARKER)
         handle.join(GROUP)
-        _await(handle, lambda value: isinstance(value, cpg.GroupChanged))
+        _dispatch_until(handle, lambda value: isinstance(value, cpg.GroupChanged))
         handle.mcast(wire.encode(DutiesReleased(os.getpid())))
-        _await(handle, lambda value: isinstance(value, cpg.Delivered) and value.node == me and value.pid == os.getpid())
+        _dispatch_until(
+            handle, lambda value: isinstance(value, cpg.Delivered) and value.node == me and value.pid == os.getpid()
+        )
 
 
-def _await(handle: cpg.Cpg, found: Callable[[object], bool]) -> None:
+def _dispatch_until(handle: cpg.Cpg, found: Callable[[object], bool]) -> None:
     end = time.monotonic() + SAYING_S
     while time.monotonic() < end:
         if any(map(found, handle.dispatch())):
@@ -192,7 +198,7 @@ def _await(handle: cpg.Cpg, found: Callable[[object], bool]) -> None:
     raise TimeoutError("corosync does not answer")
 
 
-def _say(text: str, severity: int = logging.INFO) -> None:
+def _print_message(text: str, severity: int = logging.INFO) -> None:
     line = f"let-go: {text}\n"
-    sys.stderr.write(for_journal(severity, line) if journal_reads(STDERR) else line)
+    sys.stderr.write(with_journal_priority(severity, line) if is_journal_stream(STDERR) else line)
     sys.stderr.flush()

@@ -40,29 +40,29 @@ class Here(NamedTuple):
     corrected: str | None
 
 
-def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
+def wait_for_prerequisites(settings: Settings, ended: Callable[[], bool]) -> Here | None:
     """Block until all prerequisites of the daemon exist. Return None if `ended()` becomes true first. Raises ConfigError.
 
     Before waiting, release the cloud IP, locks and service of the previous daemon process, because the other nodes take over
     after a few seconds.
     """
     try:
-        return _here(settings)
+        return _prepare_and_find_node(settings)
     except MissingError as error:
         missing = str(error)
-    let_go.let_go(settings.paths.run)
+    let_go.release_recorded_duties(settings.paths.run)
     log, notifier, said = Log(settings.log), Notifier(), ""
-    notifier.ready()
+    notifier.send_ready()
     try:
         while not ended():
             if missing != said:
                 log.say("start-waits", why=missing)
-                notifier.status(f"waits: {missing}")
+                notifier.send_status(f"waits: {missing}")
                 said = missing
-            notifier.feed()
+            notifier.feed_watchdog()
             time.sleep(AGAIN_S)
             try:
-                return _here(settings)
+                return _prepare_and_find_node(settings)
             except MissingError as error:
                 missing = str(error)
         return None
@@ -70,7 +70,7 @@ def awaited(settings: Settings, ended: Callable[[], bool]) -> Here | None:
         log.close()
 
 
-def _here(settings: Settings) -> Here:
+def _prepare_and_find_node(settings: Settings) -> Here:
     corrected = directories.prepare_state(settings.paths.state)
     state_format.require(settings.paths.state)
     directories.require_run(settings.paths.run)
@@ -86,27 +86,27 @@ def find_local_node(settings: Settings) -> tuple[NodeId, Cluster]:
     path = settings.cluster.corosync_conf
     cluster, text = Versions(path).load()
     facts = read_facts(parse(text, path))
-    me = _node_of_corosync(facts) or node_here(facts.nodes)
+    me = _ask_corosync_for_node_id(facts) or node_here(facts.nodes)
     if me is None:
         listed = ", ".join(node.addresses[0] for node in facts.nodes if node.addresses) or "none"
         raise MissingError(path, 0, f"no address of this machine is a ring address of the nodelist ({listed})")
     return me, cluster
 
 
-def _node_of_corosync(facts: Facts) -> NodeId | None:
+def _ask_corosync_for_node_id(facts: Facts) -> NodeId | None:
     """Return the node id that the running corosync uses.
 
     Returns None if corosync does not answer, or if its cluster name, node id or address differs from `facts`.
     """
     try:
-        name, nodeid, address = started(_running_node).result(ANSWER_S)
+        name, nodeid, address = started(_read_corosync_identity).result(ANSWER_S)
     except (CsError, TimeoutError):
         return None
     node = next((node for node in facts.nodes if node.nodeid == nodeid), None)
     return node.nodeid if node is not None and name == facts.cluster_name and address in node.addresses else None
 
 
-def _running_node() -> tuple[object, object, object]:
+def _read_corosync_identity() -> tuple[object, object, object]:
     """Return (cluster name, node id, first ring address) from the running corosync. Raises CsError."""
     with Cmap() as known:
         entry = f"nodelist.node.{known.get('nodelist.local_node_pos')!s}"

@@ -34,7 +34,7 @@ def run_dir(tmp_path: Path, handler: Told) -> Iterator[str]:
 
         async def published(request: Request) -> dict[str, Any]:
             for _ in range(request.args["times"]):
-                server.sessions.publish({**request.args["event"], "pad": "x" * request.args["pad"]})
+                server.sessions.publish_event({**request.args["event"], "pad": "x" * request.args["pad"]})
                 await asyncio.sleep(0.001)
             return {}
 

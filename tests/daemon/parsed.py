@@ -23,7 +23,7 @@ def parsed(verb: str, args: dict[str, Any], nodes: int = 3) -> object:
     """Return the request or the change of corosync.conf that the core gets. Raises RequestRefused."""
     files = SimpleNamespace(nodes=[SimpleNamespace(id=node + 1, name="") for node in range(nodes)])
     core = SimpleNamespace(config_file_states=lambda: files, policy_contradiction=lambda request, also: "")
-    node: Any = SimpleNamespace(take=_take, core=core, config=SimpleNamespace(me=1))
+    node: Any = SimpleNamespace(process_events=_take, core=core, config=SimpleNamespace(me=1))
     check(verb, args)
     request = Request(verb, args, Session(Peer(1, 0, 0, "admin"), print, print), print)
     try:

@@ -68,14 +68,14 @@ class VirtualNode:
         status: Status = self.core.status(Instant(self.daemon.now()))
         return status
 
-    def asking(self) -> NoReturn:
+    def pull_parameters(self) -> NoReturn:
         raise EffectError("pull", "a virtual node has no network")
 
     def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...], followed: bool = False) -> str:
         why: str = self.core.reason_not_to_start(name, self.daemon.now(), uuid, sharing, followed)
         return why
 
-    def take(self, events: list[Any]) -> None:
+    def process_events(self, events: list[Any]) -> None:
         """Give events to the daemon. The checkers must know users' requests, because they compare the cluster with them."""
         for event in events:
             if isinstance(event, RequestMade):
@@ -139,9 +139,9 @@ class Scene:
 
     def serve(self, sessions: Sessions) -> None:
         self.sessions = sessions
-        sessions.serve(self.operators)
-        sessions.serve(Drills(self.operators))
-        sessions.serve(MirrorRequests(self.operators))
+        sessions.register_verbs(self.operators)
+        sessions.register_verbs(Drills(self.operators))
+        sessions.register_verbs(MirrorRequests(self.operators))
         RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
 
     async def live(self) -> None:

@@ -81,7 +81,7 @@ def lock(here: Path, name: str, node: int = 7) -> Path:
 def test_everything_goes_without_any_settings(here: Path, stop: str) -> None:
     claimed(here, held(here, stop))
     pid, locks = started(here), [lock(here, "service"), lock(here, "relocated")]
-    assert let_go.let_go(str(here))
+    assert let_go.release_recorded_duties(str(here))
     assert not any(each.exists() for each in locks)
     assert not (here / NAME).exists()
     assert pid not in processes.belonging(str(here))
@@ -91,7 +91,7 @@ def test_everything_goes_without_any_settings(here: Path, stop: str) -> None:
 def test_a_stop_in_order_is_believed(here: Path, capsys: pytest.CaptureFixture[str], serves: bool) -> None:
     claimed(here, held(here, f"kill -9 $(cat {here}/pid)", serves=serves))
     pid = started(here)
-    assert let_go.let_go(str(here))
+    assert let_go.release_recorded_duties(str(here))
     assert ("service: let go" in capsys.readouterr().err) == serves
     end = time.monotonic() + 60
     while pid in processes.belonging(str(here)):  # a killed process needs a moment to exit on a busy machine
@@ -105,7 +105,7 @@ def test_a_daemon_that_lives_keeps_everything(here: Path) -> None:
     pid, kept = started(here), lock(here, "service")
     try:
         assert left(str(here)) is None
-        assert let_go.let_go(str(here))
+        assert let_go.release_recorded_duties(str(here))
         assert kept.exists()
         assert pid in processes.belonging(str(here))
     finally:
@@ -116,7 +116,7 @@ def test_a_daemon_that_lives_keeps_everything(here: Path) -> None:
 def test_of_an_earlier_boot_nothing_is_left(here: Path) -> None:
     claimed(here, held(here, boot="another"))
     kept = lock(here, "service")
-    assert let_go.let_go(str(here))
+    assert let_go.release_recorded_duties(str(here))
     assert kept.exists(), "the lock files have their own way of knowing that"
     assert not (here / NAME).exists()
 
@@ -167,7 +167,7 @@ RESTART, STOP = {restart_job.UNIT: "restart"}, {restart_job.UNIT: "stop"}
     ],
 )
 def test_when_no_process_follows(environment: dict[str, str], jobs: dict[str, str], over: bool) -> None:
-    assert restart_job.ended_for_good(environment, jobs, "a") is over
+    assert restart_job.has_ended_for_good(environment, jobs, "a") is over
 
 
 def test_the_program_lets_go_though_the_settings_are_broken(here: Path) -> None:

@@ -19,7 +19,7 @@ from corolistener.confchange.apply import parse_cluster
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Cluster, Config
 from corolistener.daemon import main
-from corolistener.daemon.node.shared_settings import after_reload, use_of
+from corolistener.daemon.node.shared_settings import settings_after_reload, shared_settings_use
 from corolistener.daemon.process.log import Log
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
@@ -45,16 +45,16 @@ class Said:
         self.state.local_file.running, self.state.group.formed_once = cluster.id.version, True
         self.left = asyncio.Event()
 
-    def reloading(self) -> None:
+    def send_reloading(self) -> None:
         self.done.append("reloading")
 
-    def ready(self) -> None:
+    def send_ready(self) -> None:
         self.done.append("ready")
 
-    def reconfigure(self, settings: Settings, cluster: Cluster) -> None:
+    def apply_settings(self, settings: Settings, cluster: Cluster) -> None:
         self.settings, self.config = (
-            after_reload(settings, self.settings),
-            SimpleNamespace(shared=use_of(settings, self.settings)),
+            settings_after_reload(settings, self.settings),
+            SimpleNamespace(shared=shared_settings_use(settings, self.settings)),
         )
         self.done.append(f"reconfigure {cluster.id.version}")
 
@@ -81,7 +81,7 @@ def lived(tmp_path: Path, corosync_conf: Path) -> Callable[[Callable[[Said], Awa
     def lived(story: Callable[[Said], Awaitable[None]]) -> str:
         async def run() -> None:
             node = Said(log, corosync_conf)
-            main._Shell(None, node, None, None).catch_signals()  # type: ignore[arg-type]
+            main._Shell(None, node, None, None).install_signal_handlers()  # type: ignore[arg-type]
             await story(node)
 
         path = tmp_path / "log"

@@ -53,12 +53,12 @@ def test_a_missing_file_is_waited_for(path: Path, monkeypatch: pytest.MonkeyPatc
 
     monkeypatch.setattr(start, "find_local_node", find_local_node)
     monkeypatch.setattr(start, "AGAIN_S", 0.001)
-    monkeypatch.setattr(start.let_go, "let_go", lambda run: calls.append("releases"))
+    monkeypatch.setattr(start.let_go, "release_recorded_duties", lambda run: calls.append("releases"))
     settings = load(str(path))
-    assert start.awaited(settings, lambda: False) == (1, None, None)
+    assert start.wait_for_prerequisites(settings, lambda: False) == (1, None, None)
     assert calls == ["looks", "releases", "looks", "looks"]
     calls.clear()
-    assert start.awaited(settings, lambda: True) is None
+    assert start.wait_for_prerequisites(settings, lambda: True) is None
     assert calls == ["looks", "releases"]
 
 

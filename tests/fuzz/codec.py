@@ -56,9 +56,9 @@ def holds(data: bytes) -> None:
     if (packet := ports.decode(data)) is not None:
         assert ports.decode(ports.encode(packet)) == packet
         table = PortTable(1)
-        table.regroup((1, 2), True)
+        table.apply_group_change((1, 2), True)
         for node in (1, 2):
-            table.apply(node, packet)
+            table.apply_packet(node, packet)
 
 
 def main() -> None:

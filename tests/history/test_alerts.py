@@ -298,9 +298,9 @@ def test_the_text_in_the_job_names_a_lost_quorum(cluster):
 def test_an_error_in_the_text_does_not_cost_the_notification():
     logged = []
     node = SimpleNamespace(config=SimpleNamespace(me=1), log=SimpleNamespace(say=lambda code, **_: logged.append(code)))
-    notifications = Notifications(node, SimpleNamespace(serve=id), None)
+    notifications = Notifications(node, SimpleNamespace(register_verbs=id), None)
     job = Job("mail", "problem", ("panic",), "id")
-    assert (notifications._briefed(job, None), logged) == (job, ["bug"])
+    assert (notifications._with_briefing(job, None), logged) == (job, ["bug"])
 
 
 def test_the_status_of_an_older_program_names_no_causes():

@@ -9,7 +9,7 @@ import signal
 import struct
 import sys
 
-from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, take_kept, watchdog_store
+from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, open_watchdog_store, take_stored_descriptors
 
 WDIOC_SETTIMEOUT = 0xC0045706
 LONGER_THAN_THE_TEST_S = 2000
@@ -24,11 +24,11 @@ def arm():
 if __name__ == "__main__":
     notifier = Notifier()
     if "earlier" in sys.argv:
-        notifier.keep(WATCHDOG, arm())
+        notifier.store_descriptor(WATCHDOG, arm())
     else:
-        store = watchdog_store(notifier, take_kept((WATCHDOG,)), "/run/corolistener")
+        store = open_watchdog_store(notifier, take_stored_descriptors((WATCHDOG,)), "/run/corolistener")
         if store.kept is None:
-            store.keep(arm())
+            store.keep_descriptor(arm())
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    notifier.ready()
+    notifier.send_ready()
     signal.pause()

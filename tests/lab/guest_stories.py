@@ -287,7 +287,7 @@ async def changed_bmc() -> None:
     device = DeviceFile()
     taken = device.take(None, 120_000)
     holder = Holder("/run/changed")
-    holder.keep(taken.descriptor)
+    holder.hold_descriptor(taken.descriptor)
     hold_files.make_folder("/run/changed")
     keeper = Feeder("/run/changed")
     keeper.request(lambda: True)
@@ -299,7 +299,7 @@ async def changed_bmc() -> None:
         for _ in range(21):
             feed()
         tell(changed=before != (True, 120_000), restored=watchdog_bmc.ask() == (True, 120_000))
-    holder.forget()
+    holder.stop()
     device.stop()
     device.release()
 

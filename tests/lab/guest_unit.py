@@ -12,8 +12,8 @@ from pathlib import Path
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
 from corolistener.daemon.process.log import Log
-from corolistener.daemon.process.restart_job import restart_job, stop_jobs
-from corolistener.daemon.process.sdnotify import Notifier, take_kept, watchdog_store
+from corolistener.daemon.process.restart_job import is_unit_restarting, query_stop_jobs
+from corolistener.daemon.process.sdnotify import Notifier, open_watchdog_store, take_stored_descriptors
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.ids import NodeId, Ticket
@@ -30,15 +30,15 @@ def tell(*words: object) -> None:
 async def life() -> None:
     """Open, feed and disarm the watchdog. If systemd restarts the unit, leave the watchdog armed for the next process."""
     notifier, asked = Notifier(), asyncio.Event()
-    store = watchdog_store(notifier, take_kept(("watchdog",)), "/run/corolistener")
+    store = open_watchdog_store(notifier, take_stored_descriptors(("watchdog",)), "/run/corolistener")
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asked.set)
     dog = Watchdog(
         Mode.REQUIRED,
         DeviceFile(),
         int(TIMEOUT.read_text()),  # noqa: ASYNC240 - nothing else runs here
         kept=store.kept,
-        keep=store.keep,
-        forget=store.forget,
+        keep=store.keep_descriptor,
+        forget=store.close_copies,
     )
     timeout_ms = await dog.open()
     tell("open", timeout_ms, *(f"{name}={word}" for name, word in dog.found))
@@ -46,13 +46,13 @@ async def life() -> None:
     log.nodes = lambda: [NodeEntry(NodeId(4), "alpha")]
     log.say("watchdog", **dict(dog.found))
     log.say("left", node=4)
-    notifier.ready()
+    notifier.send_ready()
     while not asked.is_set():
         await dog.perform(FeedWatchdog(Ticket(1), None))
         tell("fed")
-        notifier.feed()
+        notifier.feed_watchdog()
         await asyncio.sleep(EVERY_S)
-    if restart_job(await asyncio.to_thread(stop_jobs)):
+    if is_unit_restarting(await asyncio.to_thread(query_stop_jobs)):
         tell("left to the next")
         return
     await dog.perform(DisarmWatchdog(Ticket(2)))

@@ -131,7 +131,7 @@ def test_the_counter_beside_the_ledger(copy):
 
 @releases_with("node/state/uri")
 def test_the_last_uri(copy):
-    assert kept_uri._kept(copy) == "qemu:///system"
+    assert kept_uri._read_saved_uri(copy) == "qemu:///system"
 
 
 @releases_with("node/state/last-good-settings.json")

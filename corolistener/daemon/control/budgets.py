@@ -57,9 +57,9 @@ class Client(Protocol):
     @property
     def busy(self) -> bool: ...
 
-    def drop_slow(self) -> None: ...
+    def disconnect_slow_reader(self) -> None: ...
 
-    def hang_up(self) -> None: ...
+    def disconnect(self) -> None: ...
 
 
 class Budget:
@@ -84,7 +84,7 @@ class Budget:
         self._told: dict[str, tuple[float, int]] = {}
         """For each log code: the time of its last log line, and how often the code has occurred since then."""
 
-    def note(self, code: str, fields: dict[str, str]) -> None:
+    def log_rate_limited(self, code: str, fields: dict[str, str]) -> None:
         """Write to the log, at most once every NOTE_S seconds for each code."""
         last, times = self._told.get(code, (None, 0))
         now = time.monotonic()
@@ -94,52 +94,52 @@ class Budget:
         self._told[code] = now, 0
         self._note(code, {**fields, "times": str(times + 1)} if times else fields)
 
-    def admit(self, client: Client) -> bool:
+    def try_admit_client(self, client: Client) -> bool:
         """Add a client. Return False if the connection limit is reached and no idle client can be evicted."""
         own_full = self._users[client.uid] >= self.limits.places_each
         if own_full or len(self._here) >= self.limits.places:
             among = (other for other in self._here if not own_full or other.uid == client.uid)
             idle = next((other for other in among if not other.busy), None) if self.limits.evicts else None
-            self.note("control-full", {"uid": str(client.uid), "connections": str(len(self._here))})
+            self.log_rate_limited("control-full", {"uid": str(client.uid), "connections": str(len(self._here))})
             if idle is None:
                 return False
-            idle.hang_up()
+            idle.disconnect()
         self._here[client] = None
         self._users[client.uid] += 1
         return True
 
-    def forget(self, client: Client) -> None:
+    def remove_client(self, client: Client) -> None:
         """Remove a client whose connection has ended."""
         del self._here[client]
         self._behind.pop(client, None)
         self._users[client.uid] -= 1
 
-    def active(self, client: Client) -> None:
+    def mark_active(self, client: Client) -> None:
         """Mark a client as recently active: it has sent a complete frame, or has read from its socket."""
         for order in (self._here, self._behind):
             if client in order:
                 order[client] = order.pop(client)
 
-    def count(self, data: bytes, sign: int) -> None:
+    def count_queued_bytes(self, data: bytes, sign: int) -> None:
         """Update the memory usage after `data` was added to an output queue (`sign` is 1) or removed (`sign` is -1)."""
         before = self._sharers.pop(id(data), 0)
         if after := before + sign:
             self._sharers[id(data)] = after
         self.held += sign * (PIECE_COST + (0 if before and after else len(data)))
 
-    def check(self, client: Client, behind: bool) -> None:
+    def enforce_memory_limit(self, client: Client, behind: bool) -> None:
         """Record whether a client has buffered data. While all buffers together exceed the limit, drop the slowest client."""
         if behind:
             self._behind[client] = None
         else:
             self._behind.pop(client, None)
         while self.held > self.limits.held and self._behind:
-            next(iter(self._behind)).drop_slow()
+            next(iter(self._behind)).disconnect_slow_reader()
 
     def close(self) -> None:
         """Close all connections."""
         for client in list(self._here):
-            client.hang_up()
+            client.disconnect()
         self.turns.close()
 
 
@@ -149,7 +149,7 @@ class Snapshots:
     def __init__(self) -> None:
         self._kept: dict[tuple[str, str], tuple[float, bytes]] = {}
 
-    async def answer(self, verb: str, args: Frame, make: Callable[[], Awaitable[bytes]]) -> bytes:
+    async def get_or_compute(self, verb: str, args: Frame, make: Callable[[], Awaitable[bytes]]) -> bytes:
         """Return the result of `make`, from the cache if possible. Exceptions from `make` reach the caller."""
         key, now = (verb, json.dumps(args, sort_keys=True)), time.monotonic()
         self._kept = {each: kept for each, kept in self._kept.items() if now < kept[0] + SNAPSHOT_S}

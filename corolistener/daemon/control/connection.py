@@ -56,7 +56,7 @@ class Connection:
     ) -> None:
         self._socket, self._budget, self._sessions, self._answer = own, budget, sessions, answer
         self._loop = asyncio.get_running_loop()
-        self.uid, self.session = peer.uid, Session(peer, self._push, self._wake)
+        self.uid, self.session = peer.uid, Session(peer, self._push_event, self._schedule_time_slice)
         self._decoder = Decoder(budget.limits.frame)
         self._tasks: dict[asyncio.Task[None], int] = {}
         """Maps the task of each pending request to the request id."""
@@ -72,71 +72,71 @@ class Connection:
     def start(self) -> None:
         """Start serving the client."""
         self._sessions.open(self.session)
-        self._await_input()
+        self._watch_for_input()
 
     @property
     def busy(self) -> bool:
         """Whether the client is waiting for an answer, events or messages."""
         return bool(not self._reading or self._tasks or self._unsent or self.session.subscribed or self.session.ports)
 
-    def _wake(self) -> None:
-        self._budget.turns.add(self._turn)
+    def _schedule_time_slice(self) -> None:
+        self._budget.turns.schedule(self._run_time_slice)
 
-    def _turn(self) -> None:
+    def _run_time_slice(self) -> None:
         if self.session.closed:
             return
-        self._flush()
+        self._flush_output()
         if self._ending:
             if not self._tasks and not self._unsent:
-                self.hang_up()
+                self.disconnect()
         elif not self._reading and not self._unsent_answers:
             # Backpressure: read the next request only after all queued answers have been sent.
-            self._read()
-        self._account()
+            self._handle_input()
+        self._report_buffer_usage()
 
-    def _account(self) -> None:
+    def _report_buffer_usage(self) -> None:
         if not self.session.closed:
             before, self._input_bytes = self._input_bytes, self._decoder.held
             self._budget.held += self._input_bytes - before
-            self._budget.check(self, behind=self._blocked or self._input_bytes > 0)
+            self._budget.enforce_memory_limit(self, behind=self._blocked or self._input_bytes > 0)
 
     # Input from the client
 
-    def _await_input(self) -> None:
+    def _watch_for_input(self) -> None:
         self._reading = True
-        self._loop.add_reader(self._socket.fileno(), self._readable)
+        self._loop.add_reader(self._socket.fileno(), self._on_readable)
 
-    def _readable(self) -> None:
+    def _on_readable(self) -> None:
         self._reading = False
         self._loop.remove_reader(self._socket.fileno())
-        self._wake()
+        self._schedule_time_slice()
 
-    def _read(self) -> None:
+    def _handle_input(self) -> None:
         """Handle input for one time slice. The slice ends after one request, or after TURN_S seconds of port messages."""
         end = time.monotonic() + TURN_S
         while not self.session.paused:
             try:
-                if (frame := self._next_frame()) is None:
+                if (frame := self._read_next_frame()) is None:
                     return
                 if "send" in frame:
                     self._sessions.send(self.session, frame)
                     if time.monotonic() < end:
                         continue
                 elif "cancel" in frame:
-                    self._cancel(frame["cancel"])
+                    self._cancel_request(frame["cancel"])
                 elif not self._gone:
-                    self._asked(*request_of(frame))
+                    self._start_request(*request_of(frame))
             except FrameError as error:
-                self._tell("control-bad-frame", why=str(error))
-                self._refuse(error.number, "bad-frame", str(error))
+                self._log_about_client("control-bad-frame", why=str(error))
+                self._send_error(error.number, "bad-frame", str(error))
                 self._ending = error.ends
             if self._decoder.held:
-                self._wake()
+                self._schedule_time_slice()
             elif not self.session.closed:
-                self._await_input()
+                self._watch_for_input()
             return
 
-    def _next_frame(self) -> Frame | None:
+    def _read_next_frame(self) -> Frame | None:
         """Return the next frame; None if it has not arrived, or if the connection has ended. Raises FrameError."""
         if self.session.closed:
             return None
@@ -146,82 +146,82 @@ class Connection:
                 if not (data := self._socket.recv(READ)):
                     raise ConnectionResetError
             except BlockingIOError:
-                self._await_input()
+                self._watch_for_input()
                 return None
             except OSError:
-                self.hang_up()
+                self.disconnect()
                 return None
-        self._budget.active(self)
+        self._budget.mark_active(self)
         return frame
 
-    def _asked(self, number: int, verb: str, args: Frame) -> None:
+    def _start_request(self, number: int, verb: str, args: Frame) -> None:
         if len(self._tasks) >= REQUESTS:
-            self._refuse(number, "busy", f"{REQUESTS} requests of this connection are still pending")
+            self._send_error(number, "busy", f"{REQUESTS} requests of this connection are still pending")
             return
-        request = Request(verb, args, self.session, lambda fields: self._progress(number, fields))
-        task = self._loop.create_task(self._charged(number, request))
+        request = Request(verb, args, self.session, lambda fields: self._send_progress(number, fields))
+        task = self._loop.create_task(self._run_request_charged(number, request))
         self._tasks[task] = number
-        task.add_done_callback(self._answered)
+        task.add_done_callback(self._on_request_done)
 
-    def _cancel(self, number: object) -> None:
+    def _cancel_request(self, number: object) -> None:
         for task, its in self._tasks.items():
             if its == number:
                 task.cancel()
 
-    async def _charged(self, number: int, request: Request) -> None:
-        await self._budget.turns.charged(self._carry_out(number, request))
+    async def _run_request_charged(self, number: int, request: Request) -> None:
+        await self._budget.turns.charge_cpu_time_of(self._run_request(number, request))
 
-    async def _carry_out(self, number: int, request: Request) -> None:
+    async def _run_request(self, number: int, request: Request) -> None:
         try:
-            self._reply(*answer_of(number, await self._answer(request)))
+            self._send_reply(*answer_of(number, await self._answer(request)))
         except FrameError as error:
-            self._refuse(number, "too-big", str(error))
+            self._send_error(number, "too-big", str(error))
         except CorolistenerError as error:
-            self._refuse(number, error.code if isinstance(error, RequestRefused) else "failed", str(error))
+            self._send_error(number, error.code if isinstance(error, RequestRefused) else "failed", str(error))
         except Exception as error:  # noqa: BLE001 - one request must not crash the daemon; the error is logged
-            self._tell("control-error", verb=request.verb, why=repr(error))
-            self._refuse(number, "internal", f"{request.verb} failed inside the daemon; its log says why")
+            self._log_about_client("control-error", verb=request.verb, why=repr(error))
+            self._send_error(number, "internal", f"{request.verb} failed inside the daemon; its log says why")
 
-    def _answered(self, task: asyncio.Task[None]) -> None:
+    def _on_request_done(self, task: asyncio.Task[None]) -> None:
         del self._tasks[task]
         if self._ending:
-            self._wake()
+            self._schedule_time_slice()
 
     # Output to the client
 
-    def _refuse(self, number: int | None, code: str, text: str) -> None:
-        self._reply(encode({"id": number, "error": {"code": code, "text": one_line(text)}}))
+    def _send_error(self, number: int | None, code: str, text: str) -> None:
+        self._send_reply(encode({"id": number, "error": {"code": code, "text": one_line(text)}}))
 
-    def _reply(self, *pieces: bytes) -> None:
+    def _send_reply(self, *pieces: bytes) -> None:
         for data in pieces[:-1]:
-            self._queue(_Piece(data, last=False))
-        self._queue(_Piece(pieces[-1], answer=True))
-        self._flush()
-        self._account()
+            self._queue_output(_Piece(data, last=False))
+        self._queue_output(_Piece(pieces[-1], answer=True))
+        self._flush_output()
+        self._report_buffer_usage()
 
-    def _progress(self, number: int, fields: Frame) -> None:
-        self._queue(_Piece(encode({"id": number, "progress": fields})))
-        self._flush()
-        self._watch_pace(1)
+    def _send_progress(self, number: int, fields: Frame) -> None:
+        self._queue_output(_Piece(encode({"id": number, "progress": fields})))
+        self._flush_output()
+        self._warn_or_drop_if_slow(1)
 
-    def _push(self, event: Frame) -> None:
+    def _push_event(self, event: Frame) -> None:
         body = msgspec.json.encode(event)  # msgspec encodes bytes as base64, and is fast enough for a thousand subscribers
-        self._queue(_Piece(LENGTH.pack(len(body)) + body))
+        self._queue_output(_Piece(LENGTH.pack(len(body)) + body))
         if not self._blocked:
-            self._wake()
-        self._watch_pace(event["event"] != "MESSAGES")
+            self._schedule_time_slice()
+        self._warn_or_drop_if_slow(event["event"] != "MESSAGES")
 
-    def _queue(self, piece: _Piece) -> None:
+    def _queue_output(self, piece: _Piece) -> None:
         if not self.session.closed and not self._gone:
             self._unsent.append(piece)
-            self._count(piece, 1)
+            self._count_unsent_piece(piece, 1)
 
-    def _count(self, piece: _Piece, sign: int) -> None:
+    def _count_unsent_piece(self, piece: _Piece, sign: int) -> None:
         self._unsent_bytes += sign * len(piece.data)
         self._unsent_answers += sign * piece.answer
-        self._budget.count(piece.data, sign)
+        self._budget.count_queued_bytes(piece.data, sign)
 
-    def _flush(self) -> None:
+    def _flush_output(self) -> None:
         """Make one write to the socket. Any remaining data is written when the socket is writable again."""
         if self._blocked or not self._unsent:
             return
@@ -236,33 +236,33 @@ class Connection:
             self._gone, self._offset = True, self._unsent_bytes
         while self._unsent and self._offset >= len(self._unsent[0].data):
             self._offset -= len(self._unsent[0].data)
-            self._count(self._unsent.popleft(), -1)
+            self._count_unsent_piece(self._unsent.popleft(), -1)
         if self._unsent:
             self._blocked = True
-            self._loop.add_writer(self._socket.fileno(), self._writable)
+            self._loop.add_writer(self._socket.fileno(), self._on_writable)
         else:
             self._warned = False
 
-    def _writable(self) -> None:
+    def _on_writable(self) -> None:
         self._blocked, self._ignored = False, 0
         self._loop.remove_writer(self._socket.fileno())
-        self._budget.active(self)
-        self._wake()
+        self._budget.mark_active(self)
+        self._schedule_time_slice()
 
-    def _watch_pace(self, events: int) -> None:
+    def _warn_or_drop_if_slow(self, events: int) -> None:
         """Warn the client when its unread output exceeds half of the limit. Disconnect the client at the full limit."""
         if self._blocked:
             self._ignored += events
         used = max(self._ignored / QUEUED, self._unsent_bytes / self._budget.limits.unread)
         if used > 1:
-            self.drop_slow()
+            self.disconnect_slow_reader()
         elif used > 0.5 and not self._warned and self._unsent:
             self._warned = True
-            self._tell_slow(final=False)
+            self._queue_slow_event(final=False)
         if self._blocked:
-            self._account()
+            self._report_buffer_usage()
 
-    def _tell_slow(self, final: bool) -> int:
+    def _queue_slow_event(self, final: bool) -> int:
         """Warn the client that it reads too slowly, and return the index of this SLOW event in the queue.
 
         The event is queued right after the frame that is being written.
@@ -270,39 +270,41 @@ class Connection:
         piece = _Piece(encode({"event": "SLOW", "final": final}))
         place = next((at + 1 for at, each in enumerate(self._unsent) if each.last), 0)
         self._unsent.insert(place, piece)
-        self._count(piece, 1)
+        self._count_unsent_piece(piece, 1)
         return place
 
-    def drop_slow(self) -> None:
+    def disconnect_slow_reader(self) -> None:
         """Disconnect a client that reads too slowly, after sending a final SLOW event as the reason."""
         if self.session.closed:
             return
-        self._tell("control-slow", name=self.session.name, unread_bytes=str(self._unsent_bytes), queued=str(len(self._unsent)))
-        self._discard(keep=self._tell_slow(final=True) + 1)
+        self._log_about_client(
+            "control-slow", name=self.session.name, unread_bytes=str(self._unsent_bytes), queued=str(len(self._unsent))
+        )
+        self._discard_unsent(keep=self._queue_slow_event(final=True) + 1)
         with contextlib.suppress(OSError):
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16 * KERNEL_BUFFER)
         self._blocked = False
-        self.hang_up()
+        self.disconnect()
 
-    def _discard(self, keep: int) -> None:
+    def _discard_unsent(self, keep: int) -> None:
         while len(self._unsent) > keep:
-            self._count(self._unsent.pop(), -1)
+            self._count_unsent_piece(self._unsent.pop(), -1)
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """Close the connection without waiting for the client to read."""
         if self.session.closed:
             return
-        self._flush()
-        self._discard(keep=0)
+        self._flush_output()
+        self._discard_unsent(keep=0)
         self._loop.remove_reader(self._socket.fileno())
         self._loop.remove_writer(self._socket.fileno())
         self._socket.close()
         self._decoder = Decoder()  # free the input buffer now, without waiting for this connection to be garbage-collected
         self._budget.held -= self._input_bytes
-        self._budget.forget(self)
+        self._budget.remove_client(self)
         for task in self._tasks:
             task.cancel()
         self._sessions.close(self.session)
 
-    def _tell(self, code: str, **fields: str) -> None:
-        self._budget.note(code, {"pid": str(self.session.peer.pid), "uid": str(self.uid), **fields})
+    def _log_about_client(self, code: str, **fields: str) -> None:
+        self._budget.log_rate_limited(code, {"pid": str(self.session.peer.pid), "uid": str(self.uid), **fields})

@@ -54,12 +54,12 @@ class ControlServer:
 
     def __init__(self, run_dir: str, group: str, note: Callable[[str, Mapping[str, str]], None]) -> None:
         """Raises ConfigError if the Unix group `group` does not exist."""
-        self._directory, self._gid, self._note = Path(run_dir), group_id(group), note
+        self._directory, self._gid, self._note = Path(run_dir), look_up_group_id(group), note
         self._listeners: list[asyncio.Task[None]] = []
         self._made: dict[Path, tuple[int, int]] = {}
         self.budgets = {limits: Budget(limits, note) for limits in (ADMINS, PROGRAMS, READERS)}
         self._snapshots = Snapshots()
-        self._first_descriptor = min(OWN_DESCRIPTORS, _allow_descriptors() // 2)
+        self._first_descriptor = min(OWN_DESCRIPTORS, _raise_open_file_limit() // 2)
         self.sessions = Sessions()
 
     async def start(self) -> None:
@@ -67,7 +67,7 @@ class ControlServer:
         try:
             self._directory.mkdir(mode=0o755, parents=True, exist_ok=True)
             for name, mode in ((CLIENT, 0o660), (ADMIN, 0o600)):
-                await self._listen(name, mode)
+                await self._start_listener(name, mode)
         except OSError as error:
             await self.close()
             raise EffectError(f"control sockets in {self._directory}", error.strerror or str(error)) from None
@@ -75,14 +75,14 @@ class ControlServer:
             await self.close()
             raise
 
-    async def _listen(self, name: str, mode: int) -> None:
+    async def _start_listener(self, name: str, mode: int) -> None:
         path = self._directory / name
-        if somebody_listens(path):
+        if has_listener(path):
             raise EffectError(f"control socket {path}", "another daemon listens on this socket")
-        listener = self._bind(path, mode)
-        self._listeners.append(asyncio.get_running_loop().create_task(self._accept(listener, name)))
+        listener = self._bind_listening_socket(path, mode)
+        self._listeners.append(asyncio.get_running_loop().create_task(self._accept_connections(listener, name)))
 
-    async def _accept(self, listener: socket.socket, name: str) -> None:
+    async def _accept_connections(self, listener: socket.socket, name: str) -> None:
         """Accept connections, one at a time, until the server is closed."""
         loop = asyncio.get_running_loop()
         with listener:
@@ -90,7 +90,7 @@ class ControlServer:
                 try:
                     ours, _ = await loop.sock_accept(listener)
                     began = time.thread_time()
-                    self._admit(ours, name)
+                    self._admit_connection(ours, name)
                 except OSError as error:
                     self._note("control-full", {"why": error.strerror or str(error)})
                     await asyncio.sleep(ACCEPT_FAILED_S)
@@ -98,7 +98,7 @@ class ControlServer:
                     rest = max(ACCEPT_REST_S, (time.thread_time() - began) / READERS.share)
                     await asyncio.sleep(rest if name == CLIENT else 0)
 
-    def _admit(self, ours: socket.socket, name: str) -> None:
+    def _admit_connection(self, ours: socket.socket, name: str) -> None:
         """Serve a new connection, or close it if the connection limit for this class of clients is reached.
 
         Raises OSError if no file descriptor is available.
@@ -110,14 +110,14 @@ class ControlServer:
         pid, uid, gid = PEERCRED.unpack(ours.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, PEERCRED.size))
         peer = Peer(pid, uid, gid, name)
         budget = self.budgets[ADMINS if peer.admin else PROGRAMS if peer.privileged else READERS]
-        connection = Connection(ours, peer, budget, self.sessions, self._answer)
-        if budget.admit(connection):
+        connection = Connection(ours, peer, budget, self.sessions, self._dispatch_request)
+        if budget.try_admit_client(connection):
             connection.start()
         else:
             with ours, contextlib.suppress(OSError):
                 ours.send(FULL, socket.MSG_NOSIGNAL)
 
-    def _bind(self, path: Path, mode: int) -> socket.socket:
+    def _bind_listening_socket(self, path: Path, mode: int) -> socket.socket:
         """Return a socket that listens at `path`, replacing any stale socket file.
 
         The new file appears atomically, with its final owner and mode.
@@ -160,7 +160,7 @@ class ControlServer:
         self._made.clear()
         await asyncio.sleep(0)
 
-    async def _answer(self, request: Request) -> bytes:
+    async def _dispatch_request(self, request: Request) -> bytes:
         """Check a request, pass it to its handler, and return the answer as JSON. Raises what the handler raises."""
         name, peer = request.verb, request.session.peer
         if (handler := self.sessions.handlers.get(name)) is None:
@@ -174,13 +174,17 @@ class ControlServer:
         if verb.audited:
             self._note("request", {"verb": name, "uid": str(peer.uid), "pid": str(peer.pid)})
 
-        async def answer() -> bytes:
+        async def run_handler() -> bytes:
             return json_of(await handler(request) or {})
 
-        return await (self._snapshots.answer(name, request.args, answer) if verb.cached and not peer.privileged else answer())
+        return await (
+            self._snapshots.get_or_compute(name, request.args, run_handler)
+            if verb.cached and not peer.privileged
+            else run_handler()
+        )
 
 
-def _allow_descriptors() -> int:
+def _raise_open_file_limit() -> int:
     """Raise the open-file limit to fit all connections, up to the hard limit, and return the new limit.
 
     systemd's default limit of 1024 is too low.
@@ -191,7 +195,7 @@ def _allow_descriptors() -> int:
     return soft
 
 
-def somebody_listens(path: Path) -> bool:
+def has_listener(path: Path) -> bool:
     """Return whether a process accepts connections at this socket file."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.setblocking(False)
@@ -204,7 +208,7 @@ def somebody_listens(path: Path) -> bool:
     return True
 
 
-def group_id(group: str) -> int | None:
+def look_up_group_id(group: str) -> int | None:
     """Return the id of a Unix group. An empty name means WEB_GROUP, or None if that does not exist. Raises ConfigError."""
     try:
         return grp.getgrnam(group or WEB_GROUP).gr_gid

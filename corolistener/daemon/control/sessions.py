@@ -76,9 +76,9 @@ class Sessions:
         self.send: Callable[[Session, Frame], None] = lambda session, frame: None
         """The callback that handles a client's message to a port. Set by daemon/programs/ports."""
         self._open: dict[Session, None] = {}
-        self.serve(self)
+        self.register_verbs(self)
 
-    def serve(self, owner: object) -> None:
+    def register_verbs(self, owner: object) -> None:
         """Let `owner` handle the verbs that its methods have registered (daemon/control/verbs)."""
         methods = vars(type(owner)).values()
         self.handlers |= {name: partial(each.method, owner) for name, each in VERBS.items() if each.method in methods}
@@ -95,15 +95,15 @@ class Sessions:
             for callback in self.on_close:
                 callback(session)
 
-    def voters(self) -> list[Session]:
+    def shutdown_voters(self) -> list[Session]:
         """Return the sessions that vote on a shutdown, oldest first."""
         return [session for session in self._open if session.voter]
 
-    def ports(self) -> list[int]:
+    def bound_ports(self) -> list[int]:
         """Return the ports that are bound on this node."""
         return sorted(port for session in self._open for port in session.ports)
 
-    def publish(self, event: Frame) -> None:
+    def publish_event(self, event: Frame) -> None:
         """Send an event to all subscribers. `event["event"]` is the type of the event."""
         for session in list(self._open):
             if session.subscribed:
@@ -112,7 +112,7 @@ class Sessions:
             callback(event)
 
     @verb("subscribe", CLIENT, exclusive=True)
-    async def _subscribe(self, request: Request) -> Subscribed:
+    async def _handle_subscribe(self, request: Request) -> Subscribed:
         """Send the events to this session. Optional: `name` of the program, and `voter`: false if it does not vote on
         shutdowns."""
         session, voter = request.session, yes_in(request.args, "voter", True)
@@ -125,12 +125,12 @@ class Sessions:
         return {"voter": session.voter}
 
     @verb("services", CLIENT)
-    async def _services(self, request: Request) -> Programs:
+    async def _handle_services(self, request: Request) -> Programs:
         """List the other sessions."""
-        return {"services": [_described(each) for each in self._open if each is not request.session]}
+        return {"services": [_describe_session(each) for each in self._open if each is not request.session]}
 
 
-def _described(session: Session) -> Program:
+def _describe_session(session: Session) -> Program:
     return {
         "name": session.name,
         "pid": session.peer.pid,

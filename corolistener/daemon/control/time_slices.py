@@ -29,12 +29,12 @@ class Turns:
         self._timer: asyncio.TimerHandle | None = None
         self._rests_until = 0.0
 
-    def add(self, work: Work) -> None:
+    def schedule(self, work: Work) -> None:
         """Put `work` at the end of the queue, unless it is in the queue already."""
         self._waiting[work] = None
-        self._arm()
+        self._arm_timer()
 
-    def charge(self, took_s: float) -> None:
+    def charge_cpu_time(self, took_s: float) -> None:
         """Account for `took_s` seconds of CPU time. The next work item is delayed, so that the queue stays within its share."""
         began = asyncio.get_running_loop().time() - took_s
         self._rests_until = max(self._rests_until, began - SAVED_S) + (took_s + LOOP_S) / self._share
@@ -43,25 +43,25 @@ class Turns:
         """Do not run any queued work for the given number of seconds."""
         self._rests_until = max(self._rests_until, asyncio.get_running_loop().time() + seconds)
 
-    def charged(self, awaitable: Awaitable[T]) -> Awaitable[T]:
+    def charge_cpu_time_of(self, awaitable: Awaitable[T]) -> Awaitable[T]:
         """Wrap `awaitable` so that its CPU time counts toward this queue's share. Time spent waiting does not count."""
         return _Charged(awaitable, self)
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
         if self._timer is None and self._waiting:
-            self._timer = asyncio.get_running_loop().call_at(self._rests_until, self._turn)
+            self._timer = asyncio.get_running_loop().call_at(self._rests_until, self._run_next_slice)
 
-    def _turn(self) -> None:
+    def _run_next_slice(self) -> None:
         try:
             # The pause may have been extended since the timer was set.
             if asyncio.get_running_loop().time() >= self._rests_until:
                 work, began = next(iter(self._waiting)), time.thread_time()
                 del self._waiting[work]
                 work()
-                self.charge(time.thread_time() - began)
+                self.charge_cpu_time(time.thread_time() - began)
         finally:
             self._timer = None
-            self._arm()
+            self._arm_timer()
 
     def close(self) -> None:
         """Discard all queued work."""
@@ -87,7 +87,7 @@ class _Charged(Awaitable[T]):
                 value: T = end.value
                 return value
             finally:
-                self._turns.charge(time.thread_time() - began)
+                self._turns.charge_cpu_time(time.thread_time() - began)
             try:
                 yield waits_for
                 step = partial(next, steps)

@@ -1,12 +1,12 @@
 """The registry of the verbs of the control sockets. A verb is one method:
 
     @verb("journal-dump")
-    async def _dump(self, request: Request) -> Dumped:
+    async def _handle_journal_dump(self, request: Request) -> Dumped:
         '''Save the journal. Arguments: `secrets`, ...'''
 
 The method returns the answer (corolistener.answers) or raises RequestRefused. It is cancelled if the client disconnects. Its
-object must be passed to `Sessions.serve`. The control server checks the permission and the size of the arguments, and writes
-the audit line. The first paragraph of the docstring and the return type describe the verb in corolistener-json(7).
+object must be passed to `Sessions.register_verbs`. The control server checks the permission and the size of the arguments, and
+writes the audit line. The first paragraph of the docstring and the return type describe the verb in corolistener-json(7).
 """
 
 from collections.abc import Awaitable, Callable, Mapping

@@ -26,7 +26,7 @@ class AsyncEffect:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
-        task = asyncio.get_running_loop().create_task(self._run(action, finish))
+        task = asyncio.get_running_loop().create_task(self._perform_and_report(action, finish))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -35,7 +35,7 @@ class AsyncEffect:
 
         return cancel
 
-    async def _run(self, action: TicketedAction, finish: Finish) -> None:
+    async def _perform_and_report(self, action: TicketedAction, finish: Finish) -> None:
         try:
             outcome = await self._perform(action)
         except EffectError as error:
@@ -51,7 +51,7 @@ class ImmediateEffect(AsyncEffect):
     """Runs actions that never wait, during the call of `start`. A task would begin only after all queued events."""
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
-        with contextlib.closing(self._run(action, finish)) as running, contextlib.suppress(StopIteration):
+        with contextlib.closing(self._perform_and_report(action, finish)) as running, contextlib.suppress(StopIteration):
             running.send(None)
             raise RuntimeError("an immediate effect must not wait")
         return lambda: None

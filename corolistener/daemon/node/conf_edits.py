@@ -26,7 +26,7 @@ SETTLE_S = 0.1
 """How long the file must be unchanged before it is read: an editor may write it in several steps."""
 
 
-async def read(node: Node, path: str) -> Cluster:
+async def read_unless_edited(node: Node, path: str) -> Cluster:
     """Read corosync.conf and return the cluster configuration for the core.
 
     If the file was edited by hand, log a warning and return the configuration that the core already uses instead. If a new
@@ -49,7 +49,7 @@ async def read(node: Node, path: str) -> Cluster:
     return files().own
 
 
-async def watch(node: Node) -> None:
+async def watch_corosync_conf(node: Node) -> None:
     """Watch corosync.conf until cancelled.
 
     Logs a manual edit within a second, logs when an edited file is replaced, and records each rollback on disk.
@@ -60,23 +60,23 @@ async def watch(node: Node) -> None:
         file.undone = next(reversed(await detached(file.versions.undone)), None)
     told: object = None
 
-    def known() -> object:
+    def known_versions() -> object:
         files = node.core.config_file_states()
         return files.own.id, files.in_force, files.agreed
 
-    with contextlib.closing(_Stamps(str(file.versions.path), node.turned.wake)) as stamps:
+    with contextlib.closing(_Stamps(str(file.versions.path), node.turned.run_callbacks)) as stamps:
         while True:
-            await node.turned.when(lambda: (stamps.last, known()) != told)  # noqa: B023 - it is awaited here
-            if (seen := (await detached(stamps.read), known())) != told:
+            await node.turned.wait_until(lambda: (stamps.last, known_versions()) != told)  # noqa: B023 - it is awaited here
+            if (seen := (await detached(stamps.read_stamp), known_versions())) != told:
                 await asyncio.sleep(SETTLE_S)
-                if await detached(stamps.read) == seen[0] and not node.core.config_file_states().busy:
-                    await _look(node)
+                if await detached(stamps.read_stamp) == seen[0] and not node.core.config_file_states().busy:
+                    await _check_for_manual_edit(node)
                     await _record_rollback(node)
                     told = seen
             await tick(LOOK_S)
 
 
-async def _look(node: Node) -> None:
+async def _check_for_manual_edit(node: Node) -> None:
     """Check whether corosync.conf was edited by hand.
 
     If the file is the expected version, cache its content. Otherwise, save a copy of the cached, unedited content, and log the
@@ -93,7 +93,7 @@ async def _look(node: Node) -> None:
     with contextlib.suppress(EffectError):  # the next configuration change retries the save and reports any error
         await detached(versions.keep_in_force)
     if files().agreed:
-        await read(node, str(versions.path))
+        await read_unless_edited(node, str(versions.path))
 
 
 async def _record_rollback(node: Node) -> None:
@@ -119,18 +119,18 @@ class _Stamps:
         self._path, self._closed = path, queue.SimpleQueue[None]()  # a wait for an Event costs twice as much
         self._changed = partial(asyncio.get_running_loop().call_soon_threadsafe, changed)
         self.last: tuple[int, ...] = ()
-        started(self._poll)
+        started(self._poll_until_closed)
 
-    def _poll(self) -> None:
+    def _poll_until_closed(self) -> None:
         while True:
             try:
                 return self._closed.get(timeout=STAT_S)
             except queue.Empty:
-                if (found := self.read()) != self.last:
+                if (found := self.read_stamp()) != self.last:
                     self.last = found
                     self._changed()
 
-    def read(self) -> tuple[int, ...]:
+    def read_stamp(self) -> tuple[int, ...]:
         """Return the file's modification time, size and inode, for detecting changes; () if the file does not exist."""
         try:
             look = os.stat(self._path)

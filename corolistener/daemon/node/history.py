@@ -49,8 +49,8 @@ class History:
         self.resets = Resets(settings.paths.run, settings.paths.state, log)
         self.waiting: dict[str, int] = {}
         """Since when each VM that should run has not run (history/chronicle)."""
-        log.keep = self._keep
-        self._words.tell()  # log the stored reason for the last node reset before a new reason overwrites it
+        log.keep = self._on_log_record
+        self._words.log_stored_reason()  # log the stored reason for the last node reset before a new reason overwrites it
         self._boot, self._booted = boot, time.time() - now() / 1000
         self._memory = memory.recalled(*load(settings.paths.state, MEMORY), boot, self._booted, now())
         self.findings = memory.Findings(self._memory)
@@ -60,23 +60,23 @@ class History:
         if self._recorder is not None:
             self._recorder.start()
 
-    async def follow(self, pump: Pump, status: Callable[[], Status]) -> None:
+    async def record_core_steps(self, pump: Pump, status: Callable[[], Status]) -> None:
         """Record the core's actions and state changes until cancelled. The callback `status` returns the daemon's status."""
-        chronicle = Chronicle(pump.core, status, now, self._write, self._memory, self.findings, self.waiting)
+        chronicle = Chronicle(pump.core, status, now, self._write_history_entry, self._memory, self.findings, self.waiting)
         news = asyncio.Event()
 
-        def stepped(step: Entry) -> None:
+        def on_step(step: Entry) -> None:
             if any(isinstance(action, FeedWatchdog) and action.until is not None for action in step.actions):
-                self._words.safe()
+                self._words.clear_stored_reason()
             try:
-                self.resets.stepped(pump.core, step.now)
-                if self._needed() and chronicle.stepped(step):
+                self.resets.on_step(pump.core, step.now)
+                if self._has_consumer() and chronicle.stepped(step):
                     news.set()
             except Exception as error:  # noqa: BLE001 - an exception here would reach the pump and stop the core
                 self._log.say("bug", action="chronicle", why=repr(error))
 
         try:
-            with pump.journal.followed(stepped):
+            with pump.journal.followed(on_step):
                 while True:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(ALIVE_S):
@@ -84,20 +84,21 @@ class History:
                     if news.is_set():
                         await asyncio.sleep(AFTER_S)
                         news.clear()
-                        await _gently(chronicle.survey())
-                    self._remember()
+                        await _exhaust_with_pauses(chronicle.survey())
+                    self._save_incident_memory()
         finally:
             chronicle.flush()
-            self._remember()
+            self._save_incident_memory()
 
-    def _needed(self) -> bool:
+    def _has_consumer(self) -> bool:
+        """Return whether the event store or the notifications need the history."""
         return self._recorder is not None or self.findings.wanted
 
-    def _remember(self) -> None:
+    def _save_incident_memory(self) -> None:
         """Save the tracker's memory. The memory of a boot that went down is kept until this daemon has joined a view."""
         if abs((booted := time.time() - now() / 1000) - self._booted) > 1:  # the wall clock was set
             self._booted = booted
-        if self._needed() and self._memory.down_at is None and self._memory.epoch[0]:
+        if self._has_consumer() and self._memory.down_at is None and self._memory.epoch[0]:
             self._file.put(memory.dumped(self._memory, self._boot, self._booted))
 
     def close(self) -> None:
@@ -108,17 +109,17 @@ class History:
         for file in (self._words, self._file):
             file.close(max(0.0, end - time.monotonic()))
 
-    def _keep(self, record: Record) -> None:
-        self._words.heard(record)
+    def _on_log_record(self, record: Record) -> None:
+        self._words.on_log_record(record)
         if self._recorder is not None:
             self._recorder.add(record)
 
-    def _write(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
+    def _write_history_entry(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
         moment = Moment(time.time() - (now() - instant) / 1000, instant, ring)
         self._log.write(code, tuple((name, str(value)) for name, value in fields.items()), moment)
 
 
-async def _gently(pieces: Iterator[None]) -> None:
+async def _exhaust_with_pauses(pieces: Iterator[None]) -> None:
     """Run the iterator to its end. Sleep after each item, to leave the event loop free for other work."""
     done = False
     while not done:

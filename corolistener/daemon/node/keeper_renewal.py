@@ -25,12 +25,12 @@ RETRY_S = 600.0
 LOAD = f"import sys; sys.path.append(sys.argv[1]); from {process.__name__} import load; load()"
 
 
-async def run(dispensable: Callable[[], bool], log: Log) -> None:
+async def renew_if_outdated(dispensable: Callable[[], bool], log: Log) -> None:
     """Replace an outdated keeper, and then wait until cancelled. `dispensable` returns whether the keeper may be away now."""
     directory = os.environ.get("RUNTIME_DIRECTORY")
     while directory is not None and await detached(Path(directory, OUTDATED).exists):
         try:
-            await _replace(dispensable)
+            await _replace_keeper(dispensable)
             await detached(Path(directory, OUTDATED).unlink)
             log.say("keeper-replaced")
         except (EffectError, OSError) as error:
@@ -39,25 +39,26 @@ async def run(dispensable: Callable[[], bool], log: Log) -> None:
     await asyncio.Event().wait()
 
 
-async def _replace(dispensable: Callable[[], bool]) -> None:
-    """The trial comes after the wait, because the files may change during a wait of hours."""
+async def _replace_keeper(dispensable: Callable[[], bool]) -> None:
+    """Wait until the keeper is dispensable, check that the new keeper loads, and restart it. The trial comes after the wait,
+    because the files may change during a wait of hours."""
     while True:
-        await _await_calm(dispensable)
-        await _try([*programs.own_command(None), "keeper", "--help"])
-        await _try([*ending.PYTHON, "-c", LOAD, ending.TOP])
+        await _wait_until_dispensable(dispensable)
+        await _run_trial_start([*programs.own_command(None), "keeper", "--help"])
+        await _run_trial_start([*ending.PYTHON, "-c", LOAD, ending.TOP])
         if dispensable():
             await detached(systemd.restart_keeper)
             return
 
 
-async def _await_calm(dispensable: Callable[[], bool]) -> None:
+async def _wait_until_dispensable(dispensable: Callable[[], bool]) -> None:
     looks = 0
     while looks < CALM_LOOKS:
         await tick(LOOK_S)
         looks = looks + 1 if dispensable() else 0
 
 
-async def _try(words: list[str]) -> None:
+async def _run_trial_start(words: list[str]) -> None:
     """Run the imports of one stage of the keeper's start. Raises EffectError or OSError."""
     try:
         async with asyncio.timeout(TRIAL_S):

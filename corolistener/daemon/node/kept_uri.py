@@ -16,19 +16,19 @@ from corolistener.settings.schema import Settings
 FILE = "uri"
 
 
-def with_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
+def with_fallback_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
     """Return the settings, with the last used `[vms] uri` filled in if the URI is unset and the ledger places VMs on this node.
 
     Raises ConfigError if the fallback is needed but no URI was saved, because the daemon must not start without seeing its VMs.
     """
     path = Path(settings.paths.state, FILE)
     if settings.vms.uri:
-        _keep(path, settings.vms.uri, log)
+        _save_uri(path, settings.vms.uri, log)
         return settings
-    names = _here(settings, me, log)
+    names = _read_vms_placed_here(settings, me, log)
     if not names:
         return settings
-    kept = _kept(path)
+    kept = _read_saved_uri(path)
     many = f"this node has VMs in the ledger ({', '.join(names[:5])}{', ...' * (len(names) > 5)})"
     if not kept:
         raise ConfigError(settings.path, 0, f"{many}, and [vms] uri is not set: set it, or move them off first")
@@ -36,7 +36,7 @@ def with_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
     return replace(settings, vms=replace(settings.vms, uri=kept))
 
 
-def _here(settings: Settings, me: NodeId, log: Log) -> list[str]:
+def _read_vms_placed_here(settings: Settings, me: NodeId, log: Log) -> list[str]:
     """Return the VMs that the stored ledger places on this node.
 
     If the ledger cannot be read, return an empty list; `Node.open` reports that error later.
@@ -53,15 +53,15 @@ def _here(settings: Settings, me: NodeId, log: Log) -> list[str]:
     return sorted(row.vm.name for row in recalled.rows.placed if me in row.holders)
 
 
-def _kept(path: Path) -> str:
+def _read_saved_uri(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8").strip()
     except (OSError, ValueError):
         return ""
 
 
-def _keep(path: Path, uri: str, log: Log) -> None:
-    if _kept(path) == uri:
+def _save_uri(path: Path, uri: str, log: Log) -> None:
+    if _read_saved_uri(path) == uri:
         return
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -33,22 +33,22 @@ class LastWords:
         self._warnings: deque[Record] = deque(maxlen=LINES)
         self._incident = ""
 
-    def tell(self) -> None:
+    def log_stored_reason(self) -> None:
         """Log the reset reason that was stored before the last reboot, and then delete the stored reason.
 
         A reason from the current boot stays on disk, because the reset can still happen.
         """
         if self._found and self._found.get("boot") != self._boot:
             self._log.say("last-words", **{name: self._found.get(name, "") for name in ("at", "why", "warnings", "incident")})
-            self.safe()
+            self.clear_stored_reason()
 
-    def safe(self) -> None:
+    def clear_stored_reason(self) -> None:
         """Delete the stored reset reason, because the node is no longer at risk of a reset."""
         if self._danger is not None or self._found:
             self._danger, self._found = None, {}
             self._file.put({})
 
-    def heard(self, record: Record) -> None:
+    def on_log_record(self, record: Record) -> None:
         """Examine a log entry, and update the stored reset reason if necessary. Thread-safe, and never blocks."""
         code, danger = record.code, self._danger
         if code in (LOSS, CLUSTER_STATE):
@@ -64,16 +64,16 @@ class LastWords:
             self._warnings.append(record)
         else:
             if _ends_danger(record, danger):
-                self.safe()
+                self.clear_stored_reason()
             return
         if (danger := self._danger) is not None:
-            self._write(danger)
+            self._store_reason(danger)
 
     def close(self, limit_s: float) -> None:
         """Wait at most `limit_s` seconds until the file is written."""
         self._file.close(limit_s)
 
-    def _write(self, danger: Record) -> None:
+    def _store_reason(self, danger: Record) -> None:
         since = danger.moment.boot_ms - RECENT_MS
         warnings = [each for each in tuple(self._warnings) if each is not danger and each.moment.boot_ms >= since]
         why, *lines = (line_of(each.code, each.fields)[:LINE_MOST] for each in (danger, *warnings))

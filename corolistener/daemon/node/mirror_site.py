@@ -12,29 +12,29 @@ from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings, shipped_hook
 
 
-def site_of(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], Cluster]) -> Site:
+def build_mirror_site(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], Cluster]) -> Site:
     """Describe this host. Threads call `settings` and `cluster`. A host without VMs may lack libvirt's library."""
     vms = settings().vms
 
-    def address() -> str:
+    def replication_address() -> str:
         entry = cluster().find_node(me)
         cloud = settings().address
         return network.address(vms.mirror_network or "", entry.address if entry else "", cloud.ip if cloud else "")
 
-    def key() -> bytes:
+    def load_cluster_key() -> bytes:
         try:
             return load_key((AUTHKEY, Path(settings().cluster.key_file)))
         except ConfigError as error:
             raise EffectError("mirror", str(error)) from None
 
-    def users(paths: set[str]) -> list[str]:
+    def find_disk_users(paths: set[str]) -> list[str]:
         if not vms.uri:
             return []
         from corolistener.effects.vm import disk_users
 
         return disk_users.users(vms.uri, paths)
 
-    def grown(paths: set[str], size: int) -> None:
+    def resize_guest_disks(paths: set[str], size: int) -> None:
         if vms.uri:
             from corolistener.effects.vm import disk_users
 
@@ -44,9 +44,9 @@ def site_of(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], 
         me=me,
         group=vms.mirror_group or "",
         handler=shipped_hook("mirror"),
-        address=address,
-        key=key,
-        users=users,
-        grown=grown,
+        address=replication_address,
+        key=load_cluster_key,
+        users=find_disk_users,
+        grown=resize_guest_disks,
         limit_mib=lambda: settings().vms.resync_bandwidth_mib,
     )

@@ -22,14 +22,14 @@ from corolistener.core.questions import Questions
 from corolistener.daemon.node import journal_file
 from corolistener.daemon.node.async_effect import AsyncEffect, ImmediateEffect, Perform
 from corolistener.daemon.node.settings_effect import SettingsEffect
-from corolistener.daemon.node.shared_settings import after_reload, relied_on, use_of
+from corolistener.daemon.node.shared_settings import settings_after_reload, settings_that_must_match, shared_settings_use
 from corolistener.daemon.node.vm_effects import VmEffects
 from corolistener.daemon.node.xapi_effects import XapiEffects
 from corolistener.daemon.process.alarm import Alarm
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
-from corolistener.daemon.process.waiting import StepCallbacks, Turned, until
+from corolistener.daemon.process.waiting import StepCallbacks, Turned, wait_until
 from corolistener.daemon.ring.membership import Membership, Timers
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.config.distribution import ConfigFile
@@ -82,8 +82,9 @@ class Node:
         kept: Mapping[str, int],
     ) -> None:
         self.settings, self.log, self.notifier = settings, log, notifier
-        self._started, self._use = settings, use_of(settings, settings)  # some changes take effect only after a restart
-        self.shared = SettingsEffect(lambda: self.settings, self.asking, lambda: self.timers)
+        # some changes take effect only after a restart
+        self._started, self._use = settings, shared_settings_use(settings, settings)
+        self.shared = SettingsEffect(lambda: self.settings, self.pull_parameters, lambda: self.timers)
         self.boot = boot_id()
         self.timers = UNKNOWN_TIMERS
         self.answered: Callable[[Answer], None] = lambda answer: None
@@ -93,64 +94,71 @@ class Node:
         self._listed = cluster.nodes
         self.left = asyncio.Event()
         self.started_ms = now()
-        self.alarm = Alarm(self._due)
+        self.alarm = Alarm(self._on_deadline_timer)
         self._armed: Instant | None = None
         self._running = self._told_broken = False
         self._notes: list[tuple[Moment, Note]] = []
         self._links: asyncio.Task[None] | None = None
         self._status: asyncio.Task[bool] | None = None
-        self.addresses = Addresses(settings.address, self.observe)
+        self.addresses = Addresses(settings.address, self.post_event)
         self.locks = LockFiles(settings.locks.directory, me, self.boot)
         facts = settings.database.facts(), settings.facts()
         self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, *facts, log.say)
-        self.database = DatabaseReports(self.service, self.observe)
-        self.membership = Membership(self.take, self._timers_told, log)
+        self.database = DatabaseReports(self.service, self.post_event)
+        self.membership = Membership(self.process_events, self._on_corosync_timers, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
-        self.config_file.asking = self.asking
-        self.memory = Memory(settings.paths.state, settings.paths.run, self._put_aside)
-        self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
-        self.vms.asking = self.asking
-        self.keeper = Keeper(settings.paths.run, self.observe)
+        self.config_file.asking = self.pull_parameters
+        self.memory = Memory(settings.paths.state, settings.paths.run, self._log_damaged_ledger)
+        self.vms = VmEffects(settings, me, cluster, log, notifier, self.post_event, self._on_capacity_changed, device, kept)
+        self.vms.asking = self.pull_parameters
+        self.keeper = Keeper(settings.paths.run, self.post_event)
         heartbeat = partial(
-            Heartbeat, run=settings.paths.run, cluster=lambda: self.core.config_file_states().own, master=self._acting
+            Heartbeat, run=settings.paths.run, cluster=lambda: self.core.config_file_states().own, master=self._is_acting_master
         )
         self.disk, self.xapi = heartbeat(settings.disk.device or ""), XapiEffects(settings, me, log, heartbeat)
         self._restart_ms = 0
-        self.probes = Probes(self._needs(), self.observe, self._problems)
+        self.probes = Probes(self._master_prerequisites(), self.post_event, self._keeper_and_service_problems)
         self.claim = Claim(settings.paths.run)
         self.unusable = ""
         """The error in the settings file while the last valid settings are used instead. Empty if the file is valid."""
         self.incarnation = secrets.token_hex(8)
-        self.config = self._config(me, cluster)
-        self.pump = Pump(self.config, self._effects(), self.membership, self, self._deadlines_ms(), self.vms.starts.goes_on)
+        self.config = self._build_config(me, cluster)
+        self.pump = Pump(
+            self.config,
+            self._create_effects(),
+            self.membership,
+            self,
+            self._lane_timeouts_ms(),
+            self.vms.starts.should_extend_timeout,
+        )
         self.core: Questions = self.pump.core
-        self.checks = Checks(self.service, self.core.duties_to_check, self.observe)
+        self.checks = Checks(self.service, self.core.duties_to_check, self.post_event)
         log.nodes = lambda: self.core.config_file_states().own.nodes
 
-    async def _serve(self, action: TicketedAction) -> events.Outcome:
+    async def _perform_service_action(self, action: TicketedAction) -> events.Outcome:
         perform: Perform = self.service.perform
         return events.Outcome(events.Result.DONE) if self.config.serving.absent else await perform(action)
 
-    def _effects(self) -> dict[LaneKind, Effect]:
+    def _create_effects(self) -> dict[LaneKind, Effect]:
         return {
-            "address": ImmediateEffect(self.addresses.perform, self._kick, self.log),
-            **{name: AsyncEffect(perform, self._kick, self.log) for name, perform in self._lanes().items()},
+            "address": ImmediateEffect(self.addresses.perform, self._run_pump, self.log),
+            **{name: AsyncEffect(perform, self._run_pump, self.log) for name, perform in self._performers_by_lane().items()},
         }
 
-    def _lanes(self) -> dict[LaneKind, Perform]:
+    def _performers_by_lane(self) -> dict[LaneKind, Perform]:
         return {
             "lock": self.locks.perform,
-            "service": self.keeper.guarding(self._serve),
+            "service": self.keeper.guarding(self._perform_service_action),
             "config": self.config_file.perform,
             "settings": self.shared.perform,
-            "store": self.vms.storing(self.memory.perform),
+            "store": self.vms.store_lane_performer(self.memory.perform),
             "corosync": self.membership.perform,
-            "disk": partial(self.vms.isolating.beat, self.disk) if self.settings.disk.device else self.xapi.perform,
+            "disk": partial(self.vms.isolating.beat_disk, self.disk) if self.settings.disk.device else self.xapi.perform,
             "xapi": self.xapi.perform,
-            **self.vms.lanes(),
+            **self.vms.performers_by_lane(),
         }
 
-    def _acting(self) -> bool:
+    def _is_acting_master(self) -> bool:
         return self.core.status(now())["acting"]
 
     async def open(self) -> None:
@@ -167,52 +175,52 @@ class Node:
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()
-        runs, probed = await asyncio.gather(self._service_found(), self.probes.first())
+        runs, probed = await asyncio.gather(self._probe_service_at_start(), self.probes.first())
         found = events.HoldingsFound(
             address=self.settings.address is not None and await self.addresses.present(self.settings.address),
             locks=await self.locks.found(),
             service=runs,
             deadline=deadline,
         )
-        checkpoint = [self.xapi.recall(self.boot)] if self.config.xapi is not None else []
+        checkpoint = [self.xapi.load_checkpoint(self.boot)] if self.config.xapi is not None else []
         has_booted = any(row.node == self.config.me and row.boot != self.boot for row in recalled.rows.known)
         told = await self.vms.open(has_booted)  # last, because it arms the watchdog
-        self._claim()
+        self._write_held_file()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
-        self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
-        self.take([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
-        self._watch()
-        self._links = asyncio.create_task(Links(self.core.nodes_in_start_grace, self.observe).watch(self.turned.when))
+        self.config = self._build_config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
+        self.process_events([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
+        self._configure_duty_checks()
+        self._links = asyncio.create_task(Links(self.core.nodes_in_start_grace, self.post_event).watch(self.turned.wait_until))
 
-    def _watch(self) -> None:
+    def _configure_duty_checks(self) -> None:
         """Apply the settings for watching the duties."""
         cloud = self.settings.address
         self.checks.every_s = self.settings.service.check_interval_s
         self.addresses.uplinks.configure(*((cloud.device, self.settings.cloud.probe or "") if cloud is not None else ("", "")))
         self.addresses.uplinks.look()
 
-    def _problems(self) -> tuple[str, ...]:
+    def _keeper_and_service_problems(self) -> tuple[str, ...]:
         return (*filter(None, [self.keeper.problem]), *self.service.problems())
 
-    async def cover_restart(self) -> None:
+    async def extend_deadline_for_restart(self) -> None:
         """Before a planned restart, get a deadline that lasts for restart_ms. The other nodes must first agree to wait."""
         timing = self.config.timing
         if self.config.vms.isolation is not None:  # the short watchdog would not outlast an upgrade on a busy host
             self.vms.isolating.restarting = True
-            self._measured()
-            await until(self.stepped, lambda: not self.core.retimes, RETIMING_S)
+            self._on_capacity_changed()
+            await wait_until(self.stepped, lambda: not self.core.retimes, RETIMING_S)
         if self.keeper.due_by(now() + timing.restart_ms + timing.heartbeat_ms):
             self._restart_ms = timing.restart_ms + timing.grace_ms
-            self._configure(self.core.config_file_states().own)
+            self._configure_core(self.core.config_file_states().own)
             await self.keeper.prolonged(now() + self._restart_ms)
 
-    def asking(self) -> Pull:
+    def pull_parameters(self) -> Pull:
         """Return the parameters with which this node asks the other nodes for their corosync.conf."""
         cluster = self.settings.cluster
         return Pull(Path(cluster.corosync_conf), (Path(cluster.key_file), AUTHKEY), cluster.pull_port, me=self.config.me)
 
-    def _needs(self) -> Needs:
+    def _master_prerequisites(self) -> Needs:
         """Return the directories, device, hooks and systemd unit that this node needs in order to be master."""
         settings = self.settings
         return Needs(
@@ -223,7 +231,7 @@ class Node:
             settings.paths.state,
         )
 
-    def _claim(self) -> None:
+    def _write_held_file(self) -> None:
         """Write a file that lists what `corolistener let-go` must release if this process dies, including inherited duties."""
         cloud, settings = self.settings.address, self.settings
         held = Held(
@@ -250,23 +258,23 @@ class Node:
         except OSError as error:
             self.log.say("held-not-written", why=error.strerror or error)
 
-    def _put_aside(self, path: Path, why: str) -> None:
+    def _log_damaged_ledger(self, path: Path, why: str) -> None:
         self.log.say("ledger-damaged", path=path, why=why)
 
-    async def _service_found(self) -> bool:
+    async def _probe_service_at_start(self) -> bool:
         """Return whether the service is running. During a restart, wait for the hooks only for a part of restart_ms.
 
         Hooks have ordinary priority, so they are slow on a busy host. Without their answer, the core relies on the service lock
         and on the keeper's deadline, which the previous daemon process has left.
         """
-        self._status = asyncio.create_task(self._service_runs())
+        self._status = asyncio.create_task(self._is_service_running())
         limit_s = self.settings.fencing.restart_ms / 1000 * STATUS_SHARE if left(self.settings.paths.run) is not None else 0
         if not (await asyncio.wait([self._status], timeout=limit_s or None))[0]:
             self.log.say("service-status-unknown", why=f"no answer within {limit_s:.1f} s, and the other nodes are waiting")
             return False
         return self._status.result()
 
-    async def _service_runs(self) -> bool:
+    async def _is_service_running(self) -> bool:
         """Return whether the service is running on this node.
 
         If the hook fails, return False. With True, the master could wait for this node to stop a service that does not even
@@ -286,7 +294,7 @@ class Node:
         self.checks.close()
         self.disk.close()
         self.xapi.close()
-        self._write_notes()
+        self._flush_log_notes()
         await self.addresses.close()
         await self.service.close()
         await self.locks.close()
@@ -295,25 +303,25 @@ class Node:
         self.probes.close()
         self.keeper.close()
 
-    def _moment(self) -> Moment:
+    def _current_moment(self) -> Moment:
         return Moment(time.time(), now(), self.core.ring)
 
     # Events and timers that run the pump
 
-    def take(self, happened: Sequence[Heard]) -> None:
+    def process_events(self, happened: Sequence[Heard]) -> None:
         """Handle new events in the given order."""
-        self.log.stamp = self._moment()
+        self.log.stamp = self._current_moment()
         for event in happened:
             self.pump.post(event)
-        self._kick()
+        self._run_pump()
         self.log.stamp = None
 
-    def observe(self, event: events.Event) -> None:
+    def post_event(self, event: events.Event) -> None:
         """Post an event from an effect. The event is processed later, because the effect may be in the middle of an action."""
         self.pump.post(event)
-        asyncio.get_running_loop().call_soon(self._kick)
+        asyncio.get_running_loop().call_soon(self._run_pump)
 
-    def _kick(self) -> None:
+    def _run_pump(self) -> None:
         """Run the pump, and set the timer for the pump's next deadline. A nested call does nothing.
 
         After an error in this method or in the pump, this node stops making decisions and releases its duties (cloud IP, locks,
@@ -323,12 +331,12 @@ class Node:
             return
         self._running = True
         stamped, turned = self.log.stamp, False
-        self.log.stamp = stamped or self._moment()
+        self.log.stamp = stamped or self._current_moment()
         try:
             self.pump.run(now())
-            self._arm()
-            if turned := self.turned.by(self.pump.core.turns):
-                self.vms.tell_managed(*self.core.version_and_placements())
+            self._arm_deadline_timer()
+            if turned := self.turned.check_for_new_turn(self.pump.core.turns):
+                self.vms.update_managed_vms(*self.core.version_and_placements())
         except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
@@ -338,75 +346,75 @@ class Node:
             self.log.stamp = stamped
         if self.pump.broken is not None and not self._told_broken:
             self._told_broken = True
-            self._report(self.pump.broken)
+            self._report_broken_and_retire(self.pump.broken)
         if turned or self.pump.broken is not None:
-            self._follow_nodelist()
+            self._apply_nodelist_change()
             self.checks.follow()
-            self.turned.wake()
+            self.turned.run_callbacks()
         while self.pump.errors:
             place, trace = self.pump.errors.pop(0)
             self.log.say("bug", action=place, trace=trace)
         for callback in self.stepped:
             callback()
 
-    def _follow_nodelist(self) -> None:
+    def _apply_nodelist_change(self) -> None:
         """Pass a changed nodelist to the fence agents, which select nodes by id and by name."""
         own = self.core.config_file_states().own
         if own.nodes is self._listed:
             return
         self._listed = own.nodes
         self.vms.configure(self.settings, own)
-        if self.vms.config() != self.config.vms:
-            self.pump.deadlines_ms = self._deadlines_ms()
-            self._configure(own)
+        if self.vms.core_config() != self.config.vms:
+            self.pump.deadlines_ms = self._lane_timeouts_ms()
+            self._configure_core(own)
 
-    def step(self) -> bool:
+    def try_step_core(self) -> bool:
         """Run a step of the core, and return True if the step ran.
 
         Also return True if the core has stopped after an internal error, because no step is expected in that state.
         """
         before = self.pump.steps
-        self.take([events.TimePassed()])
+        self.process_events([events.TimePassed()])
         return self.pump.steps > before or self.pump.broken is not None
 
-    def ended(self, name: str, task: asyncio.Future[None]) -> None:
+    def on_background_task_ended(self, name: str, task: asyncio.Future[None]) -> None:
         """Log the unexpected end of a background task. If the task fed systemd's watchdog, systemd will restart the daemon."""
         if not task.cancelled() and not self.left.is_set():
             self.log.say("bug", action=name, why=repr(task.exception()))
 
-    def _arm(self) -> None:
+    def _arm_deadline_timer(self) -> None:
         if (deadline := self.pump.deadline()) != self._armed:
             self._armed = deadline
             self.alarm.set(None if deadline is None else deadline - now())
 
-    def _due(self) -> None:
+    def _on_deadline_timer(self) -> None:
         self._armed = None
         deadline, instant = self.pump.deadline(), now()
         if deadline is not None and instant >= deadline:
             self.pump.post(events.TimePassed())
-            self._kick()
+            self._run_pump()
         else:
-            self._arm()  # the timer fired early, because asyncio's clock and now() round differently: wait again
+            self._arm_deadline_timer()  # the timer fired early, because asyncio's clock and now() round differently: wait again
 
-    def _report(self, violation: InvariantViolation) -> None:
+    def _report_broken_and_retire(self, violation: InvariantViolation) -> None:
         path = self.save_journal("broken")
         self.log.say("broken", name=violation.name, evidence=violation.evidence, journal=path)
-        self.notifier.status(f"broken: {violation}; VMs are kept suspended, nothing else is decided")
-        self.membership.retire()
+        self.notifier.send_status(f"broken: {violation}; VMs are kept suspended, nothing else is decided")
+        self.membership.leave_group_for_good()
 
     # Callbacks that the pump calls (the `Teller` interface in engine/ports)
 
     def note(self, note: Note) -> None:
         """Log the entry with a delay of NOTES_S seconds, so that the logging thread does not take the GIL during a takeover."""
         if not self._notes:
-            asyncio.get_running_loop().call_later(NOTES_S, self._write_notes)
-        moment = self.log.stamp or self._moment()
+            asyncio.get_running_loop().call_later(NOTES_S, self._flush_log_notes)
+        moment = self.log.stamp or self._current_moment()
         self._notes.append((moment._replace(ring=self.core.ring), note))
 
-    def _write_notes(self) -> None:
+    def _flush_log_notes(self) -> None:
         notes, self._notes, stamp = self._notes, [], self.log.stamp
         for self.log.stamp, note in notes:
-            self.log.note(note)
+            self.log.write_note(note)
         self.log.stamp = stamp
 
     def answer(self, answer: Answer) -> None:
@@ -424,7 +432,7 @@ class Node:
     def abort(self, violation: InvariantViolation) -> None:
         """Exit without closing anything, even if the evidence cannot be saved."""
         try:
-            self._write_notes()
+            self._flush_log_notes()
             path = journal_file.save_before_abort(self.pump.journal, self.settings.paths.state)
             self.log.say("broken", name=violation.name, evidence=violation.evidence, journal=path)
             self.log.close()
@@ -436,19 +444,19 @@ class Node:
 
     # Settings and corosync's timers
 
-    def _config(self, me: NodeId, cluster: Cluster) -> Config:
+    def _build_config(self, me: NodeId, cluster: Cluster) -> Config:
         settings = self.settings
         return Config(
             me=me,
             boot=self.boot,
             incarnation=self.incarnation,
             cluster=cluster,
-            timing=self._timing(),
+            timing=self._build_timing(),
             cloud=settings.address,
             on_takeover=settings.cluster.on_takeover,
             database=settings.replicated,
-            vms=self.vms.config(),
-            relied_on=relied_on(settings),
+            vms=self.vms.core_config(),
+            relied_on=settings_that_must_match(settings),
             serving=replace(settings.serving(), restart_ms=self._restart_ms),
             pid=os.getpid(),
             disk=settings.disk.config(settings.xapi.config is not None),
@@ -456,46 +464,46 @@ class Node:
             shared=self._use,
         )
 
-    def _timing(self) -> Timing:
+    def _build_timing(self) -> Timing:
         try:
             return self.settings.timing(*self.timers)
         except ConfigError as error:
             self.log.say("lease-too-short", why=error)
             return self.settings.with_least_lease().timing(*self.timers)
 
-    def _timers_told(self, timers: Timers) -> None:
+    def _on_corosync_timers(self, timers: Timers) -> None:
         if timers == self.timers:
             return
         self.timers = timers
-        self._configure(self.core.config_file_states().own)
+        self._configure_core(self.core.config_file_states().own)
 
-    def _measured(self) -> None:
+    def _on_capacity_changed(self) -> None:
         """Update the core's configuration after the hypervisor has reported a change in this node's capacity."""
-        self.config = self._config(self.config.me, self.core.config_file_states().own)
-        self.take([events.Configured(self.config, False)])
+        self.config = self._build_config(self.config.me, self.core.config_file_states().own)
+        self.process_events([events.Configured(self.config, False)])
 
-    def _configure(self, cluster: Cluster, reloaded: bool = False) -> None:
-        self.config = self._config(self.config.me, cluster)
-        self.log.say("settings", lease_ms=self.config.timing.lease_ms, cloud=_shown(self.config))
-        self.take([events.Configured(self.config, reloaded)])
+    def _configure_core(self, cluster: Cluster, reloaded: bool = False) -> None:
+        self.config = self._build_config(self.config.me, cluster)
+        self.log.say("settings", lease_ms=self.config.timing.lease_ms, cloud=_format_cloud_address(self.config))
+        self.process_events([events.Configured(self.config, reloaded)])
 
-    def reconfigure(self, fresh: Settings, cluster: Cluster) -> None:
+    def apply_settings(self, fresh: Settings, cluster: Cluster) -> None:
         """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
-        self._use, self.unusable = use_of(fresh, self._started), ""
-        settings = self.settings = after_reload(fresh, self._started)
+        self._use, self.unusable = shared_settings_use(fresh, self._started), ""
+        settings = self.settings = settings_after_reload(fresh, self._started)
         self.service.configure(settings.service, settings.database.facts(), settings.facts())
         self.database.look()
         self.disk.path = settings.disk.device or ""
-        self.probes.needs = self._needs()
-        self._claim()
+        self.probes.needs = self._master_prerequisites()
+        self._write_held_file()
         self.vms.configure(settings, cluster)
-        self.pump.deadlines_ms = self._deadlines_ms()
-        self._configure(cluster, reloaded=True)
-        self._watch()
+        self.pump.deadlines_ms = self._lane_timeouts_ms()
+        self._configure_core(cluster, reloaded=True)
+        self._configure_duty_checks()
         # The core must be configured first, because this call may immediately report that the new cloud IP is present.
         self.addresses.configure(settings.address)
 
-    def _deadlines_ms(self) -> dict[LaneKind, int]:
+    def _lane_timeouts_ms(self) -> dict[LaneKind, int]:
         """Return the action timeout of each lane in ms, based on the current settings."""
         fence_ms = max(self.vms.agents.longest_ms(), DEADLINES_MS["fence"])
         return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
@@ -521,6 +529,6 @@ class Node:
         return journal_file.save(self.pump.journal, self.settings.paths.state, why, secrets)
 
 
-def _shown(config: Config) -> str:
+def _format_cloud_address(config: Config) -> str:
     cloud = config.cloud
     return f"{cloud.ip}/{cloud.prefix}%{cloud.device}" if cloud is not None else "none"

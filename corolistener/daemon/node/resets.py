@@ -27,17 +27,17 @@ class Resets:
         self.last: LastReset | None = None
 
     def start(self, rounds: int) -> None:
-        """Call this when the watchdog is open, so that its driver is loaded."""
+        """Begin to load the last reset in a thread. Call this when the watchdog is open, so that its driver is loaded."""
         self._rounds = rounds
-        started(self.recall)
+        started(self.load_last_reset)
 
-    def recall(self) -> None:
+    def load_last_reset(self) -> None:
         """Set `last`. Only the first daemon of a boot logs the reset. Blocks."""
-        reset = hold_files.read_last_reset(self._run) or self._discover()
+        reset = hold_files.read_last_reset(self._run) or self._detect_and_log_reset()
         if reset is not None:
             self.last = {"at": reset.at, "why": reset.why}
 
-    def _discover(self) -> Reset | None:
+    def _detect_and_log_reset(self) -> Reset | None:
         reset = resets.noted(self._state)
         if reset is None and watchdog_sysfs.has_reset():
             reset = Reset("", "unknown")
@@ -48,19 +48,20 @@ class Resets:
                 resets.remove(self._state)
         return reset
 
-    def stepped(self, core: Questions, now: Instant) -> None:
-        """Follow a step of the core. This writes only to the run directory."""
+    def on_step(self, core: Questions, now: Instant) -> None:
+        """Record the watchdog's last feed, or why it starves, after a step of the core. This writes only to the run
+        directory."""
         written = self._written
         timeout_ms = core.armed_ms
         fed_at = max(core.fed_at, written.fed_at)
         if timeout_ms and not written.timeout_ms:
             fed_at = now  # arming has fed the device
         if (fed_at, timeout_ms) != (written.fed_at, written.timeout_ms):
-            self._write(Feeding(fed_at, timeout_ms, self._rounds, self._state))
+            self._write_feeding(Feeding(fed_at, timeout_ms, self._rounds, self._state))
         elif timeout_ms and now > max(fed_at, written.starves_at) + ASK_MS:
-            self._write(written._replace(starves=core.why_starving(now), starves_at=now))
+            self._write_feeding(written._replace(starves=core.why_starving(now), starves_at=now))
 
-    def _write(self, feeding: Feeding) -> None:
+    def _write_feeding(self, feeding: Feeding) -> None:
         self._written = feeding
         with contextlib.suppress(OSError):  # only explanations depend on it
             hold_files.write_feeding(self._run, feeding)

@@ -42,11 +42,11 @@ class SettingsEffect:
     async def perform(self, action: StageSettings | InstallSettings) -> Outcome:
         """Carry out one action. Raises EffectError."""
         try:
-            text = await detached(partial(self.store.find, action.config.sha256)) or await self._fetch(action)
+            text = await detached(partial(self.store.find, action.config.sha256)) or await self._fetch_from_peers(action)
             if isinstance(action, StageSettings):
-                await detached(partial(self.stage, text))
+                await detached(partial(self.validate_and_stage, text))
                 return Outcome(Result.DONE)
-            fresh = await detached(partial(self._usable, text))
+            fresh = await detached(partial(self._validate_settings, text))
             aside = await detached(partial(self.store.install, text))
         except ConfigError as error:
             raise EffectError("settings", str(error)) from None
@@ -56,12 +56,12 @@ class SettingsEffect:
         await self.apply(fresh)
         return Outcome(Result.DONE, facts=(("kept", str(aside)),) if aside else ())
 
-    def stage(self, text: bytes) -> None:
+    def validate_and_stage(self, text: bytes) -> None:
         """Store an offered version if this node can work with it. Blocks. Raises ConfigError, OSError.
 
         This is stricter than an installation: a node that was away must follow the cluster even if it lacks a program.
         """
-        fresh, present = self._usable(text), self._settings()
+        fresh, present = self._validate_settings(text), self._settings()
         for program in sorted(set(fresh.programs()) - set(present.programs())):
             if not (os.path.isfile(program) and os.access(program, os.X_OK)):
                 raise ConfigError(program, 0, "no program exists at this path, or it is not executable")
@@ -73,7 +73,7 @@ class SettingsEffect:
             raise ConfigError(str(self.store.path.parent), 0, "the directory cannot be written")
         self.store.stage(text)
 
-    def _usable(self, text: bytes) -> Settings:
+    def _validate_settings(self, text: bytes) -> Settings:
         """Return the settings that this node would have with this text. Raises ConfigError."""
         examined = schema.examine(self._settings().path or None, text)
         if examined.settings is None:
@@ -82,7 +82,7 @@ class SettingsEffect:
             raise problem
         return examined.settings
 
-    async def _fetch(self, action: StageSettings | InstallSettings) -> bytes:
+    async def _fetch_from_peers(self, action: StageSettings | InstallSettings) -> bytes:
         asking, until = self._asking(), time.monotonic() + FETCH_S
         facts = await detached(lambda: read_facts(parse(Versions(asking.conf).read(), str(asking.conf))))
         nodes = tuple(node.addresses for node in facts.nodes if node.nodeid in action.sources and node.nodeid != asking.me)

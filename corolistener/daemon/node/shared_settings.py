@@ -13,13 +13,13 @@ ANNOUNCED_AS = {"disk.device": "disk", "xapi.config": "xapi"}
 """The keys that have another name in the Hello."""
 
 
-def waiting(settings: Settings, started: Settings) -> tuple[str, ...]:
+def keys_awaiting_restart(settings: Settings, started: Settings) -> tuple[str, ...]:
     """Return the keys that have changed since the daemon's start, and take effect only at the next start."""
     started = _with_disk_name(started, settings)
     return tuple(key for key in KNOWN.keys(RESTART | STOP) if attrgetter(key)(settings) != attrgetter(key)(started))
 
 
-def after_reload(fresh: Settings, started: Settings) -> Settings:
+def settings_after_reload(fresh: Settings, started: Settings) -> Settings:
     """Return the settings after a reload. The keys that need a restart keep their values."""
     started, tables = _with_disk_name(started, fresh), {}
     for name, table in TABLES.items():
@@ -35,13 +35,13 @@ def _with_disk_name(started: Settings, fresh: Settings) -> Settings:
     return started
 
 
-def use_of(settings: Settings, started: Settings) -> SharedUse:
+def shared_settings_use(settings: Settings, started: Settings) -> SharedUse:
     """Return what this node reports about its use of the shared settings."""
     agents = ("fencing.agent",) if 0 < settings.shared.agents < len(settings.agents) else ()
-    return SharedUse(settings.shared.id, (*settings.shared.overridden, *agents), waiting(settings, started))
+    return SharedUse(settings.shared.id, (*settings.shared.overridden, *agents), keys_awaiting_restart(settings, started))
 
 
-def relied_on(settings: Settings) -> tuple[tuple[str, str], ...]:
+def settings_that_must_match(settings: Settings) -> tuple[tuple[str, str], ...]:
     """Return the settings that must match on all nodes, as sorted (`table.key`, value) pairs (core/mastership/differences).
 
     Settings with their default value are left out, so that the Hello stays short. The version of corolistener is always
@@ -50,7 +50,7 @@ def relied_on(settings: Settings) -> tuple[tuple[str, str], ...]:
     said, usual = {"version": __version__}, Settings()
     for key in KNOWN.keys(SAME):
         if (value := attrgetter(key)(settings)) != attrgetter(key)(usual):
-            said[key] = redact.urls(_text(value))
+            said[key] = redact.urls(_format_value(value))
     said |= {ANNOUNCED_AS.get(key, key): "yes" for key in KNOWN.keys(ALL_OR_NONE) if attrgetter(key)(settings) is not None}
     said.pop("cloud.mask", None)  # it has several spellings, so the prefix length is sent with the IP
     if settings.address is not None:
@@ -62,8 +62,8 @@ def relied_on(settings: Settings) -> tuple[tuple[str, str], ...]:
     return tuple(sorted(said.items()))
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
     """Return a value as text. Lists are sorted, because their order in the file does not matter."""
     if isinstance(value, tuple):
-        return " ".join(sorted(map(_text, value)))
+        return " ".join(sorted(map(_format_value, value)))
     return str(getattr(value, "value", value))

@@ -29,14 +29,14 @@ class Work(NamedTuple):
     moved_bytes: int
     busy_s: float
 
-    def exceeds(self, before: "Work | None") -> bool:
+    def has_progressed_since(self, before: "Work | None") -> bool:
         """Return whether the process has made progress since `before`."""
         if before is None or before.pid != self.pid:
             return True
         return self.moved_bytes >= before.moved_bytes + MOVED_BYTES or self.busy_s >= before.busy_s + BUSY_S
 
 
-def work_of(uuid: str) -> Work | None:
+def read_qemu_work(uuid: str) -> Work | None:
     """Return the work of the VM's QEMU process, or None if it has no process. Blocks, but not on a storage."""
     if (pid := leftovers.processes().get(uuid)) is None:
         return None
@@ -56,7 +56,7 @@ class SlowStarts:
         self._ends_at: dict[Ticket, float] = {}
         self._logged: set[Ticket] = set()
 
-    def goes_on(self, action: TicketedAction) -> bool:
+    def should_extend_timeout(self, action: TicketedAction) -> bool:
         """Return whether this action is a start that deserves more time."""
         if not isinstance(action, StartVm) or asyncio.get_running_loop().time() >= self._ends_at.get(action.ticket, 0):
             return False
@@ -65,13 +65,13 @@ class SlowStarts:
             self._told("vm-start-slow", {"vm": action.vm.name})
         return True
 
-    def watching(self, perform: Callable[[Any], Awaitable[Outcome]]) -> Callable[[Any], Awaitable[Outcome]]:
+    def with_progress_tracking(self, perform: Callable[[Any], Awaitable[Outcome]]) -> Callable[[Any], Awaitable[Outcome]]:
         """Wrap the effect of the lanes `vm:NAME`."""
 
-        async def watched(action: TicketedAction) -> Outcome:
+        async def perform_and_track(action: TicketedAction) -> Outcome:
             if not isinstance(action, StartVm):
                 return await perform(action)
-            following = asyncio.create_task(self._follow(action))
+            following = asyncio.create_task(self._track_progress(action))
             try:
                 return await perform(action)
             finally:
@@ -79,15 +79,16 @@ class SlowStarts:
                 self._ends_at.pop(action.ticket, None)
                 self._logged.discard(action.ticket)
 
-        return watched
+        return perform_and_track
 
-    async def _follow(self, action: StartVm) -> None:
+    async def _track_progress(self, action: StartVm) -> None:
+        """Move the start's deadline whenever its process has made progress. Runs until cancelled."""
         clock, before = asyncio.get_running_loop().time, None
         latest = clock() + MOST_S
         self._ends_at[action.ticket] = clock() + STILL_S
         while True:
             await asyncio.sleep(EVERY_S)
-            if (work := await detached(partial(work_of, action.vm.uuid))) is not None:
-                if work.exceeds(before):
+            if (work := await detached(partial(read_qemu_work, action.vm.uuid))) is not None:
+                if work.has_progressed_since(before):
                     self._ends_at[action.ticket] = min(clock() + STILL_S, latest)
                 before = work

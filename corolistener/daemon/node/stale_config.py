@@ -24,19 +24,19 @@ FETCHED = "the file was fetched; if corosync does not start by itself, run `syst
 WAY_OUT = "mend that, run `corolistener config pull`, then `systemctl start corosync`"
 
 
-def answers(node: Node) -> tuple[Answered, ...]:
+def ask_peers_for_config(node: Node) -> tuple[Answered, ...]:
     """Ask the other nodes for their corosync.conf, and return the answers that arrive within SOON_S. Blocks."""
-    asked = _compared(node, SOON_S)
+    asked = _compare_with_peers(node, SOON_S)
     return asked.answers if asked is not None else ()
 
 
-async def catch_up(node: Node) -> None:
+async def keep_fetching_newer_config(node: Node) -> None:
     """While corosync is unreachable, fetch a newer corosync.conf of another node, and log that. Runs until cancelled."""
     while True:
-        await node.turned.when(lambda: node.core.ring == NO_RING)
+        await node.turned.wait_until(lambda: node.core.ring == NO_RING)
         await tick(LOOK_S)
         if node.core.ring == NO_RING:
-            behind = await detached(lambda: _compared(node, TIMEOUT_S))
+            behind = await detached(lambda: _compare_with_peers(node, TIMEOUT_S))
             if node.core.ring != NO_RING:
                 continue  # the ring brings the file
             if behind is None or behind.chosen is None or behind.local is None:
@@ -44,14 +44,14 @@ async def catch_up(node: Node) -> None:
                 continue
             who = next(answer.node for answer in behind.answers if answer.id == behind.chosen)
             versions = {"version": behind.local.version, "newest": behind.chosen.version}
-            if failure := await _fetch(node, behind.chosen.version):
+            if failure := await _run_config_pull(node, behind.chosen.version):
                 node.log.say("config-behind", **versions, node=who, why=f"the file cannot be fetched: {failure}; {WAY_OUT}")
                 await asyncio.sleep(TELL_AGAIN_S)
             else:
                 node.log.say("config-behind", **versions, node=who, why=FETCHED)
 
 
-async def _fetch(node: Node, version: int) -> str:
+async def _run_config_pull(node: Node, version: int) -> str:
     """Run `config pull`, which also renews certificates. Return why the file is still older than `version`, or ''."""
     try:
         async with asyncio.timeout(FETCH_S):
@@ -66,9 +66,9 @@ async def _fetch(node: Node, version: int) -> str:
     return program.last_line().removeprefix("corolistener: ") or how(program.code)
 
 
-def _compared(node: Node, timeout_s: float) -> PullResult | None:
+def _compare_with_peers(node: Node, timeout_s: float) -> PullResult | None:
     """Compare corosync.conf with the files of the other nodes. Return None if the comparison fails."""
     try:
-        return compare(replace(node.asking(), timeout_s=timeout_s))
+        return compare(replace(node.pull_parameters(), timeout_s=timeout_s))
     except CorolistenerError:
         return None

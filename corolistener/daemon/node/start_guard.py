@@ -64,7 +64,7 @@ class Guarded:
 
     # -- the list of managed VMs
 
-    def tell(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
+    def update_managed_list(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
         """Write the list of managed VMs if it has changed. `version` is the ledger version that `rows` come from."""
         loop = asyncio.get_running_loop()
         unread = self._unread and loop.time() >= self._again
@@ -74,17 +74,17 @@ class Guarded:
         if wanted != self._wanted or unread:
             self._again = loop.time() + AGAIN_S
             self._wanted = wanted
-            loop.run_in_executor(self._thread, self._write, wanted)
+            loop.run_in_executor(self._thread, self._write_managed_list, wanted)
 
-    def sharing(self, disks: tuple[str, ...]) -> tuple[VmName, ...]:
+    def vms_writing_to(self, disks: tuple[str, ...]) -> tuple[VmName, ...]:
         """Return the managed VMs that write to any of the given disks."""
         return tuple(sorted({name for disk in disks for name in self._users.get(disk, ())}))
 
-    def _write(self, wanted: dict[VmName, Key]) -> None:
+    def _write_managed_list(self, wanted: dict[VmName, Key]) -> None:
         disks, users, unread = dict[tuple[VmName, str], tuple[str, ...]](), dict[str, tuple[VmName, ...]](), False
         for name, (_, definition) in wanted.items():
             key = name, definition
-            read = self._disks.get(key) or self._read(*key)
+            read = self._disks.get(key) or self._read_writable_disks(*key)
             unread = unread or (read is None and bool(definition))
             disks[key] = places = read or ()
             for place in places:
@@ -97,12 +97,12 @@ class Guarded:
                 self._storages_written = True
             self._written, self._complained = frozenset(wanted), ""
         except EffectError as error:
-            self._wanted = None  # makes the next call of tell() retry the write
+            self._wanted = None  # makes the next call of update_managed_list() retry the write
             if error.why != self._complained:
                 self._log.say("managed-not-written", why=error.why)
             self._complained = error.why
 
-    def _read(self, name: VmName, definition: str) -> tuple[str, ...] | None:
+    def _read_writable_disks(self, name: VmName, definition: str) -> tuple[str, ...] | None:
         """Return the VM's writable disks, or None if the VM's definition cannot be read.
 
         A definition can be missing temporarily, because the VM's ledger entry may reach this node before the definition does.
@@ -114,10 +114,10 @@ class Guarded:
 
     # -- the libvirt hook
 
-    def asked(self, name: VmName) -> None:
+    def on_hook_request(self, name: VmName) -> None:
         """Record a request from the libvirt hook, which proves that libvirt calls the hook.
 
-        If the file with the list of managed VMs was deleted, make the next `tell` write the file again.
+        If the file with the list of managed VMs was deleted, make the next `update_managed_list` write the file again.
         """
         self._unasked.discard(name)
         self.silent = False
@@ -125,10 +125,10 @@ class Guarded:
         if self._wanted is not None and not Path(self._state, managed_list.NAME).is_file():
             self._wanted = None
 
-    def watching(self, perform: Perform) -> Perform:
+    def with_hook_check(self, perform: Perform) -> Perform:
         """Wrap `perform`, so that a log line is written once if a VM starts and libvirt's hook does not contact the daemon."""
 
-        async def watched(action: TicketedAction) -> Outcome:
+        async def perform_and_check_hook(action: TicketedAction) -> Outcome:
             if not isinstance(action, StartVm) or action.vm.name not in self._written:
                 return await perform(action)
             name = action.vm.name
@@ -144,4 +144,4 @@ class Guarded:
                 self.silent = True
             return outcome
 
-        return watched
+        return perform_and_check_hook

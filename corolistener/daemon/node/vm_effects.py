@@ -36,12 +36,12 @@ from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import Policy
 from corolistener.daemon.node.async_effect import Perform
 from corolistener.daemon.node.isolating import Isolating
-from corolistener.daemon.node.mirror_site import site_of
+from corolistener.daemon.node.mirror_site import build_mirror_site
 from corolistener.daemon.node.slow_starts import SlowStarts
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import boot_id
 from corolistener.daemon.process.log import Log
-from corolistener.daemon.process.sdnotify import Notifier, watchdog_store
+from corolistener.daemon.process.sdnotify import Notifier, open_watchdog_store
 from corolistener.effects.fencing.agents import FenceAgents
 from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
@@ -98,10 +98,10 @@ class VmEffects:
         self._barred = False
         self._told: Version | None = None
         self.weak = ""
-        self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
+        self._disk_storage = _heartbeat_disk_storage(settings.disk.device, settings.vms.shared_storage)
         self.definitions = Definitions(self._state / "definitions")
-        self.agents = FenceAgents(settings.agents, _names(cluster), me, Hearing().hears, self._say)
-        store = watchdog_store(notifier, kept, settings.paths.run)
+        self.agents = FenceAgents(settings.agents, _node_names(cluster), me, Hearing().hears, self._log_entry)
+        store = open_watchdog_store(notifier, kept, settings.paths.run)
         self.watchdog = Watchdog(
             Mode(settings.fencing.watchdog)
             if settings.vms.uri or settings.database.directory or settings.xapi.config
@@ -110,31 +110,31 @@ class VmEffects:
             settings.fencing.watchdog_timeout_ms,
             longer_than_ms=settings.fencing.restart_ms,
             kept=store.kept,
-            keep=store.keep,
-            forget=store.forget,
+            keep=store.keep_descriptor,
+            forget=store.close_copies,
         )
         self._found: Capacity | None = None
         self._needs: frozenset[str] = frozenset()
         groups = settings.vms.volume_groups()
-        self._hook = StorageHook(settings.vms.storage_hook, groups, lambda: self._measured(self._found))
+        self._hook = StorageHook(settings.vms.storage_hook, groups, lambda: self._update_capacity(self._found))
         self.volumes = self._hook if groups else None
         self._addresses: GuestAddresses | None = None
         self.asking: Callable[[], Pull] | None = None
         """Returns how this node asks the others. It is set before the daemon connects to corosync."""
         self._autostart: Autostart | None = None
         self.belongings: BelongingsEffect | None = None
-        self.hypervisor = self._hypervisor() if settings.vms.uri else None
+        self.hypervisor = self._create_hypervisor_effects() if settings.vms.uri else None
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
         self.guarded = Guarded(self._state, self.definitions.text, log, hooked, settings.vms.shared_storage)
-        self.starts = SlowStarts(self._say)
+        self.starts = SlowStarts(self._log_entry)
         self.isolating = Isolating(settings, lambda: self._pools)
         self._cluster = cluster
         self._mirrors: MirrorEffect | None = None
         if settings.vms.mirror_group:
-            site = site_of(me, lambda: self.settings, lambda: self._cluster)
+            site = build_mirror_site(me, lambda: self.settings, lambda: self._cluster)
             self._mirrors = MirrorEffect(site, observe, lambda trace: log.say("bug", action="MirrorsSeen", trace=trace))
 
-    def _hypervisor(self) -> "Hypervisor":
+    def _create_hypervisor_effects(self) -> "Hypervisor":
         try:
             from corolistener.effects.vm.autostart import Autostart
             from corolistener.effects.vm.copies.effect import BelongingsEffect
@@ -163,28 +163,30 @@ class VmEffects:
             mirror_group=vms.mirror_group or "",
         )
         self._addresses = GuestAddresses(made.uri, self._observe)
-        hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
-        hypervisor.on_capacity = self._measured
+        hypervisor = Hypervisor(made, self.me, self._observe, self._log_entry, self.definitions.text, self.definitions.keep)
+        hypervisor.on_capacity = self._update_capacity
         use = PoolUse((*vms.shared_storage, self.settings.disk.device or ""), self.definitions.text)
-        self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._say, use)
+        self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._log_entry, use)
         if kind_of(made.uri) is QEMU:
-            self._trials = Trials(hypervisor, vms.shared_storage, self.definitions.text, self._tried)
+            self._trials = Trials(hypervisor, vms.shared_storage, self.definitions.text, self._on_trials_changed)
         directory = self._state / "belongings"
-        self.belongings = BelongingsEffect(directory, hypervisor, self._observe, self._say, self.definitions.text, self._fetch)
+        self.belongings = BelongingsEffect(
+            directory, hypervisor, self._observe, self._log_entry, self.definitions.text, self._fetch_belongings_copy
+        )
         return hypervisor
 
-    async def _fetch(self, action: FetchCopy) -> bytes:
+    async def _fetch_belongings_copy(self, action: FetchCopy) -> bytes:
         assert self.asking is not None
         return await detached(partial(copies.fetch, self.asking(), action))
 
-    def _say(self, code: str, fields: Mapping[str, object]) -> None:
+    def _log_entry(self, code: str, fields: Mapping[str, object]) -> None:
         self._log.say(code, **dict(fields))
 
-    def _tried(self) -> None:
-        self._measured(self._found)
+    def _on_trials_changed(self) -> None:
+        self._update_capacity(self._found)
         self._changed()
 
-    def _measured(self, capacity: Capacity | None) -> None:
+    def _update_capacity(self, capacity: Capacity | None) -> None:
         if self._autostart is not None:
             self._autostart.measured(capacity)
         capacity = self._found = None if self._barred else capacity
@@ -197,39 +199,45 @@ class VmEffects:
             self.capacity, self._examined = capacity, examined
             self._changed()
 
-    def lanes(self) -> dict[LaneKind, Perform]:
+    def performers_by_lane(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
-        found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch, "volumes": self._call_hook}
+        found: dict[LaneKind, Perform] = {
+            "fence": self._perform_fence_action,
+            "watchdog": self._perform_watchdog_action,
+            "volumes": self._call_storage_hook,
+        }
         found["isolation"] = self.isolating.effect.perform
         if self._mirrors is not None:
             found["mirror"] = self._mirrors.perform
         if self.belongings is not None:
-            found["vm"] = self.starts.watching(self.guarded.watching(self.belongings.on_vm))
+            found["vm"] = self.starts.with_progress_tracking(self.guarded.with_hook_check(self.belongings.on_vm))
             found["belongings"] = self.belongings.perform
         return found
 
-    async def _call_hook(self, action: SetVolumes | FreeDisks) -> Outcome:
+    async def _call_storage_hook(self, action: SetVolumes | FreeDisks) -> Outcome:
         if isinstance(action, FreeDisks):
-            return await self._hook.release(action, self._disks_of)
+            return await self._hook.release(action, self._written_disks_of)
         return await self._hook.perform(action)
 
-    def _disks_of(self, vm: Vm) -> list[str]:
+    def _written_disks_of(self, vm: Vm) -> list[str]:
         return written_disks(self.definitions.text(vm.name, vm.definition), self._pools) if vm.definition else []
 
     @property
     def _pools(self) -> Mapping[str, str]:
         return self.hypervisor.pools if self.hypervisor is not None else {}
 
-    def shares(self) -> list[str]:
+    def lockable_share_paths(self) -> list[str]:
         """Return the paths of the shared storages that hold files with locks."""
-        unlocking = self.config().unlocked
+        unlocking = self.core_config().unlocked
         paths = (self._pools.get(each, each) for each in self.settings.vms.shared_storage if each not in unlocking)
         return [each for each in paths if each.startswith("/") and not each.startswith("/dev/")]
 
-    async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
+    async def _perform_fence_action(self, action: Fence | CancelFence | PingVms) -> Outcome:
         return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
 
-    async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
+    async def _perform_watchdog_action(
+        self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog
+    ) -> Outcome:
         """Carry out an action of the watchdog. If a required watchdog cannot be armed again, the node gets no more VMs."""
         if isinstance(action, DisarmWatchdog | ShortenWatchdog):
             return await self.watchdog.perform(action)
@@ -237,20 +245,20 @@ class VmEffects:
             outcome = await self.watchdog.perform(action)
         except EffectError as error:
             if isinstance(action, SwitchWatchdog) and action.on and self.settings.fencing.watchdog == "required":
-                self._bar(error)
+                self._refuse_vms_without_watchdog(error)
             raise
         if facts := dict(outcome.facts):
             self._log.say("watchdog", **facts)
         if "unused" in facts and self.settings.fencing.watchdog == "required":
-            self._bar(EffectError("feed", facts["unused"]))
+            self._refuse_vms_without_watchdog(EffectError("feed", facts["unused"]))
         return outcome
 
-    def _bar(self, error: EffectError) -> None:
+    def _refuse_vms_without_watchdog(self, error: EffectError) -> None:
         self._barred = True
         self._log.say("watchdog-missing", why=f"{error.why}; no VMs will be placed on this node")
-        self._measured(None)
+        self._update_capacity(None)
 
-    def storing(self, ledger: Perform) -> Perform:
+    def store_lane_performer(self, ledger: Perform) -> Perform:
         """Return the effect for the `store` lane. The ledger and VM definitions share this lane, so their writes stay in
         order."""
 
@@ -261,7 +269,7 @@ class VmEffects:
 
         return perform
 
-    def config(self) -> VmConfig:
+    def core_config(self) -> VmConfig:
         """Return this node's VM settings and capabilities for the core's configuration."""
         kind, storages = kind_of(self.settings.vms.uri), self.settings.vms.shared_storage
         mirrored = self.settings.vms.has_mirrors()
@@ -278,7 +286,7 @@ class VmEffects:
             lock_ms=lasting(kind, storages, self._pools),
             weak=self.weak,
             activation=self.volumes is not None,
-            isolation=self.isolating.config(self.watchdog.rounds),
+            isolation=self.isolating.core_config(self.watchdog.rounds),
         )
 
     async def open(self, has_booted: bool) -> list[Event]:
@@ -297,7 +305,7 @@ class VmEffects:
             elif self.weak:
                 self._log.say("watchdog-weak", why=self.weak)
         except EffectError as error:
-            self._bar(error)
+            self._refuse_vms_without_watchdog(error)
         if self.hypervisor is not None and self.belongings is not None and self._autostart is not None:
             await self.hypervisor.migrated.load(self.settings.paths.state)
             await self.hypervisor.open()
@@ -305,7 +313,7 @@ class VmEffects:
             self.hypervisor.tasks.spawn(self._autostart.run(has_booted))
             self.hypervisor.tasks.spawn(self.belongings.watch())
             self.hypervisor.tasks.spawn(self.hypervisor.recorded.keep(self.settings.paths.run))
-            self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
+            self.hypervisor.tasks.spawn(self.isolating.keep_examining(self._managed_vms, self._changed))
             if self._trials is not None:
                 self.hypervisor.tasks.spawn(self._trials.run())
         if self._mirrors is not None:
@@ -315,7 +323,7 @@ class VmEffects:
         fresh = ("adopted", "no") in self.watchdog.found
         return [listed, WatchdogArmed(timeout_ms, fresh, None if record is None else record.vms)]
 
-    def _managed(self) -> Mapping[str, Placed]:
+    def _managed_vms(self) -> Mapping[str, Placed]:
         return self.hypervisor.managed if self.hypervisor is not None else {}
 
     async def close(self) -> None:
@@ -335,58 +343,60 @@ class VmEffects:
     def configure(self, settings: Settings, cluster: Cluster) -> None:
         """Apply the settings after a reload, in which the keys that need a restart are unchanged."""
         if settings.disk.device != self.settings.disk.device:
-            self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
+            self._disk_storage = _heartbeat_disk_storage(settings.disk.device, settings.vms.shared_storage)
         self.settings, self._told = settings, None
         self._cluster = cluster
-        self.agents.configure(settings.agents, _names(cluster))
+        self.agents.configure(settings.agents, _node_names(cluster))
         self.isolating.configure(settings)
 
-    def unmanaged(self) -> Iterable[tuple[str, str]]:
+    def unmanaged_vms(self) -> Iterable[tuple[str, str]]:
         """Return the VMs of this node's hypervisor that the cluster does not manage, each with the reason."""
         return self.hypervisor.unmanaged() if self.hypervisor is not None else ()
 
-    async def edit(self, name: VmName, policy: Policy) -> None:
+    async def edit_unmanaged_policy(self, name: VmName, policy: Policy) -> None:
         """Write an operator's policy into the definition of a VM that the cluster does not manage yet. Raises EffectError."""
         if self.hypervisor is not None:
             await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
 
-    async def expect(self, vm: Vm, transient: bool) -> None:
+    async def define_incoming_vm(self, vm: Vm, transient: bool) -> None:
         """Define a VM that is about to arrive by a migration. Raises EffectError."""
         if self.hypervisor is not None:
             from corolistener.effects.vm.receiving import Receiving
 
-            await Receiving(self.hypervisor, self.definitions.text, self.definitions.keep, self._say).expect(vm, transient)
+            await Receiving(self.hypervisor, self.definitions.text, self.definitions.keep, self._log_entry).expect(
+                vm, transient
+            )
 
-    def tell_managed(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
+    def update_managed_vms(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
         """If the ledger has changed, update the list of managed VMs, and pass the VMs' requirements to the hypervisor effect.
 
         The list is kept in a file, because the libvirt hook must be able to read it even when no daemon is running.
         """
         if self.hypervisor is not None:
-            self.guarded.tell(version, rows)
+            self.guarded.update_managed_list(version, rows)
             if version != self._told:
                 self._told = version
                 self._needs = needs.all_need_texts(row.vm for row in rows.values())
                 self.hypervisor.need(self._needs)
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
-                self._follow_addresses(rows)
+                self._track_guest_addresses(rows)
                 if self._autostart is not None:
                     self._autostart.manage(rows)
                 if self._trials is not None:
                     self._trials.follow([row.vm for row in rows.values()])
 
-    def _follow_addresses(self, rows: Mapping[VmName, Placed]) -> None:
+    def _track_guest_addresses(self, rows: Mapping[VmName, Placed]) -> None:
         if self._addresses is not None:
             needed = rows.items() if self.settings.fencing.witness == "ping" else ()
             self._addresses.follow([name for name, row in needed if row.node == self.me and row.on])
 
 
-def _storage_of(disk: str | None, declared: tuple[str, ...]) -> str:
+def _heartbeat_disk_storage(disk: str | None, declared: tuple[str, ...]) -> str:
     """Return the storage that contains the heartbeat disk, if that is a block device. A share may hang, and is not touched."""
     if disk is None or storage_probe.mount_of(disk).remote:
         return ""
     return storage_of(Disk("", "block", disk), declared, {}) or ""
 
 
-def _names(cluster: Cluster) -> dict[NodeId, str]:
+def _node_names(cluster: Cluster) -> dict[NodeId, str]:
     return {entry.id: entry.name for entry in cluster.nodes}

@@ -40,16 +40,16 @@ class XapiEffects:
         self._busy: set[asyncio.Future[None]] = set()
         self._unable: set[str] = set()
 
-    def recall(self, boot: str) -> XapiRecalled:
+    def load_checkpoint(self, boot: str) -> XapiRecalled:
         """Return the checkpoint of the former process. Raises EffectError, because a guess could break a promise."""
         try:
             found = snapshot.recall(self._settings.paths.run, boot)
         except (OSError, ValueError) as error:
             raise EffectError(f"{self._settings.paths.run}/{snapshot.CHECKPOINT}", str(error)) from None
-        self._attach(found)
+        self._switch_device(found)
         return XapiRecalled(found)
 
-    async def pool(self) -> Pool:
+    async def read_pool(self) -> Pool:
         """Read xhad.conf. Raises XapiError."""
         path, conf = self._settings.xapi.config or "", self._settings.cluster.corosync_conf
         pool = await detached(lambda: xhad_conf.pool_of(path, conf))
@@ -60,9 +60,9 @@ class XapiEffects:
     async def perform(self, action: StoreCheckpoint | AccessStateFile | CheckXapi | BeatDisk) -> Outcome:
         """Carry out an action. Raises EffectError."""
         if isinstance(action, StoreCheckpoint):
-            return await self._store(action)
+            return await self._store_checkpoint(action)
         if isinstance(action, CheckXapi):
-            return await self._check(action)
+            return await self._check_or_restart_xapi(action)
         if self._devices is None or (isinstance(action, AccessStateFile) and action.pool != self._pool):
             raise EffectError("state file", "the stack is not started")
         (file, disk), done = self._devices, asyncio.get_running_loop().create_future()
@@ -77,7 +77,7 @@ class XapiEffects:
             if self._devices != (file, disk):
                 (disk if isinstance(action, BeatDisk) else file).close()
 
-    def _attach(self, checkpoint: Checkpoint) -> None:
+    def _switch_device(self, checkpoint: Checkpoint) -> None:
         """Use the device of this checkpoint. A former device is closed now, or after the accesses in flight."""
         pool, run = checkpoint.pool if checkpoint.present else None, self._settings.paths.run
         if pool == self._pool:
@@ -89,10 +89,10 @@ class XapiEffects:
             disk = RawDevice(pool.state_file, "shared", None, f"{run}/disk.daemon", state_file.disk_at(pool))
             self._devices = state_file.opened(pool, None, f"{run}/xapi.daemon"), self._heartbeat(disk)
 
-    async def _store(self, action: StoreCheckpoint) -> Outcome:
+    async def _store_checkpoint(self, action: StoreCheckpoint) -> Outcome:
         if self._busy and not action.checkpoint.present:
             await asyncio.wait(self._busy, timeout=CLOSE_S)
-        self._attach(action.checkpoint)
+        self._switch_device(action.checkpoint)
         words = self._settings.paths.run, action.checkpoint, action.liveset, self._settings.xapi.host_index
         try:
             await asyncio.get_running_loop().run_in_executor(self._thread, snapshot.store, *words)
@@ -100,7 +100,7 @@ class XapiEffects:
             raise EffectError("checkpoint", f"{error.filename or words[0]}: {error.strerror}") from None
         return Outcome(Result.DONE)
 
-    async def _check(self, action: CheckXapi) -> Outcome:
+    async def _check_or_restart_xapi(self, action: CheckXapi) -> Outcome:
         """Run the check or the restart. The result is SUPERSEDED if it cannot be run, which says nothing about xapi."""
         xapi = self._settings.xapi
         argv = xapi.restart if action.restart else (xapi.health_check,)
@@ -108,13 +108,13 @@ class XapiEffects:
             done = await self._programs.run(argv, {}, b"")
         except Exception as error:  # noqa: BLE001 - any other way out is FAILED, and a cause that all hosts share would fence all
             why = error.strerror if isinstance(error, OSError) else None
-            return self._not_run(argv[0], why or repr(error))
+            return self._report_not_run(argv[0], why or repr(error))
         if done.code < 0 or done.code in NOT_RUN:
-            return self._not_run(argv[0], done.last_line() or how(done.code))
+            return self._report_not_run(argv[0], done.last_line() or how(done.code))
         self._unable.discard(argv[0])
         return Outcome(Result.FAILED, done.last_line() or f"{argv[0]}: {how(done.code)}") if done.code else Outcome(Result.DONE)
 
-    def _not_run(self, path: str, why: str) -> Outcome:
+    def _report_not_run(self, path: str, why: str) -> Outcome:
         if path not in self._unable:
             self._log.say("xapi-unchecked", path=path, why=why)
         self._unable.add(path)

@@ -29,12 +29,12 @@ class Alarm:
                 late_ms = (loop.time() - self._timer.when()) * 1000
                 self._counts[bisect_left(BOUNDS_MS, late_ms)] += 1
                 self._sum_ms += late_ms
-        self._timer = None if delay_ms is None else loop.call_later(max(0, delay_ms) / 1000, self._due)
+        self._timer = None if delay_ms is None else loop.call_later(max(0, delay_ms) / 1000, self._on_timer)
 
-    def _due(self) -> None:
+    def _on_timer(self) -> None:
         self.set(None)
         self._ring()
 
-    def delays(self) -> LoopDelay:
+    def delay_histogram(self) -> LoopDelay:
         """Return how late the timers have been since this process started."""
         return {"bounds_ms": list(BOUNDS_MS), "counts": list(self._counts), "sum_ms": round(self._sum_ms, 3)}

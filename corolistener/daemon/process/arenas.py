@@ -13,7 +13,7 @@ M_ARENA_MAX = -8
 """A parameter of mallopt(3)."""
 
 
-def use_one() -> None:
+def limit_to_one_arena() -> None:
     """Let all later threads allocate from the first arena. Hooks would inherit the variable MALLOC_ARENA_MAX, but not this."""
     with contextlib.suppress(OSError):  # another C library
         kernel.call("mallopt", M_ARENA_MAX, 1)

@@ -29,40 +29,41 @@ class Holder:
     def __init__(self, run: str) -> None:
         self._run, self._path = run, os.path.join(run, NAME)
 
-    def keep(self, descriptor: int) -> None:
+    def hold_descriptor(self, descriptor: int) -> None:
         """Start a holder for the descriptor, unless a holder runs. Raises OSError."""
         if holder_program.listens(self._path):
             self._raise_priority()
             return
-        self.forget()
+        self.stop()
         os.makedirs(self._run, 0o755, exist_ok=True)
         with socket.socket(socket.AF_UNIX) as listening:
             listening.bind(self._path)
             os.chmod(self._path, 0o600)  # before listen(), so that no other user can connect
             listening.listen()
-            starting = _start(listening.fileno(), descriptor)
+            starting = _spawn_holder(listening.fileno(), descriptor)
         with contextlib.suppress(subprocess.TimeoutExpired):  # a slow holder has the descriptor too
             if starting.wait(START_S):
                 raise OSError("the holder has ended")
 
-    def take(self) -> int | None:
+    def fetch_descriptor(self) -> int | None:
         """Return a copy of the descriptor; None if no holder runs."""
-        with contextlib.suppress(OSError), self._asked(GIVE) as line:
+        with contextlib.suppress(OSError), self._connect_and_send(GIVE) as line:
             for descriptor in socket.recv_fds(line, 1, 1)[1]:
                 os.set_inheritable(descriptor, False)
                 return descriptor
         return None
 
-    def forget(self) -> None:
+    def stop(self) -> None:
         """End the holder, and wait until it and the keeper have closed the descriptor."""
         with watchdog_loan.recalled(self._run):
-            with contextlib.suppress(OSError), self._asked(END) as line:
+            with contextlib.suppress(OSError), self._connect_and_send(END) as line:
                 line.recv(1)
             with contextlib.suppress(OSError):
                 os.unlink(self._path)
 
     def _raise_priority(self) -> None:
-        """The holder of an earlier release has a lower priority, and stays for as long as the host has VMs.
+        """Give the running holder the keeper's priority. The holder of an earlier release has a lower priority, and stays for
+        as long as the host has VMs.
 
         Only its answer has its pid, because a daemon has made the socket. The kernel drops the descriptor for lack of room.
         """
@@ -76,7 +77,7 @@ class Holder:
                 if pid:
                     realtime.assign(pid, realtime.KEEPER_PRIORITY)
 
-    def _asked(self, request: bytes) -> socket.socket:
+    def _connect_and_send(self, request: bytes) -> socket.socket:
         line = socket.socket(socket.AF_UNIX)
         line.settimeout(ANSWER_S)
         try:
@@ -88,7 +89,7 @@ class Holder:
         return line
 
 
-def _start(listening: int, descriptor: int) -> subprocess.Popen[bytes]:
+def _spawn_holder(listening: int, descriptor: int) -> subprocess.Popen[bytes]:
     """Start Python under the holder's name. At the end of a shutdown, systemd spares a process whose name begins with `@`."""
     state = watchdog_sysfs.directory(os.fstat(descriptor).st_rdev) / "state"
     with open(kernel.memory_file(NAME), "rb") as program:

@@ -61,21 +61,21 @@ class _ForJournal(logging.Formatter):
         line, names = record.msg, {str(entry.id): entry.name for entry in self._nodes() if entry.name}
         assert isinstance(line, _Line)
         of_nodes = fields_of_nodes(line.code)
-        fields = tuple((name, _named(value, names) if name in of_nodes else value) for name, value in line.fields)
+        fields = tuple((name, _add_node_names(value, names) if name in of_nodes else value) for name, value in line.fields)
         meaning = f": {CATALOGUE[line.code].meaning}" if line.code in CATALOGUE else ""
-        return for_journal(record.levelno, line_of(line.code, fields) + meaning)
+        return with_journal_priority(record.levelno, line_of(line.code, fields) + meaning)
 
 
-def _named(ids: str, names: dict[str, str]) -> str:
+def _add_node_names(ids: str, names: dict[str, str]) -> str:
     return ",".join(f"{node}({names[node]})" if node in names else node for node in ids.split(","))
 
 
-def for_journal(severity: int, text: str) -> str:
+def with_journal_priority(severity: int, text: str) -> str:
     """Return a line for stderr, prefixed with its journal priority. `severity` is a level of `logging`."""
     return f"<{PRIORITIES[severity]}>{text}"
 
 
-def journal_reads(descriptor: int) -> bool:
+def is_journal_stream(descriptor: int) -> bool:
     """Return whether systemd has connected this file descriptor with its journal (systemd.exec(5), JOURNAL_STREAM)."""
     try:
         look = os.fstat(descriptor)
@@ -104,7 +104,7 @@ class Log:
         waiting: queue.Queue[logging.LogRecord] = queue.Queue(MOST_WAITING)
         self._logger.addHandler(_Handing(waiting))
         form = _Format("%(asctime)s %(levelname)s %(message)s")
-        for_people = journal_reads(STDERR)
+        for_people = is_journal_stream(STDERR)
         if for_people and isinstance(sys.stderr, TextIOWrapper):
             # The journal treats a line that is not UTF-8 as binary data, and does not show it.
             sys.stderr.reconfigure(encoding="utf-8", errors="backslashreplace")
@@ -126,7 +126,7 @@ class Log:
         if problem:
             self.say("log", path=path, why=problem)
 
-    def note(self, note: Note) -> None:
+    def write_note(self, note: Note) -> None:
         self.write(note.code.value, note.fields)
 
     def say(self, code: str, **fields: object) -> None:

@@ -14,43 +14,45 @@ ALIVE_S, DEAD_S = 30.0, 2.0
 cluster and move its VMs. After the daemon's exit, the wait counts against restart_ms."""
 
 
-def old_systemd() -> bool:
+def is_started_by_old_systemd() -> bool:
     """Return whether a systemd before 232 has started this process. It sets no INVOCATION_ID."""
     return "NOTIFY_SOCKET" in os.environ and "INVOCATION_ID" not in os.environ and os.path.isdir("/run/systemd/system")
 
 
-def by_systemd() -> bool:
+def is_started_by_systemd() -> bool:
     """Return whether systemd has started this process."""
-    return bool(os.environ.get("INVOCATION_ID")) or old_systemd()
+    return bool(os.environ.get("INVOCATION_ID")) or is_started_by_old_systemd()
 
 
-def stop_jobs() -> dict[str, str]:
+def query_stop_jobs() -> dict[str, str]:
     """Return the jobs that tell why this unit is stopped; empty if systemd did not start this process, or does not answer."""
-    return jobs(ALIVE_S) if by_systemd() else {}
+    return query_systemd_jobs(ALIVE_S) if is_started_by_systemd() else {}
 
 
-def restart_job(waiting: Mapping[str, str]) -> bool:
+def is_unit_restarting(waiting: Mapping[str, str]) -> bool:
     """Return whether systemd is restarting this unit. In that case, the next process starts at once and takes over."""
     return waiting.get(UNIT) == "restart"
 
 
-def host_stops(waiting: Mapping[str, str]) -> bool:
+def is_host_shutting_down(waiting: Mapping[str, str]) -> bool:
     """Return whether systemd is shutting the machine down."""
     return waiting.get("shutdown.target") == "start"
 
 
-def host_reboots(waiting: Mapping[str, str]) -> bool:
+def is_host_rebooting(waiting: Mapping[str, str]) -> bool:
     """Return whether the machine starts again after that."""
     return any(waiting.get(f"{each}.target") == "start" for each in ("reboot", "soft-reboot", "kexec"))
 
 
-def followed(took_over: str) -> bool:
+def will_successor_take_over(took_over: str) -> bool:
     """Return whether a new daemon process will take over from the process that has just exited. For ExecStopPost=."""
     # A stop job is the worst case, so systemd is asked only if its answer can matter.
-    return not ended_for_good(os.environ, {UNIT: "stop"}, took_over) or not ended_for_good(os.environ, jobs(DEAD_S), took_over)
+    return not has_ended_for_good(os.environ, {UNIT: "stop"}, took_over) or not has_ended_for_good(
+        os.environ, query_systemd_jobs(DEAD_S), took_over
+    )
 
 
-def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
+def has_ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], took_over: str) -> bool:
     """Return True if no new daemon process will take over. Uses systemd's variables (systemd.exec(5), "SERVICE_RESULT").
 
     - `waiting`: systemd's pending jobs, by unit.
@@ -73,7 +75,7 @@ def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], t
     return not (clean or took)
 
 
-def jobs(timeout_s: float) -> dict[str, str]:
+def query_systemd_jobs(timeout_s: float) -> dict[str, str]:
     """Return systemd's pending jobs by unit; empty if systemd does not answer."""
     words = ["systemctl", "list-jobs", "--no-legend", "--plain"]
     try:

@@ -11,7 +11,7 @@ import socket
 from collections.abc import Collection, Mapping
 
 from corolistener.daemon.process.holder import Holder
-from corolistener.daemon.process.restart_job import old_systemd
+from corolistener.daemon.process.restart_job import is_started_by_old_systemd
 
 WATCHDOG = "watchdog"
 """The name of the watchdog's descriptor in systemd's store."""
@@ -41,7 +41,7 @@ class Notifier:
         if _is_number(asked) and os.environ.get("WATCHDOG_PID", str(os.getpid())) == str(os.getpid()):
             self.watchdog_s = int(asked) / 1_000_000 / 3
 
-    def _say(self, text: str) -> None:
+    def _send_best_effort(self, text: str) -> None:
         if self._socket is None:
             return
         try:
@@ -49,44 +49,44 @@ class Notifier:
         except OSError:
             pass  # the socket is full or gone: the next datagram may get through
 
-    def ready(self) -> None:
-        self._say(f"READY=1\nMAINPID={os.getpid()}")
+    def send_ready(self) -> None:
+        self._send_best_effort(f"READY=1\nMAINPID={os.getpid()}")
 
-    def status(self, text: str) -> None:
+    def send_status(self, text: str) -> None:
         """Send the line for `systemctl status` if it has changed."""
         if text != self._status:
             self._status = text
-            self._say(f"STATUS={text}")
+            self._send_best_effort(f"STATUS={text}")
 
-    def feed(self) -> None:
-        self._say("WATCHDOG=1")
+    def feed_watchdog(self) -> None:
+        self._send_best_effort("WATCHDOG=1")
 
-    def reloading(self) -> None:
-        self._say("RELOADING=1")
+    def send_reloading(self) -> None:
+        self._send_best_effort("RELOADING=1")
 
-    def extend(self, seconds: int) -> None:
+    def extend_stop_timeout(self, seconds: int) -> None:
         """Let a stop take this long from now. systemd ignores a shorter time than the unit has left."""
-        self._say(f"EXTEND_TIMEOUT_USEC={seconds * 1_000_000}")
+        self._send_best_effort(f"EXTEND_TIMEOUT_USEC={seconds * 1_000_000}")
 
-    def stopping(self) -> None:
-        self._say("STOPPING=1")
+    def send_stopping(self) -> None:
+        self._send_best_effort("STOPPING=1")
 
     # systemd's file descriptor store. These methods wait for systemd: do not call them in the loop's thread.
 
-    def keep(self, name: str, descriptor: int) -> bool:
+    def store_descriptor(self, name: str, descriptor: int) -> bool:
         """Ask systemd to keep a file descriptor, under `name`, and to pass the descriptor to the unit's next process.
 
         Returns True once systemd has read the request. systemd keeps the descriptor only if the unit sets
         FileDescriptorStoreMax=. systemd does not report whether it has kept the descriptor. FDPOLL=0 stops systemd from
         dropping a descriptor that signals an error or hang-up.
         """
-        return self._insist(f"FDSTORE=1\nFDNAME={name}\nFDPOLL=0", (descriptor,))
+        return self._send_and_confirm(f"FDSTORE=1\nFDNAME={name}\nFDPOLL=0", (descriptor,))
 
-    def forget(self, name: str) -> bool:
+    def remove_descriptor(self, name: str) -> bool:
         """Ask systemd to close the file descriptors stored under this name. Returns True once systemd has read the request."""
-        return self._insist(f"FDSTOREREMOVE=1\nFDNAME={name}", ())
+        return self._send_and_confirm(f"FDSTOREREMOVE=1\nFDNAME={name}", ())
 
-    def _insist(self, text: str, descriptors: tuple[int, ...]) -> bool:
+    def _send_and_confirm(self, text: str, descriptors: tuple[int, ...]) -> bool:
         """Send a message and wait until systemd has read it. systemd confirms by closing the pipe that is sent with
         BARRIER=1."""
         if self._socket is None:
@@ -95,8 +95,8 @@ class Notifier:
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sending:
                 sending.settimeout(ANSWER_S)  # block while systemd's queue is full, because this message must not be lost
-                _send(sending, self._address, text, descriptors)
-                _send(sending, self._address, "BARRIER=1", (writing,))
+                _send_with_descriptors(sending, self._address, text, descriptors)
+                _send_with_descriptors(sending, self._address, "BARRIER=1", (writing,))
         except OSError:
             os.close(reading)
             return False
@@ -119,50 +119,51 @@ class Store:
         self._notifier = notifier
         self._holder = holder
         self._in_systemd = inherited is not None
-        self.kept = holder.take() if inherited is None else inherited
+        self.kept = holder.fetch_descriptor() if inherited is None else inherited
 
-    def keep(self, descriptor: int) -> bool:
+    def keep_descriptor(self, descriptor: int) -> bool:
         """Keep the descriptor, unless it is kept already, and return True. Raises OSError."""
-        self._holder.keep(descriptor)
-        if not self._in_systemd and not old_systemd():
-            self._notifier.keep(WATCHDOG, descriptor)
+        self._holder.hold_descriptor(descriptor)
+        if not self._in_systemd and not is_started_by_old_systemd():
+            self._notifier.store_descriptor(WATCHDOG, descriptor)
             self._in_systemd = True
         return True
 
-    def forget(self) -> None:
+    def close_copies(self) -> None:
         """Close both copies."""
         if self._in_systemd:
-            self._notifier.forget(WATCHDOG)
+            self._notifier.remove_descriptor(WATCHDOG)
             self._in_systemd = False
-        self._holder.forget()
+        self._holder.stop()
 
 
-def watchdog_store(notifier: Notifier, kept: Mapping[str, int], run: str) -> Store:
-    """Return the store for this run directory, and replace a copy that is missing. `kept`: the result of `take_kept`."""
+def open_watchdog_store(notifier: Notifier, kept: Mapping[str, int], run: str) -> Store:
+    """Return the store for this run directory, and replace a copy that is missing. `kept`: the result of
+    `take_stored_descriptors`."""
     store = Store(notifier, Holder(run), kept.get(WATCHDOG))
     if store.kept is not None:
         with contextlib.suppress(OSError):  # an armed watchdog must be fed in any case
-            store.keep(store.kept)
+            store.keep_descriptor(store.kept)
     return store
 
 
-def hold_inherited(run: str) -> None:
+def pass_watchdog_to_holder(run: str) -> None:
     """Give the watchdog that systemd has passed to a holder. A daemon of an earlier release has started no holder."""
     if os.environ.get("LISTEN_PID") == str(os.getpid()) and os.environ.get("LISTEN_FDNAMES") == WATCHDOG:
         with contextlib.suppress(OSError):  # the daemon tries again
-            Holder(run).keep(FIRST)
+            Holder(run).hold_descriptor(FIRST)
 
 
 def _is_number(text: str) -> bool:
     return text.isascii() and text.isdigit() and len(text) <= DIGITS_MOST
 
 
-def _send(sending: socket.socket, address: str, text: str, descriptors: tuple[int, ...]) -> None:
+def _send_with_descriptors(sending: socket.socket, address: str, text: str, descriptors: tuple[int, ...]) -> None:
     rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))] if descriptors else []
     sending.sendmsg([text.encode()], rights, 0, address)
 
 
-def take_kept(names: Collection[str]) -> dict[str, int]:
+def take_stored_descriptors(names: Collection[str]) -> dict[str, int]:
     """Return the file descriptors that systemd kept under these names. Call this once, before any program is started.
 
     This function closes duplicates and all other descriptors that systemd passed. Child processes inherit neither the

@@ -6,7 +6,7 @@ from collections.abc import Callable
 StepCallbacks = list[Callable[[], object]]
 
 
-async def until(stepped: StepCallbacks, condition: Callable[[], bool], timeout_s: float | None) -> bool:
+async def wait_until(stepped: StepCallbacks, condition: Callable[[], bool], timeout_s: float | None) -> bool:
     """Wait until `condition` is true. Return False if it is still false after `timeout_s` seconds (None means no timeout).
 
     `stepped` is a list of callbacks that run after each change of state. It is usually `Node.stepped`. The condition is
@@ -36,17 +36,17 @@ class Turned:
         self.callbacks: StepCallbacks = []
         self._turns = -1
 
-    def by(self, turns: int) -> bool:
+    def check_for_new_turn(self, turns: int) -> bool:
         """Return whether `Core.turns` has changed since the last call."""
         before, self._turns = self._turns, turns
         return turns != before
 
-    def wake(self) -> None:
+    def run_callbacks(self) -> None:
         """Run the callbacks."""
         for callback in self.callbacks:
             callback()
 
-    async def when(self, condition: Callable[[], object]) -> None:
+    async def wait_until(self, condition: Callable[[], object]) -> None:
         """Wait until `condition` has been true. It may be false again when this function returns.
 
         This is for waits that last for months: the callback evaluates the condition, so the task does not wake up after each
@@ -54,17 +54,17 @@ class Turned:
         """
         woken = asyncio.Event()
 
-        def look() -> None:
+        def wake_if_true() -> None:
             try:
                 if condition():
                     woken.set()
             except Exception:  # noqa: BLE001 - an exception must reach the waiting task, not the step
                 woken.set()
 
-        self.callbacks.append(look)
+        self.callbacks.append(wake_if_true)
         try:
             if not condition():
                 await woken.wait()
-                condition()  # raises what `look` has caught
+                condition()  # raises what `wake_if_true` has caught
         finally:
-            self.callbacks.remove(look)
+            self.callbacks.remove(wake_if_true)

@@ -9,7 +9,7 @@ from corolistener.answers.programs import NodeIds
 from corolistener.core.status.outlook import Outlook
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
-from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed, no_corosync
+from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed_error, no_corosync_error
 from corolistener.daemon.programs.port_table import BarrierEnded, Outcome
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import CLIENT
@@ -28,42 +28,46 @@ class Barriers:
         self._ring = ring
         self._tickets = itertools.count()
         self._waiting: dict[str, tuple[Reached, asyncio.Future[End]]] = {}
-        sessions.serve(self)
-        ring.on_outcome.append(self._happened)
+        sessions.register_verbs(self)
+        ring.on_outcome.append(self._on_ring_outcome)
 
     @verb("barrier", CLIENT)
-    async def _barrier(self, request: Request) -> NodeIds:
+    async def _handle_barrier(self, request: Request) -> NodeIds:
         """Wait at the barrier `name`. Optional: `count` of nodes (default: all members), and `timeout_ms`."""
         name, count, limit_s = barrier_in(request.args)
         try:
             async with asyncio.timeout(limit_s):
-                members = (await self._ring.known()).members
+                members = (await self._ring.await_settled_outlook()).members
                 if name in self._waiting:
                     raise RequestRefused("address-in-use", f"another program of this node waits at barrier {name}")
                 if len(self._waiting) >= WAITING_MOST * (2 if request.session.peer.privileged else 1):
                     raise RequestRefused("busy", f"programs on this node already wait at {len(self._waiting)} barriers")
-                return {"nodes": list(await self._wait(Reached(name, next(self._tickets), count, () if count else members)))}
+                return {
+                    "nodes": list(
+                        await self._wait_at_barrier(Reached(name, next(self._tickets), count, () if count else members))
+                    )
+                }
         except TimeoutError:
             raise RequestRefused("timeout", f"not all nodes have reached barrier {name} in {limit_s:g} s") from None
 
-    async def _wait(self, reached: Reached) -> tuple[int, ...]:
+    async def _wait_at_barrier(self, reached: Reached) -> tuple[int, ...]:
         ended: asyncio.Future[End] = asyncio.get_running_loop().create_future()
         self._waiting[reached.name] = reached, ended
-        self._send(reached)
+        self._announce_reached(reached)
         try:
             if isinstance(end := await ended, RequestRefused):
                 raise end
         except BaseException:
-            self._ring.put(Entry(Withdrawn(reached.name)))
+            self._ring.queue_for_sending(Entry(Withdrawn(reached.name)))
             raise
         finally:
             del self._waiting[reached.name]
         return end
 
-    def _send(self, reached: Reached) -> None:
-        self._ring.put(Entry(reached, partial(self._end, reached)))
+    def _announce_reached(self, reached: Reached) -> None:
+        self._ring.queue_for_sending(Entry(reached, partial(self._finish_wait, reached)))
 
-    def _open(self, reached: Reached) -> asyncio.Future[End] | None:
+    def _pending_future(self, reached: Reached) -> asyncio.Future[End] | None:
         """Return the future of the barrier request `reached`, or None if that request is no longer waiting.
 
         The whole request is compared, because a later request may reuse the barrier name.
@@ -71,17 +75,17 @@ class Barriers:
         found = self._waiting.get(reached.name)
         return found[1] if found is not None and found[0] == reached and not found[1].done() else None
 
-    def _end(self, reached: Reached, end: End | None) -> None:
-        if end is not None and (ended := self._open(reached)) is not None:
+    def _finish_wait(self, reached: Reached, end: End | None) -> None:
+        if end is not None and (ended := self._pending_future(reached)) is not None:
             ended.set_result(end)
 
-    def _happened(self, outcome: Outcome) -> None:
+    def _on_ring_outcome(self, outcome: Outcome) -> None:
         if isinstance(outcome, BarrierEnded):
-            self._end(outcome.reached, _lost(outcome.nodes) if outcome.lost else outcome.nodes)
-        elif isinstance(outcome, Reached) and self._open(outcome) is not None:
-            self._send(outcome)
+            self._finish_wait(outcome.reached, _member_lost_error(outcome.nodes) if outcome.lost else outcome.nodes)
+        elif isinstance(outcome, Reached) and self._pending_future(outcome) is not None:
+            self._announce_reached(outcome)
 
-    def changed(self, old: Outlook, new: Outlook) -> None:
+    def on_cluster_changed(self, old: Outlook, new: Outlook) -> None:
         """Fail the waiting barrier requests if corosync or a member is lost, or if this node is quarantined.
 
         Watching the CPG group is not enough, because a daemon that hangs or is quarantined stays in the group.
@@ -89,12 +93,12 @@ class Barriers:
         lost = (set(old.members) - set(new.members)) & self._ring.table.members
         for reached, _ in self._waiting.values():
             if not new.connected:
-                self._end(reached, no_corosync())
+                self._finish_wait(reached, no_corosync_error())
             elif self._ring.me in new.disallowed:
-                self._end(reached, disallowed())
+                self._finish_wait(reached, disallowed_error())
             elif lost:
-                self._end(reached, _lost(lost))
+                self._finish_wait(reached, _member_lost_error(lost))
 
 
-def _lost(nodes: Collection[int]) -> RequestRefused:
+def _member_lost_error(nodes: Collection[int]) -> RequestRefused:
     return RequestRefused("member-lost", f"node {', '.join(map(str, sorted(nodes)))} left before reaching the barrier")

@@ -38,23 +38,23 @@ class Notifications:
 
     def __init__(self, node: Node, sessions: Sessions, findings: Findings) -> None:
         self._node, self._findings = node, findings
-        self._group = SideGroup(notices.GROUP, self._heard)
+        self._group = SideGroup(notices.GROUP, self._on_group_event)
         self._outbox = outbox.Outbox(node.config.me, "", "", outbox.Kept())
         self._jobs: asyncio.Queue[Job] = asyncio.Queue()
         self._programs = Programs()
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
     @verb("notify-tested")
-    async def _tested(self, request: Request) -> None:
+    async def _handle_notify_tested(self, request: Request) -> None:
         """Forget the last failure of `channel` (mail or webhook) on all nodes, because a test message has arrived."""
         tested = notices.Tested(choice_in(request.args, "channel", list(notices.CHANNELS)))
-        self._do([tested, *self._outbox.heard(self._node.config.me, tested, now())])
+        self._dispatch_notices_and_jobs([tested, *self._outbox.heard(self._node.config.me, tested, now())])
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Wait until the settings have a receiver, and then send notifications until cancelled."""
         node = self._node
         while not node.settings.notify.channels():
-            await node.turned.when(lambda: self._findings.ended or node.settings.notify.channels())
+            await node.turned.wait_until(lambda: self._findings.ended or node.settings.notify.channels())
             self._findings.ended.clear()
         self._findings.wanted = True
         data, written = await detached(lambda: load(node.settings.paths.state, outbox.MEMORY))
@@ -64,17 +64,19 @@ class Notifications:
         lasting = Lasting(self._findings, now(), kept.witnessed)
         try:
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._decide(Alerts(node.core, self._findings, now(), kept.ended), lasting, file))
-                tasks.create_task(self._diagnose(lasting))
+                tasks.create_task(
+                    self._keep_ticking_outbox(Alerts(node.core, self._findings, now(), kept.ended), lasting, file)
+                )
+                tasks.create_task(self._keep_diagnosing(lasting))
                 tasks.create_task(self._group.run())
                 while True:
                     job = await self._jobs.get()
-                    tasks.create_task(self._deliver(self._briefed(job, lasting)))
+                    tasks.create_task(self._deliver_and_log(self._with_briefing(job, lasting)))
         finally:
             file.close(0.1)
             self._programs.close()
 
-    def _briefed(self, job: Job, lasting: Lasting) -> Job:
+    def _with_briefing(self, job: Job, lasting: Lasting) -> Job:
         try:
             names = {int(each.id): each.name or f"node {each.id}" for each in self._node.core.config_file_states().nodes}
             return briefed(job, lasting, self._findings, names, now())
@@ -82,48 +84,50 @@ class Notifications:
             self._node.log.say("bug", action="notification", why=repr(error))
             return job
 
-    async def _diagnose(self, lasting: Lasting) -> None:
+    async def _keep_diagnosing(self, lasting: Lasting) -> None:
         diagnosis = OwnDiagnosis(self._node, self._programs)
         while True:
             delay_ms = int(self._node.settings.notify.delay_s * 1000)
             await asyncio.sleep(look_ms(delay_ms) / 1000)
             if not self._node.settings.notify.channels():
                 continue
-            status = await diagnosis.look()
+            status = await diagnosis.diagnose()
             if status is None:
                 lasting.due = {}  # the other nodes report, also that this one cannot run its self-check
             else:
                 lasting.look(status, now(), delay_ms)
 
-    async def _decide(self, alerts: Alerts, lasting: Lasting, file: WordsFile) -> None:
+    async def _keep_ticking_outbox(self, alerts: Alerts, lasting: Lasting, file: WordsFile) -> None:
         saved = None
         while True:
             settings = self._node.settings.notify
             self._outbox.configure(settings.channels(), alerts.ended)
             delay_ms = int(settings.delay_s * 1000)
-            self._do(self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms, lasting.explained))
+            self._dispatch_notices_and_jobs(
+                self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms, lasting.explained)
+            )
             if (kept := self._outbox.kept(alerts.ended)) != saved:
                 file.put(msgspec.to_builtins(saved := kept))
             await tick(TICK_S)
 
-    def _heard(self, value: cpg.Value) -> None:
+    def _on_group_event(self, value: cpg.Value) -> None:
         if isinstance(value, cpg.GroupChanged):
             members, joined = ({each.node for each in some} for some in (value.members, value.joined))
-            self._do(self._outbox.regrouped(members, joined, now()))
+            self._dispatch_notices_and_jobs(self._outbox.regrouped(members, joined, now()))
         elif isinstance(value, cpg.Delivered) and (notice := notices.decode(value.message)) is not None:
-            self._do(self._outbox.heard(value.node, notice, now()))
+            self._dispatch_notices_and_jobs(self._outbox.heard(value.node, notice, now()))
 
-    def _do(self, decided: Iterable[Notice | Job]) -> None:
+    def _dispatch_notices_and_jobs(self, decided: Iterable[Notice | Job]) -> None:
         for each in decided:
             if isinstance(each, Job):
                 self._jobs.put_nowait(each)
             else:
                 self._group.send(notices.encode(each))
 
-    async def _deliver(self, job: Job) -> None:
-        outcome, say = await self._attempt(job), self._node.log.say
+    async def _deliver_and_log(self, job: Job) -> None:
+        outcome, say = await self._attempt_delivery(job), self._node.log.say
         result = self._outbox.finished(job, outcome, now())
-        self._do([result])
+        self._dispatch_notices_and_jobs([result])
         if outcome.delivered:
             say("notification-sent", channel=job.channel, id=job.id)
         if result.subjects and not outcome.delivered:
@@ -131,7 +135,7 @@ class Notifications:
         elif outcome.why:
             say("notification-failed", channel=job.channel, id=job.id, why=outcome.why)
 
-    async def _attempt(self, job: Job) -> Outcome:
+    async def _attempt_delivery(self, job: Job) -> Outcome:
         settings = self._node.settings
         try:
             async with asyncio.timeout(outbox.ATTEMPT_MS / 1000):

@@ -31,7 +31,7 @@ class Notify:
         self._dropped = 0
         self._programs = Programs()
 
-    def add(self, event: Frame) -> None:
+    def queue_event(self, event: Frame) -> None:
         """Queue an event."""
         if self._events.qsize() < (QUEUED // 2 if "port" in event else QUEUED):
             self._events.put_nowait(event)
@@ -44,9 +44,9 @@ class Notify:
             while True:
                 event = await self._events.get()
                 await asyncio.sleep(REST_S)
-                found = await detached(self._listed)
+                found = await detached(self._list_programs)
                 for path, objection in found:
-                    await self._run(path, objection, event)
+                    await self._run_program_and_log(path, objection, event)
                     await asyncio.sleep(REST_S)
                 dropped, self._dropped = self._dropped, 0
                 if dropped and found:
@@ -54,21 +54,21 @@ class Notify:
         finally:
             self._programs.close()
 
-    def _listed(self) -> list[tuple[Path, str | None]]:
+    def _list_programs(self) -> list[tuple[Path, str | None]]:
         """Return (program, problem) pairs, sorted as in the C locale. A program with a problem must not be run. Blocks."""
         try:
             paths = [path for path in sorted(self._directory.iterdir(), key=bytes) if not any(map(path.match, IGNORED))]
-            return [(path, _objection(path)) for path in paths if path.is_file() and os.access(path, os.X_OK)]
+            return [(path, _why_untrusted(path)) for path in paths if path.is_file() and os.access(path, os.X_OK)]
         except FileNotFoundError:
             return []
         except OSError as error:
             return [(self._directory, error.strerror or str(error))]
 
-    async def _run(self, path: Path, why: str | None, event: Frame) -> None:
+    async def _run_program_and_log(self, path: Path, why: str | None, event: Frame) -> None:
         if not why:
             try:
                 async with asyncio.timeout(self._deadline_s):
-                    program = await self._programs.run([str(path)], environment_of(event), b"")
+                    program = await self._programs.run([str(path)], event_environment(event), b"")
                 why = f"{how(program.code)} {program.last_line()}".strip() if program.code else ""
             except TimeoutError:
                 why = f"ended after {self._deadline_s:g} s"
@@ -80,21 +80,21 @@ class Notify:
             self._say("notify-ran", program=path, event=event["event"], exit=0)
 
 
-def _objection(path: Path) -> str | None:
+def _why_untrusted(path: Path) -> str | None:
     return next((error.why for error in trust.objections([str(path)])), None)
 
 
-def environment_of(event: Frame) -> dict[str, str]:
+def event_environment(event: Frame) -> dict[str, str]:
     """Return the environment variables that describe an event to a program in notify.d."""
-    found = {f"COROLISTENER_{name.upper()}": _text(value) for name, value in event.items()}
+    found = {f"COROLISTENER_{name.upper()}": _format_variable(value) for name, value in event.items()}
     if event["event"] in CMAN:
         found["CMAN_NOTIFICATION"] = f"CMAN_REASON_{event['event']}"
     if "quorate" in event:
-        found["CMAN_NOTIFICATION_QUORUM"] = _text(event["quorate"])
+        found["CMAN_NOTIFICATION_QUORUM"] = _format_variable(event["quorate"])
     return found
 
 
-def _text(value: object) -> str:
+def _format_variable(value: object) -> str:
     if isinstance(value, list):
         return " ".join(map(str, value))
     return "" if value is None else str(int(value) if isinstance(value, bool) else value)

@@ -37,12 +37,12 @@ class OwnDiagnosis:
         self._search: Search | None = None
         self._failure = ""
 
-    async def look(self) -> Diagnosed | None:
+    async def diagnose(self) -> Diagnosed | None:
         """Return the daemon's answers with their problems, or None if they are not to be had now."""
         try:
-            answers, layout = await detached(self._ask)
+            answers, layout = await detached(self._query_daemon)
             if layout is not None:
-                tolerance = await self._tolerance(layout)
+                tolerance = await self._refresh_tolerance(layout)
                 if tolerance is None:
                     return None  # a look without it would end the problems about room
                 answers["tolerance"] = tolerance
@@ -53,20 +53,21 @@ class OwnDiagnosis:
             self._node.log.say("bug", action="diagnosis", why=repr(error))
             return None
 
-    def _ask(self) -> tuple[Answers, Layout | None]:
+    def _query_daemon(self) -> tuple[Answers, Layout | None]:
         with connect_to_read(self._node.settings.paths.run) as daemon:
             return asked(daemon.request)
 
-    async def _tolerance(self, layout: Layout) -> Tolerance | None:
-        """If the search fails, as after a bad update, the last result stands. The other problems are then still reported."""
+    async def _refresh_tolerance(self, layout: Layout) -> Tolerance | None:
+        """Return the losses that the layout survives, or None without a result. Search again if the layout has changed. If the
+        search fails, as after a bad update, the last result stands. The other problems are then still reported."""
         if self._search is None or self._search.layout != layout:
-            why = await self._search_anew(layout)
+            why = await self._run_tolerance_search(layout)
             if why and why != self._failure:
                 self._node.log.say("effect-failed", action="notify tolerance", why=why)
             self._failure = why
         return None if self._search is None else self._search.tolerance
 
-    async def _search_anew(self, layout: Layout) -> str:
+    async def _run_tolerance_search(self, layout: Layout) -> str:
         """Return why the search has failed, or ''."""
         words = [*own_command(self._node.settings.path), "notify", "tolerance"]
         try:

@@ -16,7 +16,7 @@ from corolistener.core.status.outlook import Outlook
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.control.time_slices import Turns
-from corolistener.daemon.process.waiting import StepCallbacks, until
+from corolistener.daemon.process.waiting import StepCallbacks, wait_until
 from corolistener.daemon.programs.port_table import Outcome, PortTable
 from corolistener.daemon.ring import side_group
 from corolistener.daemon.ring.sender import Sender
@@ -38,12 +38,12 @@ TAKEOVER_S = 0.01
 """Seconds for which client traffic pauses after a membership change, so that a takeover is not delayed."""
 
 
-def no_corosync() -> RequestRefused:
+def no_corosync_error() -> RequestRefused:
     """Return the error that a request gets while this node is not in a ring."""
     return RequestRefused("no-corosync", "this node is not in a ring; `corolistener status` shows why")
 
 
-def disallowed() -> RequestRefused:
+def disallowed_error() -> RequestRefused:
     """Return the error that a request gets while this node is quarantined (disallowed)."""
     return RequestRefused("disallowed", "this node is disallowed; try again after the next STATECHANGE")
 
@@ -81,52 +81,53 @@ class PortRing:
         self._received: deque[cpg.Value] = deque()
         self._due: deque[Callable[[], None]] = deque()
         self._waiters: StepCallbacks = []
-        """Callbacks that wake the requests waiting in known(). They run when the cluster state or the port table changes."""
+        """Callbacks that wake the requests waiting in await_settled_outlook(). They run when the cluster state or the port
+        table changes."""
         self._ports = b""
         self._announced: tuple[int, bool] | None = None
         self._told_bad = False
 
-    def put(self, entry: Entry) -> None:
+    def queue_for_sending(self, entry: Entry) -> None:
         """Append an entry to the send queue."""
         self._unsent.append(entry)
         self._unsent_bytes += entry.size
-        self.turns.add(self._send)
+        self.turns.schedule(self._send_next_packet)
 
-    def later(self, work: Callable[[], None]) -> None:
+    def schedule_callback(self, work: Callable[[], None]) -> None:
         """Schedule `work` to run after all earlier outcomes have been handled.
 
         Each callback gets its own time slice, because sending one event to a thousand subscribers takes a whole slice.
         """
         self._due.append(work)
-        self.turns.add(self._receive)
+        self.turns.schedule(self._process_next_received)
 
-    def changed(self, outlook: Outlook) -> None:
+    def on_cluster_changed(self, outlook: Outlook) -> None:
         """Handle a change of the cluster state: connect or disconnect, and pause client traffic for TAKEOVER_S."""
-        self._wake()
+        self._wake_waiters()
         if outlook.connected:
             self._wanted.set()
         else:
             self._wanted.clear()
             self._lost.set()
         self.turns.pause(TAKEOVER_S)
-        self.turns.add(self._send)
+        self.turns.schedule(self._send_next_packet)
 
-    async def known(self) -> Outlook:
+    async def await_settled_outlook(self) -> Outlook:
         """Wait up to KNOWN_S seconds for all daemons to report their ports, then return the cluster state.
 
         Raises RequestRefused if this node is not in a ring.
         """
-        await until(self._waiters, self._all_reported, KNOWN_S)
+        await wait_until(self._waiters, self._have_all_reported_ports, KNOWN_S)
         outlook = self.outlook()
         if not outlook.ring:
-            raise no_corosync()
+            raise no_corosync_error()
         return outlook
 
-    def _all_reported(self) -> bool:
+    def _have_all_reported_ports(self) -> bool:
         outlook = self.outlook()
         return outlook.settled and self.table.ports.keys() >= set(outlook.present)
 
-    def _wake(self) -> None:
+    def _wake_waiters(self) -> None:
         for callback in self._waiters:
             callback()
 
@@ -136,44 +137,44 @@ class PortRing:
             await self._wanted.wait()
             self._lost = asyncio.Event()
             with contextlib.suppress(CsError):  # daemon/ring/membership logs the loss of corosync
-                await self._live(await detached(partial(side_group.joined, ports.GROUP)))
+                await self._serve_until_lost(await detached(partial(side_group.connect_and_join, ports.GROUP)))
             await asyncio.sleep(AGAIN_S)
 
-    async def _live(self, handle: cpg.Cpg) -> None:
+    async def _serve_until_lost(self, handle: cpg.Cpg) -> None:
         loop, lost = asyncio.get_running_loop(), self._lost
 
-        def failed(error: Exception) -> None:
+        def on_sender_failed(error: Exception) -> None:
             with contextlib.suppress(RuntimeError):  # the event loop is already closed
                 loop.call_soon_threadsafe(lost.set)
 
-        sender = Sender(handle.mcast, failed)
+        sender = Sender(handle.mcast, on_sender_failed)
         sender.start()
         # Give the sender thread the event loop's priority, so that the sender is not preempted while it holds the GIL.
         with contextlib.suppress(OSError):
             os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
         self._handle, self._sender = handle, sender
-        self.turns.add(self._receive)
+        self.turns.schedule(self._process_next_received)
         try:
             await lost.wait()
         finally:
             loop.remove_reader(handle.fileno())
             self._handle = self._sender = None
         self._received.clear()
-        self._report(self.table.regroup((), False))
+        self._schedule_outcomes(self.table.apply_group_change((), False))
         self.table = PortTable(self.me)
         while self._in_flight:
-            self._landed(no_corosync())
+            self._finish_oldest_packet(no_corosync_error())
         await detached(sender.stop)
         await detached(handle.close)
 
     # Sending to the ring
 
-    def _send(self) -> None:
+    def _send_next_packet(self) -> None:
         """Send one packet if the send window has room. Sends nothing until it is known whether this node is quarantined."""
         outlook = self.outlook()
         if not outlook.connected:
-            for entry in self._take(PACKET):
-                entry.done(no_corosync())
+            for entry in self._dequeue_for_packet(PACKET):
+                entry.done(no_corosync_error())
         elif self._sender is None or not outlook.settled or outlook.ring != self.table.ring:
             return
         else:
@@ -183,11 +184,11 @@ class PortRing:
                 return  # as in Nagle's algorithm, send only full packets while another packet is in flight
             if self._unsent or state != self._announced:
                 self._announced = state
-                self._multicast(self._sender, *state, self._take(min(room, PACKET)))
+                self._multicast_packet(self._sender, *state, self._dequeue_for_packet(min(room, PACKET)))
         if self._unsent:
-            self.turns.add(self._send)
+            self.turns.schedule(self._send_next_packet)
 
-    def _take(self, room: int) -> list[Entry]:
+    def _dequeue_for_packet(self, room: int) -> list[Entry]:
         """Dequeue and return the entries for one packet.
 
         A change of the bound ports always starts a new packet, because receivers apply a packet's port list before its items.
@@ -204,12 +205,12 @@ class PortRing:
             taken.append(self._unsent.popleft())
         return taken
 
-    def _multicast(self, sender: Sender, ring: int, allowed: bool, entries: list[Entry]) -> None:
+    def _multicast_packet(self, sender: Sender, ring: int, allowed: bool, entries: list[Entry]) -> None:
         sent = [Entry(self._ports)]
         items: list[Item] = []
         for entry in entries:
             if not allowed and isinstance(entry.content, Messages | Reached):
-                entry.done(disallowed())
+                entry.done(disallowed_error())
                 continue
             sent.append(entry)
             match items[-1] if items else None, entry.content:
@@ -221,10 +222,10 @@ class PortRing:
                     pass
         self._in_flight.append(sent)
         self._in_flight_bytes += sum(entry.size for entry in sent)
-        if not sender.put(ports.encode(Packet(ring, allowed, self._ports, items))):
+        if not sender.try_enqueue(ports.encode(Packet(ring, allowed, self._ports, items))):
             self._lost.set()
 
-    def _landed(self, refusal: RequestRefused | None) -> None:
+    def _finish_oldest_packet(self, refusal: RequestRefused | None) -> None:
         """Mark the oldest packet in flight as finished.
 
         The clients that sent the packet's messages are notified only after the local listeners have received these messages.
@@ -232,33 +233,33 @@ class PortRing:
         entries = self._in_flight.popleft()
         self._in_flight_bytes -= sum(entry.size for entry in entries)
 
-        def report() -> None:
+        def notify_senders() -> None:
             for entry in entries:
                 entry.done(refusal)
 
-        self.later(report)
-        self.turns.add(self._send)
+        self.schedule_callback(notify_senders)
+        self.turns.schedule(self._send_next_packet)
 
     # Receiving from the ring
 
-    def _readable(self, descriptor: int) -> None:
+    def _on_readable(self, descriptor: int) -> None:
         asyncio.get_running_loop().remove_reader(descriptor)
-        self.turns.add(self._receive)
+        self.turns.schedule(self._process_next_received)
 
-    def _receive(self) -> None:
+    def _process_next_received(self) -> None:
         """Process one received item, or run one pending callback.
 
         New data is read from corosync only after all earlier data has been passed to the clients.
         """
-        if not self._due and not self._received and not self._dispatch():
+        if not self._due and not self._received and not self._read_from_corosync():
             return
-        self.turns.add(self._receive)
+        self.turns.schedule(self._process_next_received)
         if not self._due:
-            self._apply(self._received.popleft())
+            self._apply_cpg_event(self._received.popleft())
         if self._due:
             self._due.popleft()()
 
-    def _dispatch(self) -> bool:
+    def _read_from_corosync(self) -> bool:
         if self._handle is None:
             return False
         try:
@@ -267,33 +268,33 @@ class PortRing:
             self._lost.set()
             return False
         if not self._received:
-            asyncio.get_running_loop().add_reader(self._handle.fileno(), self._readable, self._handle.fileno())
+            asyncio.get_running_loop().add_reader(self._handle.fileno(), self._on_readable, self._handle.fileno())
         return bool(self._received)
 
-    def _apply(self, value: cpg.Value) -> None:
+    def _apply_cpg_event(self, value: cpg.Value) -> None:
         match value:
             case cpg.Delivered(_, node, pid, data):
                 if (packet := ports.decode(data)) is not None:
-                    self._report(self.table.apply(node, packet))
+                    self._schedule_outcomes(self.table.apply_packet(node, packet))
                 elif not self._told_bad:
                     self._told_bad = True
                     self._say("ports-bad-packet", node=node, pid=pid)
                 if (node, pid) == (self.me, os.getpid()) and self._in_flight:
-                    self._landed(None)
+                    self._finish_oldest_packet(None)
                 return
             case cpg.GroupChanged(_, members, _, joined):
-                self._report(self.table.regroup({each.node for each in members}, bool(joined)))
+                self._schedule_outcomes(self.table.apply_group_change({each.node for each in members}, bool(joined)))
             case cpg.RingChanged(ring, _):
                 self.table.ring = ring.seq
         self._announced, self._told_bad = None, False
         self.turns.pause(TAKEOVER_S)
-        self.turns.add(self._send)
+        self.turns.schedule(self._send_next_packet)
 
-    def _report(self, outcomes: list[Outcome]) -> None:
-        self._wake()
+    def _schedule_outcomes(self, outcomes: list[Outcome]) -> None:
+        self._wake_waiters()
         for outcome in outcomes:
-            self.later(partial(self._hand_over, outcome))
+            self.schedule_callback(partial(self._run_outcome_callbacks, outcome))
 
-    def _hand_over(self, outcome: Outcome) -> None:
+    def _run_outcome_callbacks(self, outcome: Outcome) -> None:
         for callback in self.on_outcome:
             callback(outcome)

@@ -54,7 +54,7 @@ class PortTable:
         """Maps each member to its open ports. A member that has not reported its ports yet has no entry."""
         self._barriers: dict[str, dict[int, Reached]] = {}
 
-    def regroup(self, members: Collection[int], joined: bool) -> list[Outcome]:
+    def apply_group_change(self, members: Collection[int], joined: bool) -> list[Outcome]:
         """Apply a membership change of the CPG group. `joined` is True if a new process has joined the group."""
         lost, self.members = sorted(self.members.difference(members)), frozenset(members)
         found: list[Outcome] = [PortChanged(node, port, False) for node in lost for port in self.ports.pop(node, b"")]
@@ -66,36 +66,36 @@ class PortTable:
             self._barriers.clear()
         return found
 
-    def apply(self, node: int, packet: Packet) -> list[Outcome]:
+    def apply_packet(self, node: int, packet: Packet) -> list[Outcome]:
         """Update the table with a packet that `node` has sent."""
         found: list[Outcome] = []
         # Distrust a packet that a rejoining node sent in an older ring, because that node may be quarantined by now.
         trusted = node in self.ports or node == self.me or packet.ring == self.ring
         if trusted:
-            found += self._listen(node, packet.ports if packet.allowed else b"")
+            found += self._update_open_ports(node, packet.ports if packet.allowed else b"")
         for item in packet.items:
             match item:
                 case Messages():
-                    if trusted and packet.allowed and item.to in (None, self.me) and self.listens(self.me, item.port):
+                    if trusted and packet.allowed and item.to in (None, self.me) and self.is_listening(self.me, item.port):
                         found.append(Arrived(node, item))
                 case Reached():
                     self._barriers.setdefault(item.name, {})[node] = item
-                    found += self._end_if_due(item.name, set(item.nodes) - self.members)
+                    found += self._end_barrier_if_due(item.name, set(item.nodes) - self.members)
                 case Withdrawn():
                     if self._barriers.get(item.name, {}).pop(node, None) is not None:
-                        found += self._end_if_due(item.name, set())
+                        found += self._end_barrier_if_due(item.name, set())
         return found
 
-    def listens(self, node: int, port: int) -> bool:
+    def is_listening(self, node: int, port: int) -> bool:
         """Whether the port is open on the node."""
         return 0 < port < 256 and port in self.ports.get(node, b"")
 
-    def _listen(self, node: int, ports: bytes) -> Iterator[PortChanged]:
+    def _update_open_ports(self, node: int, ports: bytes) -> Iterator[PortChanged]:
         before, self.ports[node] = self.ports.get(node, b""), ports
         if before != ports:
             yield from (PortChanged(node, port, port in ports) for port in sorted(set(before) ^ set(ports)))
 
-    def _end_if_due(self, name: str, lost: set[int]) -> Iterator[BarrierEnded]:
+    def _end_barrier_if_due(self, name: str, lost: set[int]) -> Iterator[BarrierEnded]:
         waiting = self._barriers[name]
         if lost or all(len(waiting) >= each.count and waiting.keys() >= set(each.nodes) for each in waiting.values()):
             del self._barriers[name]

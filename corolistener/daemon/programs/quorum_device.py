@@ -36,13 +36,13 @@ class QuorumDevice:
         self._threads = ThreadLimit(1)
         self._ring: RingId | None = None
         """The ring id at the last poll or registration. The program decides its next vote while this or a newer ring exists."""
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
-    async def _call(self, call: Callable[[VoteQuorum], T]) -> T:
+    async def _call_votequorum(self, call: Callable[[VoteQuorum], T]) -> T:
         """Run `call` in a thread, one call at a time."""
         try:
             async with asyncio.timeout(CALL_S):
-                result = await self._threads.detached(partial(_connected, call))
+                result = await self._threads.detached(partial(_call_on_new_connection, call))
         except TimeoutError:
             raise RequestRefused("no-corosync", f"corosync has not answered for {CALL_S:g} s") from None
         if isinstance(result, RequestRefused):
@@ -50,15 +50,15 @@ class QuorumDevice:
         return result
 
     @verb("quorum-device-register")
-    async def _register(self, request: Request) -> None:
+    async def _handle_register(self, request: Request) -> None:
         """Register this node's quorum device as `name`. Optional: `votes`, which must match corosync.conf."""
         name, votes = device_in(request.args)
 
-        def register(handle: VoteQuorum) -> None:
-            _refuse_for_arbiter()
+        def register_device(handle: VoteQuorum) -> None:
+            _refuse_if_arbiter()
             info = handle.getinfo(0)
             if not info.qdevice_votes:
-                raise _not_configured()
+                raise _not_configured_error()
             if votes not in (None, info.qdevice_votes):
                 why = f"corosync.conf gives the device {info.qdevice_votes} votes, not {votes}: see quorum.device.votes"
                 raise RequestRefused("bad-request", why)
@@ -67,19 +67,19 @@ class QuorumDevice:
             except Exist:
                 raise RequestRefused("address-in-use", f"the cluster's quorum device is {info.qdevice_name}") from None
             except Access:
-                raise _not_configured() from None
-            self._ring = _nodelist(handle).ring
+                raise _not_configured_error() from None
+            self._ring = _query_current_ring(handle).ring
 
-        await self._call(register)
+        await self._call_votequorum(register_device)
 
     @verb("quorum-device-poll", polled=True)
-    async def _poll(self, request: Request) -> Counted:
+    async def _handle_poll(self, request: Request) -> Counted:
         """Cast the device's votes if `alive` is true, else withhold them."""
         alive = yes_in(request.args, "alive")
 
-        def poll(handle: VoteQuorum) -> Counted:
-            name = _name(handle)
-            before, self._ring = self._ring, _nodelist(handle).ring
+        def poll_device(handle: VoteQuorum) -> Counted:
+            name = _require_device_name(handle)
+            before, self._ring = self._ring, _query_current_ring(handle).ring
             # Ignore a vote that was decided before the ring changed: after a partition, such a vote could make both sides
             # quorate.
             if alive and before != self._ring:
@@ -90,20 +90,20 @@ class QuorumDevice:
                 return {"counted": False}
             return {"counted": True}
 
-        return await self._call(poll)
+        return await self._call_votequorum(poll_device)
 
     @verb("quorum-device-unregister")
-    async def _unregister(self, request: Request) -> None:
+    async def _handle_unregister(self, request: Request) -> None:
         """Remove this node's quorum device."""
-        await self._call(lambda handle: handle.qdevice_unregister(_name(handle)))
+        await self._call_votequorum(lambda handle: handle.qdevice_unregister(_require_device_name(handle)))
 
     @verb("quorum-device", polled=True)
-    async def _device(self, request: Request) -> OwnDevice:
+    async def _handle_quorum_device(self, request: Request) -> OwnDevice:
         """Describe this node's quorum device."""
-        return await self._call(_described)
+        return await self._call_votequorum(_describe_device)
 
 
-def _connected(call: Callable[[VoteQuorum], T]) -> T | RequestRefused:
+def _call_on_new_connection(call: Callable[[VoteQuorum], T]) -> T | RequestRefused:
     """Run `call` on a new votequorum connection, and retry while corosync is busy.
 
     A RequestRefused is returned instead of raised: if the client has disconnected, no task is left to retrieve an exception.
@@ -121,7 +121,7 @@ def _connected(call: Callable[[VoteQuorum], T]) -> T | RequestRefused:
             time.sleep(AGAIN_S)
 
 
-def _nodelist(handle: VoteQuorum) -> NodelistChanged:
+def _query_current_ring(handle: VoteQuorum) -> NodelistChanged:
     """Ask votequorum for the current ring.
 
     The ring id in the core can be stale: corosync does not report a new ring to the core while votequorum waits for the quorum
@@ -135,30 +135,31 @@ def _nodelist(handle: VoteQuorum) -> NodelistChanged:
     raise RequestRefused("no-corosync", "corosync does not report its ring")
 
 
-def _refuse_for_arbiter() -> None:
-    """A node has one quorum device, and a program's vote would replace the arbiter's."""
+def _refuse_if_arbiter() -> None:
+    """Raise RequestRefused if the heartbeat disk is the quorum device. A node has one quorum device, and a program's vote would
+    replace the arbiter's."""
     with Cmap() as values, contextlib.suppress(NotExist):
         if values.get("quorum.device.model") == ARBITER:
             why = "the heartbeat disk is this cluster's quorum device: set [disk] arbiter = false on all nodes to use another"
             raise RequestRefused("address-in-use", why)
 
 
-def _name(handle: VoteQuorum) -> str:
-    _refuse_for_arbiter()
+def _require_device_name(handle: VoteQuorum) -> str:
+    _refuse_if_arbiter()
     info = handle.getinfo(0)
     if Flag.QDEVICE_REGISTERED not in info.flags:
         raise RequestRefused("no-device", "this node has no quorum device: register one first")
     return info.qdevice_name
 
 
-def _described(handle: VoteQuorum) -> OwnDevice:
+def _describe_device(handle: VoteQuorum) -> OwnDevice:
     info = handle.getinfo(0)
     if Flag.QDEVICE_REGISTERED not in info.flags:
         return {"device": None}
     alive, voting = Flag.QDEVICE_ALIVE in info.flags, Flag.QDEVICE_CAST_VOTE in info.flags
-    name, votes, members = info.qdevice_name, info.qdevice_votes, _nodelist(handle).nodes
+    name, votes, members = info.qdevice_name, info.qdevice_votes, _query_current_ring(handle).nodes
     return {"device": {"name": name, "votes": votes, "alive": alive, "voting": voting, "members": sorted(members)}}
 
 
-def _not_configured() -> RequestRefused:
+def _not_configured_error() -> RequestRefused:
     return RequestRefused("not-configured", "corosync runs without a quorum device: set quorum.device.model and .votes")

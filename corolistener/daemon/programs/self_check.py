@@ -35,10 +35,10 @@ class SelfCheck:
         self._programs = Programs()
         self._rounds = Rounds(now())
         self._told: Findings | None = None
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
     @verb("checked", polled=True)
-    async def _checked(self, request: Request) -> Checked:
+    async def _handle_checked(self, request: Request) -> Checked:
         """Take the `findings` of `corolistener check`, if it has read the daemon's file of `settings`."""
         try:
             report = msgspec.convert(request.args, CheckReport)
@@ -46,10 +46,10 @@ class SelfCheck:
             raise RequestRefused("bad-request", f"checked: {error}") from None
         if self._node.settings.cluster.self_check_s and report.settings == self._path and self._is_calm():
             self._rounds.typed(report, now())
-        return {"changed": self._tell()}
+        return {"changed": self._report_changed_findings()}
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Run the check whenever it is due, and report its findings, until cancelled."""
         try:
             while True:
                 await tick(TICK_S)
@@ -57,8 +57,8 @@ class SelfCheck:
                 if not every_ms:
                     self._rounds.typed(CheckReport("", ()), now())
                 elif self._rounds.is_due(every_ms, now()) and self._is_calm():
-                    await self._round(every_ms)
-                self._tell()
+                    await self._run_check_round(every_ms)
+                self._report_changed_findings()
         finally:
             self._programs.close()
 
@@ -69,15 +69,15 @@ class SelfCheck:
             return False
         return all(each["node"] != status["node"]["id"] for each in status["health"]["storages"])
 
-    async def _round(self, every_ms: int) -> None:
+    async def _run_check_round(self, every_ms: int) -> None:
         node = self._node
         began = now()
         agents = self._rounds.asks_agents(every_ms * (len(node.core.config_file_states().nodes) - 1), began)
-        report = await self._check(agents)
+        report = await self._run_check_process(agents)
         if self._is_calm():
             self._rounds.ran(report, agents, began, now())
 
-    async def _check(self, agents: bool) -> CheckReport:
+    async def _run_check_process(self, agents: bool) -> CheckReport:
         words = [*own_command(self._node.settings.path), "check", "--for-daemon"]
         if not agents:
             words.append("--no-agents")
@@ -93,7 +93,7 @@ class SelfCheck:
             why = f"has ended with {how(program.code)}"
         return CheckReport("", (NodeFinding(findings.OTHER, "check", f"`corolistener check` {why}"),), complete=False)
 
-    def _tell(self) -> bool:
+    def _report_changed_findings(self) -> bool:
         """Log and report a change. Return whether the findings differ."""
         found = self._rounds.findings
         if found is None or found == self._told:
@@ -106,5 +106,5 @@ class SelfCheck:
         for code, subject in sorted(before - current):
             self._node.log.say("check-mended", problem=code, subject=subject)
         self._told = found
-        self._node.take([SelfChecked(found)])
+        self._node.process_events([SelfChecked(found)])
         return current != before

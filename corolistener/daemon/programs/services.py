@@ -24,19 +24,19 @@ class Services:
     def __init__(self, node: Node, sessions: Sessions) -> None:
         self._node, self._sessions = node, sessions
         self._outlook = Outlook()
-        self._ring = PortRing(node.config.me, self._look, node.log.say)
+        self._ring = PortRing(node.config.me, self._refresh_outlook, node.log.say)
         self._barriers = Barriers(sessions, self._ring)
         self._notify = Notify(Path(node.settings.path or PATH).absolute().with_name("notify.d"), node.log.say)
         Ports(sessions, self._ring)
         QuorumDevice(sessions)
-        sessions.on_publish.append(self._notify.add)
-        node.turned.callbacks.append(self._look)
+        sessions.on_publish.append(self._notify.queue_event)
+        node.turned.callbacks.append(self._refresh_outlook)
 
-    def endless(self) -> dict[str, Coroutine[Any, Any, None]]:
+    def background_coroutines(self) -> dict[str, Coroutine[Any, Any, None]]:
         """Return the permanent background coroutines of these services, by name."""
         return {"ports": self._ring.keep_connected(), "notifying": self._notify.run()}
 
-    def _look(self) -> Outlook:
+    def _refresh_outlook(self) -> Outlook:
         """Return the cluster state as local programs see it.
 
         If the state has changed, events are queued for later, so that sending them to subscribers does not delay a takeover.
@@ -45,14 +45,14 @@ class Services:
         new = self._node.core.outlook_for_clients(now(), old) if pump.broken is None else Outlook(version=old.version)
         if new != old:
             self._outlook = new
-            self._ring.changed(new)
-            self._ring.later(partial(self._barriers.changed, old, new))
-            for event in events(old, new):
-                self._ring.later(partial(self._sessions.publish, event))
+            self._ring.on_cluster_changed(new)
+            self._ring.schedule_callback(partial(self._barriers.on_cluster_changed, old, new))
+            for event in events_for_change(old, new):
+                self._ring.schedule_callback(partial(self._sessions.publish_event, event))
         return new
 
 
-def events(old: Outlook, new: Outlook) -> Iterator[Frame]:
+def events_for_change(old: Outlook, new: Outlook) -> Iterator[Frame]:
     """Yield the events for subscribers (docs/reference/client.md)."""
     if (old.ring, old.quorate, old.members, old.disallowed) != (new.ring, new.quorate, new.members, new.disallowed):
         yield {

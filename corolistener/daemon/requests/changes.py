@@ -36,22 +36,22 @@ def answer_to_change(local: Node, change: Change, fields: dict[str, str]) -> Cha
     done["of"] = len(members)
     ids = {node["ip"]: node["id"] for node in nodes}
     if isinstance(change, AddNode):
-        done["id"] = change.id or ids.get(_first(change.address), 0)
+        done["id"] = change.id or ids.get(_first_address(change.address), 0)
     if isinstance(change, AddNodes):
-        done["ids"] = [ids.get(_first(node.address), 0) for node in change.nodes]
+        done["ids"] = [ids.get(_first_address(node.address), 0) for node in change.nodes]
     return done
 
 
-def _first(addresses: str) -> str:
+def _first_address(addresses: str) -> str:
     """Return the first of a node's ring addresses, which are separated by commas."""
     return addresses.partition(",")[0].strip()
 
 
-async def staged(local: Node, text: str, current: ConfigId) -> ConfigId:
+async def stage_next_settings(local: Node, text: str, current: ConfigId) -> ConfigId:
     """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
     try:
         offered = shared.stamped(text, current.version + 1, one_line(local.core.nodes_and_votes().node_name(local.config.me)))
-        await detached(partial(local.shared.stage, offered))
+        await detached(partial(local.shared.validate_and_stage, offered))
     except ConfigError as error:
         raise RequestRefused("refused", f"{error}; nothing was changed") from None
     except OSError as error:
@@ -60,7 +60,7 @@ async def staged(local: Node, text: str, current: ConfigId) -> ConfigId:
 
 
 @contextlib.asynccontextmanager
-async def retiring_agents(
+async def retire_fence_agents_after(
     local: Node, change: Change, change_settings: Callable[[ConfigId, ConfigId], Awaitable[None]]
 ) -> AsyncIterator[None]:
     """Take a node out of the shared fence agents, after the block has removed it.
@@ -80,14 +80,14 @@ async def retiring_agents(
             if shared.identity(base) != current:
                 raise RequestRefused("conflict", "this node lacks the shared settings in force")
             text = shared.body(base, str(local.shared.store.path))
-            edited = await detached(partial(_without_fencing, text, change.id, name))
+            edited = await detached(partial(_without_fence_agents_of, text, change.id, name))
             if edited != text:
-                await change_settings(await staged(local, edited, current), current)
+                await change_settings(await stage_next_settings(local, edited, current), current)
             return
         await asyncio.sleep(AGAIN_S)
 
 
-def _without_fencing(text: str, node: int, name: str) -> str:
+def _without_fence_agents_of(text: str, node: int, name: str) -> str:
     from corolistener.settings import editing  # tomlkit is heavy, and rarely needed
 
     return editing.without_fencing_of(text, node, name)

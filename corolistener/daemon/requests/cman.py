@@ -8,13 +8,13 @@ from corolistener.daemon.requests.shutdown import Shutdown
 from corolistener.daemon.requests.votes import VoteRequests
 
 
-def serve(operators: Operators, sessions: Sessions) -> Shutdown:
+def register_verbs(operators: Operators, sessions: Sessions) -> Shutdown:
     """Register the requests that replace cman_tool, and return the `Shutdown` object.
 
-    The caller must run `Shutdown.tracker` and await `Shutdown.finished()`.
+    The caller must run `Shutdown.tracker` and await `Shutdown.wait_until_finished()`.
     """
     node = operators.node
-    shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change))
-    RosterRequests(node, sessions, node.config_file.versions.read, shutdown.begun)
+    shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change_corosync_conf))
+    RosterRequests(node, sessions, node.config_file.versions.read, shutdown.has_begun)
     Debugging(node, sessions)
     return shutdown

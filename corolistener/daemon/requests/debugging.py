@@ -33,25 +33,25 @@ class Debugging:
         self._levels = dict.fromkeys(ROOMS, logging.INFO)
         self._tracing: asyncio.Task[None] | None = None
         node.log.shows = lambda code, severity: severity >= self._levels["core" if code in OF_CORE else "daemon"]
-        sessions.serve(self)
-        sessions.on_publish.append(self._published)
+        sessions.register_verbs(self)
+        sessions.on_publish.append(self._log_published_event)
 
     @verb("debug")
-    async def _debug(self, request: Request) -> LogLevel:
+    async def _handle_debug(self, request: Request) -> LogLevel:
         """Set the log level of `room` (core, daemon or corosync) to `level` (debug, info, warning or error)."""
         room, level = choice_in(request.args, "room", list(ROOMS)), choice_in(request.args, "level", list(LEVELS))
         if room == "corosync":
-            await detached(partial(_set_in_corosync, level))
+            await detached(partial(_set_corosync_log_level, level))
         self._levels[room] = LEVELS[level]
         if self._tracing is None or self._tracing.done():
-            self._tracing = asyncio.create_task(self._trace())
+            self._tracing = asyncio.create_task(self._log_core_steps())
         return {"room": room, "level": level}
 
-    def _published(self, event: Frame) -> None:
+    def _log_published_event(self, event: Frame) -> None:
         if self._levels["daemon"] == logging.DEBUG:
             self._node.log.say("event-published", event=event)
 
-    async def _trace(self) -> None:
+    async def _log_core_steps(self) -> None:
         """Log each step of the core that did more than send a heartbeat or feed the watchdog.
 
         The steps are read later from the core's in-memory journal, so logging never delays a step.
@@ -63,19 +63,19 @@ class Debugging:
             kept = [entry for each in (pump.journal.older, pump.journal.newer) if each is not None for entry in each.entries]
             fresh, seen = kept[max(0, len(kept) - (pump.steps - seen)) :], pump.steps
             for entry in fresh:
-                if not all(map(_routine, entry.actions)):
+                if not all(map(_is_routine_action, entry.actions)):
                     event, actions = (values.dump_line(each, False)[:SHOWN_MOST] for each in (entry.event, entry.actions))
                     self._node.log.say("step", at_ms=entry.now, event=event, actions=actions)
                     await asyncio.sleep(0)
 
 
-def _routine(action: object) -> bool:
+def _is_routine_action(action: object) -> bool:
     return isinstance(action, FeedWatchdog | BeatDisk) or (
         isinstance(action, Multicast) and isinstance(action.message, Heartbeat)
     )
 
 
-def _set_in_corosync(level: str) -> None:
+def _set_corosync_log_level(level: str) -> None:
     keys = {"debug": "on" if level == "debug" else "off", "syslog_priority": level, "logfile_priority": level}
     try:
         with cmap.Cmap() as running:

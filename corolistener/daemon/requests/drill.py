@@ -13,7 +13,7 @@ from corolistener.core.protocol.requests import DrillRequest
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.process.clock import now
-from corolistener.daemon.requests.operators import Operators, date
+from corolistener.daemon.requests.operators import Operators, utc_timestamp
 from corolistener.host.share_lock import HELD, ShareLock
 from corolistener.host.threads import detached
 from corolistener.wire.control.arguments import choice_in, line_in, node_in, yes_in
@@ -27,44 +27,46 @@ class Drills:
         self._node = operators.node
 
     @verb("drill", polled=True)
-    async def _drill(self, request: Request) -> Prospect:
+    async def _handle_drill(self, request: Request) -> Prospect:
         """Report whether `node` may be drilled. With `step`, `token` and `boot`, also give or repeat the order of a drill."""
         args = request.args
         node = node_in(args, "node")
         if "step" in args:
             step = DrillStep(choice_in(args, "step", [each.value for each in DrillStep]))
-            self._node.take([DrillAsked(DrillOrder(node, line_in(args, "token"), step, line_in(args, "boot")))])
+            self._node.process_events([DrillAsked(DrillOrder(node, line_in(args, "token"), step, line_in(args, "boot")))])
         return self._node.core.drill_prospect(node, now())
 
     @verb("drill-result")
-    async def _result(self, request: Request) -> Accepted:
+    async def _handle_drill_result(self, request: Request) -> Accepted:
         """Store whether a `means` of `node` has `passed`, with a `text`."""
         args = request.args
         means = choice_in(args, "means", list(MEANS))
-        result = DrillRequest(node_in(args, "node"), means, yes_in(args, "passed"), date(), line_in(args, "text"))
-        return await self._operators.order(request, result)
+        result = DrillRequest(node_in(args, "node"), means, yes_in(args, "passed"), utc_timestamp(), line_in(args, "text"))
+        return await self._operators.submit_to_master(request, result)
 
     @verb("drill-clear")
-    async def _clear(self, request: Request) -> Accepted:
+    async def _handle_drill_clear(self, request: Request) -> Accepted:
         """Drop the failed results of `node`."""
-        return await self._operators.order(request, DrillRequest(node_in(request.args, "node")))
+        return await self._operators.submit_to_master(request, DrillRequest(node_in(request.args, "node")))
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Keep this node prepared whenever the core prepares a drill. Runs until cancelled."""
         node = self._node
         while True:
-            await node.turned.when(lambda: node.core.prepares_drill)
-            preparing = asyncio.create_task(self._stay_prepared())
+            await node.turned.wait_until(lambda: node.core.prepares_drill)
+            preparing = asyncio.create_task(self._prepare_and_hold_locks())
             try:
-                await node.turned.when(lambda: not node.core.prepares_drill)
+                await node.turned.wait_until(lambda: not node.core.prepares_drill)
             finally:
                 preparing.cancel()
 
-    async def _stay_prepared(self) -> None:
+    async def _prepare_and_hold_locks(self) -> None:
         with contextlib.ExitStack() as held:
-            locks = [held.enter_context(ShareLock(each, self._node.config.me)) for each in self._node.vms.shares()]
+            locks = [
+                held.enter_context(ShareLock(each, self._node.config.me)) for each in self._node.vms.lockable_share_paths()
+            ]
             await detached(os.sync)
             states = [await detached(each.first_state) for each in locks]
             locked = (each.directory for each, state in zip(locks, states, strict=True) if state == HELD)
-            self._node.take([DrillPrepared(tuple(locked))])
+            self._node.process_events([DrillPrepared(tuple(locked))])
             await asyncio.Future()

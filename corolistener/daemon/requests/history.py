@@ -41,10 +41,10 @@ class Past:
         self._newest = self._known_since = int(node.started_ms)
         self._changed: dict[VmName, int] = {}
         """The VMs that have changed after the revision `_known_since`, each with the revision of its last change."""
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
     @verb("revision", CLIENT)
-    async def _revision(self, request: Request) -> Revision:
+    async def _handle_revision(self, request: Request) -> Revision:
         """Report a number that changes when the ledger, the members or their reports about VMs have changed. It costs much
         less than `vms`. Optional: `since`, an earlier revision of this session."""
         since = request.args.get("since")
@@ -62,13 +62,13 @@ class Past:
         return {"revision": self._newest, "changed": sorted(name for name, at in self._changed.items() if at > since)}
 
     @verb("events", CLIENT, cached=True)
-    async def _events(self, request: Request) -> Events:
+    async def _handle_events(self, request: Request) -> Events:
         """List the newest events of this node's store: at most `most` (100), about `vm`, about `node`, or with one of `codes`.
         Fields are cut at 500 characters."""
         place = self._node.settings.events()
         if place is None:
             raise RequestRefused("no-store", 'the store is switched off: [store] url = "off"')
-        read = partial(_newest, [each for each in place if each], _question(request.args))
+        read = partial(_read_newest_events, [each for each in place if each], _parse_events_query(request.args))
         try:
             async with asyncio.timeout(READ_S), self._reading:
                 if self._thread is not None:  # the thread of a request that has timed out may still hang
@@ -82,29 +82,31 @@ class Past:
         return {"events": events}
 
     @verb("incidents", CLIENT, cached=True)
-    async def _incidents(self, request: Request) -> Incidents:
+    async def _handle_incidents(self, request: Request) -> Incidents:
         """List the incidents, as `corolistener incident list` does. This can take 20 s, because all nodes are asked."""
-        found: Incidents = json.loads(await self._command("incident", "list", "--json"))
+        found: Incidents = json.loads(await self._run_own_command("incident", "list", "--json"))
         return found
 
     @verb("incident", CLIENT, cached=True)
-    async def _incident(self, request: Request) -> Report:
+    async def _handle_incident(self, request: Request) -> Report:
         """Report the incident `id`, as `corolistener incident show --entries 400` does. This can take 20 s."""
         wanted = request.args.get("id")
         if not isinstance(wanted, str) or not re.fullmatch(ID, wanted):
             raise RequestRefused("bad-request", f"id: expected an id such as 12.0, found {shown(wanted)}")
-        found: Report = json.loads(await self._command("incident", "show", wanted, "--json", "--entries", str(ENTRIES_MOST)))
+        found: Report = json.loads(
+            await self._run_own_command("incident", "show", wanted, "--json", "--entries", str(ENTRIES_MOST))
+        )
         return found
 
     @verb("decision", CLIENT, cached=True)
-    async def _decision(self, request: Request) -> Decision:
+    async def _handle_decision(self, request: Request) -> Decision:
         """Report the decision that placed `vm` on its node, as `corolistener why vm --decision` does. This can take 20 s."""
         name = request.args.get("vm")
         if not isinstance(name, str):
             raise RequestRefused("bad-request", f"vm: expected a name, found {shown(name)}")
-        return {"lines": (await self._command("why", "vm", "--decision", "--", name)).splitlines()}
+        return {"lines": (await self._run_own_command("why", "vm", "--decision", "--", name)).splitlines()}
 
-    async def _command(self, *words: str) -> str:
+    async def _run_own_command(self, *words: str) -> str:
         """Return the output of a command. It runs as a process, because merging the events of many nodes in a
         thread would take the interpreter from the heartbeats (safety rule 6)."""
         try:
@@ -122,7 +124,7 @@ class Past:
         return output
 
 
-def _question(args: dict[str, Any]) -> Newest:
+def _parse_events_query(args: dict[str, Any]) -> Newest:
     most, vm, codes = args.get("most", EVENTS_MOST), args.get("vm"), args.get("codes", [])
     if type(most) is not int or not 1 <= most <= EVENTS_MOST:
         raise RequestRefused("bad-request", f"most: expected 1 to {EVENTS_MOST}, found {shown(most)}")
@@ -134,7 +136,7 @@ def _question(args: dict[str, Any]) -> Newest:
     return Newest(Wanted(vm=vm, node=node, codes=tuple(codes)), most)
 
 
-def _newest(places: list[str], question: Newest) -> list[Event] | None:
+def _read_newest_events(places: list[str], question: Newest) -> list[Event] | None:
     """Return the events of the stores that can be read. Blocks. Returns None if no store can be read."""
     rows, failures = {}, []
     for place in places:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from corolistener.answers.vms import MayStart
 from corolistener.core.protocol.requests import MoveRequest
 from corolistener.daemon.node.node import Node
-from corolistener.daemon.process.waiting import until
+from corolistener.daemon.process.waiting import wait_until
 from corolistener.engine.arrival import Announce, AskMaster, CheckStart, Define, Step, Steps, Wait
 from corolistener.errors import EffectError, RequestRefused
 
@@ -21,9 +21,9 @@ class WaitingHook:
         self._ask = ask
         self._may_start = may_start
 
-    async def answer(self, steps: Steps, alive: Callable[[], None]) -> str:
-        """Return a refusal, or ''. `alive` is called each second, to keep the hook waiting."""
-        work = asyncio.ensure_future(self._run(steps))
+    async def run_with_keepalive(self, steps: Steps, alive: Callable[[], None]) -> str:
+        """Carry out the steps. Return a refusal, or ''. `alive` is called each second, to keep the hook waiting."""
+        work = asyncio.ensure_future(self._run_steps(steps))
         try:
             while not work.done():
                 alive()
@@ -32,28 +32,28 @@ class WaitingHook:
         finally:
             work.cancel()
 
-    async def _run(self, steps: Steps) -> str:
+    async def _run_steps(self, steps: Steps) -> str:
         try:
             step = next(steps)
             while True:
-                step = steps.send(await self._carry_out(step))
+                step = steps.send(await self._perform_step(step))
         except StopIteration as end:
             return str(end.value)
 
-    async def _carry_out(self, step: Step) -> str:
+    async def _perform_step(self, step: Step) -> str:
         node = self._node
         try:
             match step:
                 case Wait(most_ms, condition):
-                    await until(node.stepped, condition, most_ms / 1000)
+                    await wait_until(node.stepped, condition, most_ms / 1000)
                 case AskMaster(move):
                     await self._ask(move)
                 case CheckStart():
                     return (await self._may_start())["why"]
                 case Define(vm, transient):
-                    await node.vms.expect(vm, transient)
+                    await node.vms.define_incoming_vm(vm, transient)
                 case Announce(created):
-                    node.take([created])
+                    node.process_events([created])
                     if node.vms.hypervisor is not None:
                         node.vms.hypervisor.landed(created.name)  # libvirt answers that read only after the hook
         except (RequestRefused, EffectError) as error:

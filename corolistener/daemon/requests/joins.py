@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from corolistener.core.model.edits import AddNode, Change, RemoveNode
 from corolistener.coroconf.facts import Facts, qnetd_of, read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.daemon.process.waiting import until
+from corolistener.daemon.process.waiting import wait_until
 from corolistener.effects.config import corosync_check
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import volume_groups
@@ -53,7 +53,7 @@ class Newcomers:
         """The last node that was added, and a deadline. Until the deadline, the next join waits for that node to become a
         member."""
 
-    def terms(self, newcomer: Newcomer) -> Terms | None:
+    def mirror_join_terms(self, newcomer: Newcomer) -> Terms | None:
         """Return what a machine needs to join a cluster with mirrors. Blocks.
 
         Any other cluster admits a machine without the quorum device's client. Raises RequestRefused.
@@ -70,94 +70,95 @@ class Newcomers:
         fingerprint = volume_groups.fingerprint_of(vms.mirror_group)
         return Terms(qnetd_of(document), vms.mirror_group, vms.mirror_network, second=len(others) == 1, fingerprint=fingerprint)
 
-    async def admit(self, newcomer: Newcomer, adds: bool) -> None:
+    async def admit_machine(self, newcomer: Newcomer, adds: bool) -> None:
         """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.
 
         Raises RequestRefused if the machine cannot join.
         """
-        if why := clocks_differ(newcomer, time.time()) or await detached(partial(versions_differ, newcomer)):
+        if why := describe_clock_skew(newcomer, time.time()) or await detached(partial(describe_version_mismatch, newcomer)):
             raise RequestRefused("unfit", why)
-        if await self._place(newcomer) is not None:
+        if await self._find_in_nodelist(newcomer) is not None:
             return
         if not adds:
             why = "no address of this machine is in the nodelist, and this token cannot add nodes: run `node add` first"
             raise RequestRefused("no-place", why)
         async with self._turn:
-            await self._arrived()
+            await self._wait_for_last_added_node()
             await self._change(AddNode(",".join(newcomer.ring), name=newcomer.name))
-            place = await self._listed(newcomer)
+            place = await self._wait_until_listed(newcomer)
             self._added.add(place)
             self._coming = place, time.monotonic() + COMING_S
 
-    async def dismiss(self, node: NodeId, added: bool) -> None:
+    async def remove_from_nodelist(self, node: NodeId, added: bool) -> None:
         """Remove a node from the nodelist if it is listed. Raises RequestRefused, for example if the node may still run VMs.
 
-        If `added` is True, only a node that `admit` has added can be removed. This protects nodes that an operator added.
+        If `added` is True, only a node that `admit_machine` has added can be removed. This protects nodes that an operator
+        added.
         """
         if added and node not in self._added:
             raise RequestRefused(
                 "kept", f"{self._node.core.nodes_and_votes().node_name(node)} was in the nodelist before, and stays there"
             )
-        await until(self._node.stepped, lambda: not self._in_ring(node), LEFT_S)
+        await wait_until(self._node.stepped, lambda: not self._is_in_ring(node), LEFT_S)
         async with self._turn:
-            if (await detached(self._facts)).node(node) is not None:
+            if (await detached(self._read_conf_facts)).node(node) is not None:
                 await self._change(RemoveNode(node))
             self._added.discard(node)
             if self._coming is not None and self._coming[0] == node:
                 self._coming = None
 
-    def _in_ring(self, node: NodeId) -> bool:
+    def _is_in_ring(self, node: NodeId) -> bool:
         return any(each["id"] == node and each["status"] == "joined" for each in self._node.status()["nodes"])
 
     def _is_member(self, node: NodeId) -> bool:
         return any(each["id"] == node and each["member"] for each in self._node.status()["nodes"])
 
-    async def _listed(self, newcomer: Newcomer) -> NodeId:
+    async def _wait_until_listed(self, newcomer: Newcomer) -> NodeId:
         """Wait until the local corosync.conf lists the machine, and return the machine's node id.
 
         The wait is needed because other nodes may store the new file earlier than this node.
         """
 
-        def replaced() -> bool:
+        def is_file_replaced() -> bool:
             return self._node.core.config_file_states().own.id != seen
 
         while True:
             seen = self._node.core.config_file_states().own.id
-            if (place := await self._place(newcomer)) is not None:
+            if (place := await self._find_in_nodelist(newcomer)) is not None:
                 return place
-            await until(self._node.stepped, replaced, None)
+            await wait_until(self._node.stepped, is_file_replaced, None)
 
-    async def _place(self, newcomer: Newcomer) -> NodeId | None:
+    async def _find_in_nodelist(self, newcomer: Newcomer) -> NodeId | None:
         """Return the joining machine's node id, or None if the machine is not in the nodelist.
 
         Raises RequestRefused if the machine's addresses or name conflict with the nodelist.
         """
-        facts = await detached(self._facts)
+        facts = await detached(self._read_conf_facts)
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
-        if place is not None and self._in_ring(place):
+        if place is not None and self._is_in_ring(place):
             name = self._node.core.nodes_and_votes().node_name(place)
             why = f"{name} has an address of this machine, and is running: give this machine an address of its own"
             raise RequestRefused("address-in-use", why)
-        if why := misplaced(newcomer, facts, place):
+        if why := describe_nodelist_conflict(newcomer, facts, place):
             raise RequestRefused("unfit", why)
         return place
 
-    def _facts(self) -> Facts:
+    def _read_conf_facts(self) -> Facts:
         try:
             return read_facts(parse(self._node.config_file.versions.read()))
         except ConfigError as error:
             raise RequestRefused("no-file", str(error)) from None
 
-    async def _arrived(self) -> None:
+    async def _wait_for_last_added_node(self) -> None:
         """Wait at most COMING_S seconds for the most recently added node to become a member."""
         if self._coming is not None:
             node, end = self._coming
-            await until(self._node.stepped, partial(self._is_member, node), end - time.monotonic())
+            await wait_until(self._node.stepped, partial(self._is_member, node), end - time.monotonic())
         self._coming = None
 
 
-def clocks_differ(newcomer: Newcomer, now: float) -> str:
+def describe_clock_skew(newcomer: Newcomer, now: float) -> str:
     """Return an error text if the new machine's clock differs too much, else "". `now`: wall clock in seconds."""
     ahead = newcomer.clock_ms / 1000 - now
     if abs(ahead) <= CLOCK_S:
@@ -165,7 +166,7 @@ def clocks_differ(newcomer: Newcomer, now: float) -> str:
     return f"its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} this node's: synchronise both (NTP)"
 
 
-def versions_differ(newcomer: Newcomer) -> str:
+def describe_version_mismatch(newcomer: Newcomer) -> str:
     """Return an error text if the new machine's corosync has a different major or minor version, else ""."""
     try:
         ours = corosync_check.version()
@@ -177,7 +178,7 @@ def versions_differ(newcomer: Newcomer) -> str:
     return f"it has corosync {newcomer.corosync}, but the cluster has {shown}: install the same version on all nodes"
 
 
-def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
+def describe_nodelist_conflict(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
     """Return an error text if the new machine has the name of another node or the wrong number of links, else "".
 
     The name matters because corosync searches the nodelist for its own host name first, and only then for its addresses.

@@ -16,7 +16,7 @@ class MirrorRequests:
         self._operators = operators
 
     @verb("mirror")
-    async def _mirror(self, request: Request) -> Accepted:
+    async def _handle_mirror(self, request: Request) -> Accepted:
         """Change the mirror with this `name` (at most 48 letters, digits, - and _) and `id` (16 hexadecimal digits). `action`
         is create, filled, grow, remove, repair, discard, offline, verify or cancel-verify. create and grow take `size`, in
         bytes: whole MiB, from 4 MiB to 64 TiB. create takes a new random `id`, and optionally the node `peer`, `degraded`:
@@ -30,4 +30,4 @@ class MirrorRequests:
             if why := node.core.mirror_refusal(wanted):
                 raise RequestRefused("refused", why)
             return {"node": None}
-        return await self._operators.order(request, wanted)
+        return await self._operators.submit_to_master(request, wanted)

@@ -62,8 +62,8 @@ from corolistener.daemon.node import stale_config
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
-from corolistener.daemon.process.waiting import until
-from corolistener.daemon.requests.changes import answer_to_change, retiring_agents
+from corolistener.daemon.process.waiting import wait_until
+from corolistener.daemon.requests.changes import answer_to_change, retire_fence_agents_after
 from corolistener.daemon.requests.incoming import WaitingHook
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.daemon.requests.starts import Starts
@@ -107,15 +107,15 @@ class Operators:
         self.edit: Callable[[VmName, Policy], Awaitable[None]] | None = None
         self.guarded: Guarded | None = None
         self.last_reset: Callable[[], LastReset | None] = lambda: None
-        self._starts = Starts(node, self._ask, self._by)
+        self._starts = Starts(node, self._ask_core, self._describe_requester)
         self._link_queries = ThreadLimit(QUERIES_MOST)
         self._numbers = itertools.count(1)
         self._waiting: dict[int, tuple[asyncio.Future[Answer], Progress]] = {}
-        node.answered = self._answered
+        node.answered = self._on_core_answer
         if pull is not None:
-            newcomers = Newcomers(node, lambda change: self.change(change, lambda _: None))
-            pull.admit, pull.dismiss = newcomers.admit, newcomers.dismiss
-            pull.terms = newcomers.terms
+            newcomers = Newcomers(node, lambda change: self.change_corosync_conf(change, lambda _: None))
+            pull.admit, pull.dismiss = newcomers.admit_machine, newcomers.remove_from_nodelist
+            pull.terms = newcomers.mirror_join_terms
 
     def status(self) -> Status:
         """Return the answer to a status request."""
@@ -131,38 +131,38 @@ class Operators:
     # Questions
 
     @verb("status", CLIENT, cached=True)
-    async def _status(self, request: Request) -> Status | Table:
+    async def _handle_status(self, request: Request) -> Status | Table:
         """Report the state of the cluster. With `table`: true, the answer is the text of `corolistener -l`."""
         return listing.answer(self.status()) if request.args.get("table") is True else self.status()
 
     @verb("vms", CLIENT, cached=True)
-    async def _vms(self, request: Request) -> Vms:
+    async def _handle_vms(self, request: Request) -> Vms:
         """List the VMs: all, or those in `names`, those on `node`, those with names `after` this one, at most `most` (500).
         `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are empty unless `most` is 0."""
         return self.node.core.list_vms(requests.selection_in(request.args), self.unmanaged())
 
     @verb("plan", CLIENT, cached=True)
-    async def _plan(self, request: Request) -> Forecast:
+    async def _handle_plan(self, request: Request) -> Forecast:
         """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
         return self.node.core.forecast_placements(*requests.plan_in(request.args))
 
     @verb("balance-plan", CLIENT, cached=True)
-    async def _balance_plan(self, request: Request) -> Balance:
+    async def _handle_balance_plan(self, request: Request) -> Balance:
         """Report the moves that `balance` would make, with at most `most` (100) migrations, or those that it has left."""
         return self.node.core.preview_balance(requests.whole_in(request.args, "most", MOVES_MOST, MOVES))
 
     @verb("failover", CLIENT, cached=True)
-    async def _failover(self, request: Request) -> Failover:
+    async def _handle_failover(self, request: Request) -> Failover:
         """Report what would prevent a failover after the loss of each member, and of half of the members."""
         return self.node.core.failover_survey()
 
     @verb("layout", CLIENT, cached=True)
-    async def _layout(self, request: Request) -> Layout:
+    async def _handle_layout(self, request: Request) -> Layout:
         """Report the snapshot from which `plan --any`, `status` and `check` compute how many nodes can be lost."""
         return layout_frame(self.node.core)
 
     @verb("may-start", CLIENT)
-    async def _may_start(self, request: Request) -> MayStart:
+    async def _handle_may_start(self, request: Request) -> MayStart:
         """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`.
 
         With `[service] relocate`, root's question about a VM that waits for a new node also places the VM on this node.
@@ -170,45 +170,49 @@ class Operators:
         With `operation`: "migrate" and the `generation` in the VM's label, root's question asks for a move to this node.
         """
         name, uuid, disks = requests.start_in(request.args)
-        answer = await self._judge_start(request, name, uuid, disks)
+        answer = await self._decide_may_start(request, name, uuid, disks)
         if not answer["may"] and request.session.peer.uid == 0:  # the hook runs as root, and other users could flood the log
             operation = request.args.get("operation", "prepare")
             self.node.log.say("vm-start-refused", vm=name, operation=operation, why=answer["why"])
         return answer
 
-    async def _judge_start(self, request: Request, name: VmName, uuid: str, disks: tuple[str, ...]) -> MayStart:
+    async def _decide_may_start(self, request: Request, name: VmName, uuid: str, disks: tuple[str, ...]) -> MayStart:
         sharing = tuple[VmName, ...]()
         if self.guarded is not None:
-            self.guarded.asked(name)
-            sharing = self.guarded.sharing(disks)
+            self.guarded.on_hook_request(name)
+            sharing = self.guarded.vms_writing_to(disks)
         incoming = self.node.core.incoming_migration(name, uuid, requests.generation_in(request.args))
         operation = request.args.get("operation") if request.session.peer.uid == 0 else None
         if operation == "migrate" and incoming.row is not None and outside.mark_of(incoming.row.vm):
             return await self._starts.answer_return(request, incoming.row.vm.name, uuid, sharing)
-        if operation == "prepare" and self._starts.take_return(uuid):
-            return await self._starts.answer(request, name, uuid, sharing, returns=True)
+        if operation == "prepare" and self._starts.consume_return_permit(uuid):
+            return await self._starts.answer_start(request, name, uuid, sharing, returns=True)
         if operation == "migrate" or (operation == "prepare" and incoming.is_followed_user_move()):
-            why = await self._arrival(request, incoming, uuid, sharing)
+            why = await self._admit_incoming_migration(request, incoming, uuid, sharing)
             return {"may": not why, "why": why}
-        return await self._starts.answer(request, name, uuid, sharing)
+        return await self._starts.answer_start(request, name, uuid, sharing)
 
-    async def _arrival(self, request: Request, incoming: Incoming, uuid: str, sharing: tuple[VmName, ...]) -> str:
+    async def _admit_incoming_migration(
+        self, request: Request, incoming: Incoming, uuid: str, sharing: tuple[VmName, ...]
+    ) -> str:
         """Return why a migration must not go on, or ''. Progress reports keep the hook waiting."""
 
-        def reason() -> str:
+        def why_not_to_start() -> str:
             return self.node.core.reason_not_to_start(incoming.name, now(), uuid, sharing, incoming.is_followed_user_move())
 
-        async def ask(move: MoveRequest) -> None:
-            await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
+        async def request_move(move: MoveRequest) -> None:
+            await self._ask_core(
+                lambda number: RequestMade(number, move, f"libvirt, as {self._describe_requester(request)}"), lambda _: None
+            )
 
         alive = partial(request.progress, {"code": "waiting"})
-        may_start = partial(self._starts.answer, request, incoming.name, uuid, sharing)
-        arrival = Arrival(self.node.config.me, incoming, reason)
+        may_start = partial(self._starts.answer_start, request, incoming.name, uuid, sharing)
+        arrival = Arrival(self.node.config.me, incoming, why_not_to_start)
         steps = arrival.migrate() if request.args["operation"] == "migrate" else arrival.prepare()
-        return await WaitingHook(self.node, ask, may_start).answer(steps, alive)
+        return await WaitingHook(self.node, request_move, may_start).run_with_keepalive(steps, alive)
 
     @verb("xapi")
-    async def _xapi(self, request: Request) -> XapiReply:
+    async def _handle_xapi(self, request: Request) -> XapiReply:
         """Carry out a `call` of xapi: start, rejoin, stop, propose, disarm, invalidate or exclude."""
         call, node = XapiCall(choice_in(request.args, "call", [each.value for each in XapiCall])), self.node
         if node.config.xapi is None:
@@ -217,11 +221,11 @@ class Operators:
                 "text": "the daemon was started without [xapi] config: restart it",
             }
         try:
-            pool = await node.xapi.pool() if call in (XapiCall.START, XapiCall.REJOIN) else None
+            pool = await node.xapi.read_pool() if call in (XapiCall.START, XapiCall.REJOIN) else None
         except XapiError as error:
             return {"exit": error.code.value, "text": str(error)}
-        await until(node.stepped, lambda: node.core.serves_xapi, None)
-        fields = await self._ask(lambda number: XapiAsked(number, call, pool), lambda _: None)
+        await wait_until(node.stepped, lambda: node.core.serves_xapi, None)
+        fields = await self._ask_core(lambda number: XapiAsked(number, call, pool), lambda _: None)
         if call is XapiCall.DISARM and fields["exit"] == "0" and ("stoppable", "no") in node.vms.watchdog.found:
             return {"exit": ExitCode.WATCHDOG.value, "text": "the watchdog cannot be stopped (nowayout); the daemon feeds it"}
         return {"exit": int(fields["exit"]), "text": fields["text"]}
@@ -229,7 +233,7 @@ class Operators:
     # VMs and their nodes (core/operators/vm_requests)
 
     @verb("vm-start")
-    async def _start(self, request: Request) -> Accepted:
+    async def _handle_vm_start(self, request: Request) -> Accepted:
         """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has.
         With `overcommit`: true, `[vms] tolerate` does not refuse the start. `blank_state`: true is like `force`, and also
         drops the copy of its firmware variables and TPM state."""
@@ -237,39 +241,47 @@ class Operators:
         node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
         blank = yes_in(args, "blank_state", False)
         overcommit = yes_in(args, "overcommit", False)
-        return await self.order(request, StartRequest(requests.name_in(args), node, force or blank, overcommit, blank))
+        return await self.submit_to_master(
+            request, StartRequest(requests.name_in(args), node, force or blank, overcommit, blank)
+        )
 
     @verb("vm-stop")
-    async def _stop(self, request: Request) -> Accepted:
+    async def _handle_vm_stop(self, request: Request) -> Accepted:
         """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
-        return await self.order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
+        return await self.submit_to_master(
+            request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False))
+        )
 
     @verb("vm-stop-cancel")
-    async def _cancel_stop(self, request: Request) -> Accepted:
+    async def _handle_vm_stop_cancel(self, request: Request) -> Accepted:
         """Withdraw the stop of `vm`. A guest that shuts down all the same stays off. Optional: `wait_ms`."""
-        return await self.order(request, CancelRequest(requests.name_in(request.args), stop=True))
+        return await self.submit_to_master(request, CancelRequest(requests.name_in(request.args), stop=True))
 
     @verb("vm-restart")
-    async def _restart(self, request: Request) -> Accepted:
+    async def _handle_vm_restart(self, request: Request) -> Accepted:
         """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `force`, `overcommit`."""
         args = request.args
         force = yes_in(args, "force", False)
-        return await self.order(request, RestartRequest(requests.name_in(args), force, yes_in(args, "overcommit", False)))
+        return await self.submit_to_master(
+            request, RestartRequest(requests.name_in(args), force, yes_in(args, "overcommit", False))
+        )
 
     @verb("vm-move")
-    async def _move(self, request: Request) -> Accepted:
+    async def _handle_vm_move(self, request: Request) -> Accepted:
         """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there."""
         args = request.args
         to, live = node_in(args, "to", optional=True), yes_in(args, "live", True)
-        return await self.order(request, MoveRequest(requests.name_in(args), to, live, yes_in(args, "overcommit", False)))
+        return await self.submit_to_master(
+            request, MoveRequest(requests.name_in(args), to, live, yes_in(args, "overcommit", False))
+        )
 
     @verb("vm-cancel")
-    async def _cancel(self, request: Request) -> Accepted:
+    async def _handle_vm_cancel(self, request: Request) -> Accepted:
         """Abort the live migration of `vm`, so that it stays on its node. Optional: `wait_ms`."""
-        return await self.order(request, CancelRequest(requests.name_in(request.args)))
+        return await self.submit_to_master(request, CancelRequest(requests.name_in(request.args)))
 
     @verb("vm-set")
-    async def _set(self, request: Request) -> Accepted:
+    async def _handle_vm_set(self, request: Request) -> Accepted:
         """Change the policy of `vm`: `priority`, `order`, the groups `together` and `apart`, `nodes` (empty: any), `managed`,
         `prefer` (objects with `node` and `score`), `failback`. Optional: `also`, the other VMs that will get this change.
 
@@ -282,61 +294,61 @@ class Operators:
         if self.edit is not None and wanted.name in dict(self.unmanaged()):
             await self.edit(wanted.name, wanted.policy)
             return {"node": self.node.config.me}
-        return await self.order(request, wanted)
+        return await self.submit_to_master(request, wanted)
 
     @verb("vm-forget")
-    async def _forget(self, request: Request) -> Accepted:
+    async def _handle_vm_forget(self, request: Request) -> Accepted:
         """Remove the record of `vm`, and free its name. Refused while the VM may run."""
-        return await self.order(request, ForgetRequest(requests.name_in(request.args)))
+        return await self.submit_to_master(request, ForgetRequest(requests.name_in(request.args)))
 
     @verb("service-pause")
-    async def _pause(self, request: Request) -> Accepted:
+    async def _handle_service_pause(self, request: Request) -> Accepted:
         """Pause the repairs of the service and its database if `on` is true, else resume them."""
-        return await self.order(request, ServiceRequest(yes_in(request.args, "on")))
+        return await self.submit_to_master(request, ServiceRequest(yes_in(request.args, "on")))
 
     @verb("service-clear")
-    async def _clear(self, request: Request) -> Accepted:
+    async def _handle_service_clear(self, request: Request) -> Accepted:
         """Make all members forget the failures of their duties, so that they can be master again."""
-        return await self.order(request, ServiceRequest())
+        return await self.submit_to_master(request, ServiceRequest())
 
     @verb("database-promote")
-    async def _accept_loss(self, request: Request) -> Accepted:
+    async def _handle_database_promote(self, request: Request) -> Accepted:
         """Promote the best database server that answers. Refused unless the promotion waits for an operator."""
-        return await self.order(request, AcceptLossRequest())
+        return await self.submit_to_master(request, AcceptLossRequest())
 
     @verb("maintenance")
-    async def _maintenance(self, request: Request) -> Accepted:
+    async def _handle_maintenance(self, request: Request) -> Accepted:
         """Turn the maintenance of `node` `on` (true) or off. Optional: `wait_ms`, `overcommit`, and `drain`: true to move its
         VMs off. With `stay`: true, they do not return."""
         args, on = request.args, yes_in(request.args, "on")
         drain, overcommit = on and yes_in(args, "drain", False), yes_in(args, "overcommit", False)
         node, stay = node_in(args, "node"), yes_in(args, "stay", False)
-        return await self.order(request, MaintenanceRequest(node, on, drain, overcommit=overcommit, stay=stay))
+        return await self.submit_to_master(request, MaintenanceRequest(node, on, drain, overcommit=overcommit, stay=stay))
 
     @verb("balance")
-    async def _balance(self, request: Request) -> Accepted:
+    async def _handle_balance(self, request: Request) -> Accepted:
         """Mend broken rules and even out memory. Optional: `wait_ms`, `overcommit`, and `most` (100) migrations; 0 cancels."""
         most = requests.whole_in(request.args, "most", MOVES_MOST, MOVES)
-        return await self.order(request, BalanceRequest(most, yes_in(request.args, "overcommit", False)))
+        return await self.submit_to_master(request, BalanceRequest(most, yes_in(request.args, "overcommit", False)))
 
     @verb("fence")
-    async def _fence(self, request: Request) -> Accepted:
+    async def _handle_fence(self, request: Request) -> Accepted:
         """Run the fence agents of the lost `node` now."""
-        return await self.order(request, FenceRequest(node_in(request.args, "node")))
+        return await self.submit_to_master(request, FenceRequest(node_in(request.args, "node")))
 
-    async def order(self, request: Request, order: OperatorRequest) -> Accepted:
+    async def submit_to_master(self, request: Request, order: OperatorRequest) -> Accepted:
         """Return the grant of a request or, with `wait_ms`, the result of its work (core/operators/results)."""
-        asked = partial(RequestMade, body=order, by=self._by(request))
+        asked = partial(RequestMade, body=order, by=self._describe_requester(request))
         if request.args.get("wait_ms") is None or not isinstance(order, FollowedRequest):
-            fields = await self._ask(asked, request.progress)
+            fields = await self._ask_core(asked, request.progress)
             accepted: Accepted = {"node": int(fields["node"]) if "node" in fields else None}
             if "warning" in fields:
                 accepted["warning"] = fields["warning"]
             return accepted
         asked = partial(asked, wait_ms=number_in(request.args, "wait_ms", 0, WAIT_MOST_MS))
-        reporting = asyncio.create_task(_report_waiting(request.progress))
+        reporting = asyncio.create_task(_keep_reporting_waiting(request.progress))
         try:
-            fields = await self._ask(asked, request.progress)
+            fields = await self._ask_core(asked, request.progress)
         finally:
             reporting.cancel()
         result: Accepted = {"node": int(fields["node"]), "done": "pending" not in fields}
@@ -347,30 +359,30 @@ class Operators:
     # The ledger as a whole (core/operators/ledger_requests)
 
     @verb("fence-confirm")
-    async def _confirm(self, request: Request) -> Confirmed:
+    async def _handle_fence_confirm(self, request: Request) -> Confirmed:
         """Confirm that the lost `node` runs nothing. Refused if the node is present."""
-        told = await self._ask(
-            partial(ConfirmAsked, node=node_in(request.args, "node"), by=self._by(request)), request.progress
+        told = await self._ask_core(
+            partial(ConfirmAsked, node=node_in(request.args, "node"), by=self._describe_requester(request)), request.progress
         )
         return {"in_force": "pending" not in told, "wait_ms": int(told.get("wait_ms", 0))}
 
     @verb("open-ledger")
-    async def _open_ledger(self, request: Request) -> Committed:
+    async def _handle_open_ledger(self, request: Request) -> Committed:
         """Open the ledger with the data of the current members, even if committed changes may be missing."""
-        return await self._commit(request, partial(LedgerAsked, by=self._by(request)))
+        return await self._ask_core_to_commit(request, partial(LedgerAsked, by=self._describe_requester(request)))
 
     @verb("recover-without")
-    async def _recover_without(self, request: Request) -> Recovery:
+    async def _handle_recover_without(self, request: Request) -> Recovery:
         """Report what going on without the lost majority `nodes` would do. With `confirmed`: true, do it: the caller vouches
         that these nodes are off and stay off. Refused if one shows a sign of life."""
         nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
         if confirmed and not (early := self.node.core.preview_recovery(nodes, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
-        alive = await signs_of_life(lambda: stale_config.answers(self.node), self._link_queries)
+        alive = await signs_of_life(lambda: stale_config.ask_peers_for_config(self.node), self._link_queries)
         found = self.node.core.preview_recovery(nodes, alive, now())
         if found.refusal:
             raise RequestRefused("refused", found.refusal)
-        asked = partial(RecoveryAsked, nodes=nodes, by=self._by(request), alive=alive, wall_s=int(time.time()))
+        asked = partial(RecoveryAsked, nodes=nodes, by=self._describe_requester(request), alive=alive, wall_s=int(time.time()))
         return {
             "without": list(nodes),
             "members": list(found.members),
@@ -378,29 +390,31 @@ class Operators:
             "source": found.source,
             "newer": list(found.newer),
             "vms": list(found.vms),
-            "in_force": confirmed and (await self._commit(request, asked))["in_force"],
+            "in_force": confirmed and (await self._ask_core_to_commit(request, asked))["in_force"],
         }
 
     @verb("panic")
-    async def _panic(self, request: Request) -> Committed:
+    async def _handle_panic(self, request: Request) -> Committed:
         """Stop all decisions about VMs. `reason` is one line of text."""
-        return await self._commit(request, partial(AlarmAsked, calm=False, reason=requests.reason_in(request.args), at=date()))
+        return await self._ask_core_to_commit(
+            request, partial(AlarmAsked, calm=False, reason=requests.reason_in(request.args), at=utc_timestamp())
+        )
 
     @verb("recover")
-    async def _recover(self, request: Request) -> Committed:
+    async def _handle_recover(self, request: Request) -> Committed:
         """End a panic."""
-        return await self._commit(request, partial(AlarmAsked, calm=True, reason="", at=date()))
+        return await self._ask_core_to_commit(request, partial(AlarmAsked, calm=True, reason="", at=utc_timestamp()))
 
     @verb("disarm")
-    async def _disarm(self, request: Request) -> Followed:
+    async def _handle_disarm(self, request: Request) -> Followed:
         """Switch suspension, fencing, relocation and the watchdogs off. `reason` is one line of text."""
-        return await self._follow(request, calm=False, reason=requests.reason_in(request.args))
+        return await self._arm_or_disarm(request, calm=False, reason=requests.reason_in(request.args))
 
     @verb("arm")
-    async def _arm(self, request: Request) -> Armed:
+    async def _handle_arm(self, request: Request) -> Armed:
         """Compare what runs with the ledger, and end `disarm`. With `dry_run`: true, only compare."""
         found, dry = self.node.core.compare_instances_with_ledger(), yes_in(request.args, "dry_run", False)
-        done: Followed = {"in_force": False, "late": []} if dry else await self._follow(request, calm=True, reason="")
+        done: Followed = {"in_force": False, "late": []} if dry else await self._arm_or_disarm(request, calm=True, reason="")
         return {
             **done,
             "agreeing": found.agreeing,
@@ -409,57 +423,59 @@ class Operators:
             "absent": [{"node": node, "proof": proof} for node, proof in found.absent],
         }
 
-    async def _follow(self, request: Request, calm: bool, reason: str) -> Followed:
-        asked = partial(AlarmAsked, calm=calm, reason=reason, at=date(), by=self._by(request))
-        told = await self._ask(asked, request.progress)
+    async def _arm_or_disarm(self, request: Request, calm: bool, reason: str) -> Followed:
+        asked = partial(AlarmAsked, calm=calm, reason=reason, at=utc_timestamp(), by=self._describe_requester(request))
+        told = await self._ask_core(asked, request.progress)
         return {"in_force": "pending" not in told, "late": [int(node) for node in told.get("late", "").split(",") if node]}
 
-    async def _commit(self, request: Request, asked: Callable[[int], Event]) -> Committed:
-        return {"in_force": "pending" not in await self._ask(asked, request.progress)}
+    async def _ask_core_to_commit(self, request: Request, asked: Callable[[int], Event]) -> Committed:
+        return {"in_force": "pending" not in await self._ask_core(asked, request.progress)}
 
     # corosync.conf
 
     @verb("config-push")
-    async def _push(self, request: Request) -> Changed:
+    async def _handle_config_push(self, request: Request) -> Changed:
         """Replace corosync.conf on all nodes. `text` is the file in base64."""
-        return await self.change(requests.pushed_in(request.args), request.progress)
+        return await self.change_corosync_conf(requests.pushed_in(request.args), request.progress)
 
     @verb("config-revert")
-    async def _revert(self, request: Request) -> Changed:
+    async def _handle_config_revert(self, request: Request) -> Changed:
         """Restore the content that corosync.conf had in `version`, on all nodes."""
-        return await self.change(RevertTo(requests.whole_in(request.args, "version", VERSION_MAX)), request.progress)
+        return await self.change_corosync_conf(
+            RevertTo(requests.whole_in(request.args, "version", VERSION_MAX)), request.progress
+        )
 
     @verb("node-add")
-    async def _add(self, request: Request) -> Changed:
+    async def _handle_node_add(self, request: Request) -> Changed:
         """Add the node with `address` to the nodelist. Optional: `id`, `name`, `priority`, `replication` (on or off). Or add at
         most 16 `addresses`, all with the same `priority` and `replication`."""
-        return await self.change(requests.added_in(request.args), request.progress)
+        return await self.change_corosync_conf(requests.added_in(request.args), request.progress)
 
     @verb("node-edit")
-    async def _edit(self, request: Request) -> Changed:
+    async def _handle_node_edit(self, request: Request) -> Changed:
         """Change the `name`, `priority` or `replication` of the node `id`."""
-        return await self.change(requests.edit_in(request.args), request.progress)
+        return await self.change_corosync_conf(requests.edit_in(request.args), request.progress)
 
     @verb("node-remove")
-    async def _remove(self, request: Request) -> Changed:
+    async def _handle_node_remove(self, request: Request) -> Changed:
         """Remove the node `id` from the nodelist."""
-        return await self.change(RemoveNode(requests.id_in(request.args)), request.progress)
+        return await self.change_corosync_conf(RemoveNode(requests.id_in(request.args)), request.progress)
 
     # This daemon
 
     @verb("prepare-restart")
-    async def _prepare(self, request: Request) -> Prepared:
+    async def _handle_prepare_restart(self, request: Request) -> Prepared:
         """Treat the next stop of the daemon as a restart: the next process takes over everything."""
         self.prepared.set()
         return {"restart_ms": self.node.config.timing.restart_ms}
 
     @verb("journal-dump")
-    async def _dump(self, request: Request) -> Dumped:
+    async def _handle_journal_dump(self, request: Request) -> Dumped:
         """Save the journal. Optional: `secrets`: true to keep the passwords in the definitions of VMs."""
         return {"path": self.node.save_journal("asked", secrets=yes_in(request.args, "secrets", False))}
 
     @verb("join-token")
-    async def _join_token(self, request: Request) -> JoinToken:
+    async def _handle_join_token(self, request: Request) -> JoinToken:
         """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list.
         `old_protocol` has no effect."""
         adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
@@ -470,13 +486,13 @@ class Operators:
 
     # Asking the core
 
-    async def _ask(self, asked: Callable[[int], Event], progress: Progress) -> dict[str, str]:
+    async def _ask_core(self, asked: Callable[[int], Event], progress: Progress) -> dict[str, str]:
         """Send a request to the core under a new number, and return the fields of the answer. Raises RequestRefused."""
         number = next(self._numbers)
         future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         self._waiting[number] = (future, progress)
         try:
-            self.node.take([asked(number)])
+            self.node.process_events([asked(number)])
             answer = await future
         finally:
             del self._waiting[number]
@@ -485,23 +501,23 @@ class Operators:
             raise RequestRefused(answer.code, fields.get("why", answer.code))
         return fields
 
-    def _by(self, request: Request) -> str:
+    def _describe_requester(self, request: Request) -> str:
         return (
-            f"{_name(request.session.peer.uid)} at "
+            f"{_format_uid(request.session.peer.uid)} at "
             f"{node_display_name(self.node.core.config_file_states().nodes, self.node.config.me)}"
         )
 
-    async def change(self, change: Change, progress: Progress) -> Changed:
+    async def change_corosync_conf(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""
-        async with retiring_agents(self.node, change, self.change_settings):
-            fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
+        async with retire_fence_agents_after(self.node, change, self.change_settings):
+            fields = await self._ask_core(lambda number: ChangeAsked(number, change), progress)
             return answer_to_change(self.node, change, fields)
 
     async def change_settings(self, config: ConfigId, base: ConfigId) -> None:
         """Put shared settings that this node has stored into force on all nodes. Raises RequestRefused."""
-        await self._ask(lambda number: SettingsAsked(number, config, base), lambda _: None)
+        await self._ask_core(lambda number: SettingsAsked(number, config, base), lambda _: None)
 
-    def _answered(self, answer: Answer) -> None:
+    def _on_core_answer(self, answer: Answer) -> None:
         waiting = self._waiting.get(answer.request)
         if waiting is None:
             return
@@ -515,16 +531,16 @@ class Operators:
         progress({name: int(text) if name in NUMBERS else text for name, text in fields.items() if text != ""})
 
 
-async def _report_waiting(progress: Progress) -> None:
+async def _keep_reporting_waiting(progress: Progress) -> None:
     while True:
         await asyncio.sleep(WAITING_S)
         progress({"code": "waiting"})
 
 
-def date() -> str:
+def utc_timestamp() -> str:
     return datetime.now(UTC).isoformat(timespec="seconds")
 
 
-def _name(uid: int) -> str:
+def _format_uid(uid: int) -> str:
     """Return the user id as text. The user name is not looked up, because a remote directory service may hang."""
     return "root (uid 0)" if uid == 0 else f"uid {uid}"

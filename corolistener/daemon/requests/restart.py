@@ -8,7 +8,7 @@ from corolistener.host.threads import detached
 from corolistener.text import settings_text
 
 
-async def restart(node: Node, now: bool) -> None:
+async def restart_if_harmless(node: Node, now: bool) -> None:
     """Raise RequestRefused unless a restart is harmless. With `now`, begin it if a setting waits for it. Raises EffectError.
 
     systemd's restart job tells this process that another one follows, so it releases nothing (daemon/process/restart_job).
@@ -17,13 +17,13 @@ async def restart(node: Node, now: bool) -> None:
         raise RequestRefused("by-hand", "systemd does not run its daemon")
     if node.unusable:
         raise RequestRefused("not-now", "its settings file cannot be used")
-    if why := unrest(node.status()):
+    if why := why_not_to_restart(node.status()):
         raise RequestRefused("not-now", why)
     if now and settings_text.by_restart(node.config.shared.restart):
         await detached(systemd.restart_soon)
 
 
-def unrest(status: Status) -> str:
+def why_not_to_restart(status: Status) -> str:
     """Return why this node should not be without its daemon for a moment, or ''."""
     ledger = status["ledger"]
     reasons = {

@@ -33,38 +33,38 @@ class RosterRequests:
         self._node, self._sessions, self._read, self._voting = node, sessions, read, voting
         self._read_for: ConfigId | None = None
         self._links: Links = {}
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
-    async def _read_links(self) -> None:
+    async def _refresh_link_addresses(self) -> None:
         """Read all link addresses from corosync.conf, once per file version. The core stores only each node's first address."""
         file = self._node.core.config_file_states().own.id
         if file != self._read_for:
             self._read_for = file
             with contextlib.suppress(CorolistenerError):
-                await detached(self._store_links)
+                await detached(self._load_link_addresses)
 
-    def _store_links(self) -> None:
+    def _load_link_addresses(self) -> None:
         self._links = {each.nodeid: each.addresses for each in read_facts(parse(self._read())).nodes}
 
     @verb("info", CLIENT)
-    async def _info(self, request: Request) -> Info:
+    async def _handle_info(self, request: Request) -> Info:
         """Report the cluster's name, votes and flags."""
-        await self._read_links()
+        await self._refresh_link_addresses()
         leaving = self._voting() or self._node.core.leaving
-        return _info(self._node.core.nodes_and_votes(), self._links, self._sessions.ports(), leaving)
+        return _info_answer(self._node.core.nodes_and_votes(), self._links, self._sessions.bound_ports(), leaving)
 
     @verb("nodes", CLIENT)
-    async def _nodes(self, request: Request) -> Members:
+    async def _handle_nodes(self, request: Request) -> Members:
         """List the nodes with their state and votes."""
-        await self._read_links()
+        await self._refresh_link_addresses()
         roster = self._node.core.nodes_and_votes()
-        rows = [_row(seat, roster, self._links) for seat in roster.seats.values()]
+        rows = [_node_row(seat, roster, self._links) for seat in roster.seats.values()]
         if roster.device:
-            rows.insert(0, _device(roster))  # a quorum device is listed first, as node 0
+            rows.insert(0, _quorum_device_row(roster))  # a quorum device is listed first, as node 0
         return {"nodes": rows}
 
 
-def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info:
+def _info_answer(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info:
     """Return the answer to the `info` request.
 
     - `ports`: the ports that local programs have bound.
@@ -80,7 +80,7 @@ def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info
     return {
         "cluster": roster.cluster,
         "node": roster.me,
-        "addresses": _addresses(own, links),
+        "addresses": _link_addresses(own, links),
         "generation": roster.generation,
         "member": own.member,
         "state": own.presence.value,
@@ -102,16 +102,16 @@ def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info
     }
 
 
-def _addresses(seat: Seat, links: Links) -> list[str]:
+def _link_addresses(seat: Seat, links: Links) -> list[str]:
     return [address for address in (seat.entry.address, *links.get(seat.entry.id, ())[1:]) if address]
 
 
-def _row(seat: Seat, roster: Roster, links: Links) -> Member:
+def _node_row(seat: Seat, roster: Roster, links: Links) -> Member:
     entry = seat.entry
     return {
         "id": entry.id,
         "name": entry.name,
-        "addresses": _addresses(seat, links),
+        "addresses": _link_addresses(seat, links),
         "votes": entry.votes,
         "expected": None if seat.presence is Presence.DEAD else roster.expected,
         "state": seat.presence.value,
@@ -123,7 +123,7 @@ def _row(seat: Seat, roster: Roster, links: Links) -> Member:
     }
 
 
-def _device(roster: Roster) -> Member:
+def _quorum_device_row(roster: Roster) -> Member:
     state = Presence.MEMBER if roster.cast else Presence.DEAD
     return {
         "id": 0,

@@ -3,7 +3,7 @@
 from corolistener.answers.changes import SettingsUser, SharedSettings
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
-from corolistener.daemon.requests.changes import staged
+from corolistener.daemon.requests.changes import stage_next_settings
 from corolistener.daemon.requests.operators import Operators
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
@@ -17,12 +17,12 @@ class SettingsRequests:
         self._operators, self._node = operators, operators.node
 
     @verb("settings-status", CLIENT, cached=True)
-    async def _settings(self, request: Request) -> SharedSettings:
+    async def _handle_settings_status(self, request: Request) -> SharedSettings:
         """Report the version of the shared settings, and how each node uses them."""
-        return self._state()
+        return self._shared_settings_status()
 
     @verb("settings-change")
-    async def _change(self, request: Request) -> SharedSettings:
+    async def _handle_settings_change(self, request: Request) -> SharedSettings:
         """Replace the shared settings on all nodes by the TOML `text`. With `base`, the SHA-256 of the edited file (empty
         if there was no file), the answer is the refusal `conflict` unless that version is still in force."""
         text, base = request.args.get("text"), request.args.get("base")
@@ -33,10 +33,10 @@ class SettingsRequests:
             raise RequestRefused(
                 "conflict", f"version {current.version} of the shared settings has replaced the edited version"
             )
-        await self._operators.change_settings(await staged(self._node, text, current), current)
-        return self._state()
+        await self._operators.change_settings(await stage_next_settings(self._node, text, current), current)
+        return self._shared_settings_status()
 
-    def _state(self) -> SharedSettings:
+    def _shared_settings_status(self) -> SharedSettings:
         current, reports = self._node.core.shared_settings_reports()
         nodes: list[SettingsUser] = []
         for node in self._node.status()["nodes"]:

@@ -18,7 +18,7 @@ from corolistener.corosync.errors import Busy, CsError
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
-from corolistener.daemon.process.restart_job import by_systemd
+from corolistener.daemon.process.restart_job import is_started_by_systemd
 from corolistener.daemon.requests.shutdown_vote import Ballot
 from corolistener.daemon.requests.votes import VoteRequests
 from corolistener.daemon.ring import shutdown_tracker
@@ -43,17 +43,17 @@ class Shutdown:
     def __init__(self, node: Node, sessions: Sessions, votes: VoteRequests) -> None:
         self._node, self._votes = node, votes
         self._ballot = Ballot(sessions)
-        self.tracker = shutdown_tracker.Tracker(self._corosync_asks)
+        self.tracker = shutdown_tracker.Tracker(self._on_corosync_shutdown_request)
         self.departing = False
         self._turn = asyncio.Lock()
         self._tasks = set[asyncio.Task[object]]()
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
-    def begun(self) -> bool:
+    def has_begun(self) -> bool:
         """Return whether a vote on a shutdown is in progress, or this node is leaving the cluster for any reason."""
         return self._turn.locked() or self._node.core.leaving
 
-    async def finished(self) -> None:
+    async def wait_until_finished(self) -> None:
         """Wait until this node has left the cluster, so that the process may exit.
 
         In a staged shutdown, also wait until corosync has answered the request to stop.
@@ -63,7 +63,7 @@ class Shutdown:
             await asyncio.wait(self._tasks, timeout=END_S)
             await asyncio.sleep(FLUSH_S)
 
-    def _start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[object]:
+    def _start_tracked_task(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[object]:
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -72,106 +72,112 @@ class Shutdown:
     # The request `leave`
 
     @verb("leave")
-    async def _leave(self, request: Request) -> Left:
+    async def _handle_leave(self, request: Request) -> Left:
         """Take this node out of the ring. `removed`: lower the expected votes. `forced`: overrule vetoes. Optional: `drain`, to
         move the VMs off, and `wait`: false to get the answer after the vote."""
         removed, forced, drain, wait = leave_in(request.args)
-        if self.begun():
+        if self.has_begun():
             raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
         if self._node.pump.broken is not None:
             raise RequestRefused("refused", "this daemon has stopped deciding: use `systemctl stop corosync`")
-        wanted = vote_plans.votes_for_own_removal(self._votes.changeable()) if removed else {}
+        wanted = vote_plans.votes_for_own_removal(self._votes.require_changeable_roster()) if removed else {}
         if wanted:
             # Validate the new quorum votes first, so that programs do not prepare for a shutdown that is then refused.
-            vote_plans.plan_vote_steps(self._votes.changeable(), wanted)
+            vote_plans.plan_vote_steps(self._votes.require_changeable_roster(), wanted)
         async with self._turn:
             try:
-                overruled = await self._vote(self._node.settings.control.shutdown_timeout_ms, forced, removed, drain)
+                overruled = await self._hold_vote(self._node.settings.control.shutdown_timeout_ms, forced, removed, drain)
                 if wanted:
-                    await self._votes.assign(wanted, request.progress)
+                    await self._votes.assign_votes(wanted, request.progress)
             except (CorolistenerError, asyncio.CancelledError) as error:
-                self._cancel(str(error) or "the request was withdrawn")
+                self._announce_cancellation(str(error) or "the request was withdrawn")
                 raise
         request.progress({"code": "leaving"})
-        self._depart()
-        ending = self._start(self._end_corosync(forced))
+        self._begin_graceful_leave()
+        ending = self._start_tracked_task(self._stop_corosync_after_leave(forced))
         if wait and (why := await asyncio.shield(ending)):
             raise RequestRefused("vetoed", str(why))
         return {"overruled": overruled}
 
-    async def _end_corosync(self, forced: bool) -> str:
+    async def _stop_corosync_after_leave(self, forced: bool) -> str:
         """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""
-        if not await self._left():
-            return self._cancel(f"the daemon was restarted: {STAYS}")
+        if not await self._wait_until_left():
+            return self._announce_cancellation(f"the daemon was restarted: {STAYS}")
         self._node.membership.end_expected = True
         try:
             await self.tracker.stop_corosync(forced)
         except CsError as error:
             why = "another program that uses corosync does not agree" if isinstance(error, Busy) else error
-            return self._cancel(f"{why}: {STAYS}")
-        await self._stop_units()
+            return self._announce_cancellation(f"{why}: {STAYS}")
+        await self._stop_systemd_units()
         return ""
 
     # A shutdown that corosync initiates
 
-    def _corosync_asks(self, forced: bool) -> None:
-        self._start(self._answer_corosync(forced))
+    def _on_corosync_shutdown_request(self, forced: bool) -> None:
+        self._start_tracked_task(self._answer_corosync_shutdown(forced))
 
-    async def _answer_corosync(self, forced: bool) -> None:
-        if not await detached(shutdown_tracker.vote_is_open):
+    async def _answer_corosync_shutdown(self, forced: bool) -> None:
+        if not await detached(shutdown_tracker.is_vote_open):
             return
         if forced and await detached(systemd.stops_corosync):
             # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree to the shutdown, but keep the
             # daemon running: if the daemon itself stopped corosync because of a missing link, the daemon must start corosync
             # again later.
-            await self.tracker.reply(True)
+            await self.tracker.send_vote(True)
             return
-        if self.begun():
-            await self.tracker.reply(False)
+        if self.has_begun():
+            await self.tracker.send_vote(False)
             return
         async with self._turn:
-            limit_ms = await detached(shutdown_tracker.timeout_ms)
+            limit_ms = await detached(shutdown_tracker.read_vote_timeout_ms)
             try:
-                await self._vote(min(self._node.settings.control.shutdown_timeout_ms, int(limit_ms * VOTE_SHARE)), forced)
+                await self._hold_vote(min(self._node.settings.control.shutdown_timeout_ms, int(limit_ms * VOTE_SHARE)), forced)
             except RequestRefused as refused:
-                self._cancel(str(refused))
+                self._announce_cancellation(str(refused))
             else:
-                await self._agree(limit_ms)
+                await self._leave_and_agree(limit_ms)
                 return
-        await self.tracker.reply(False)
+        await self.tracker.send_vote(False)
 
-    async def _agree(self, limit_ms: int) -> None:
+    async def _leave_and_agree(self, limit_ms: int) -> None:
         """Leave the cluster gracefully, then agree to corosync's shutdown."""
-        if not await detached(shutdown_tracker.vote_is_open):
-            self._cancel("corosync has cancelled the shutdown")
+        if not await detached(shutdown_tracker.is_vote_open):
+            self._announce_cancellation("corosync has cancelled the shutdown")
             return
-        if self._own_veto(drain=False) or self._node.pump.broken is not None:
+        if self._veto_for_local_vms(drain=False) or self._node.pump.broken is not None:
             # There is no time for a graceful leave. The daemon keeps running, and suspends its VMs as if corosync had crashed.
-            await self.tracker.reply(True)
+            await self.tracker.send_vote(True)
             return
-        self._depart()
-        await self.tracker.reply(await self._left())
+        self._begin_graceful_leave()
+        await self.tracker.send_vote(await self._wait_until_left())
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self.tracker.gone.wait(), limit_ms / 1000 + 1)
         if self.tracker.gone.is_set():
-            await self._stop_units()
+            await self._stop_systemd_units()
         else:
-            self._cancel(f"another program that uses corosync does not agree, or the graceful leave took too long: {STAYS}")
+            self._announce_cancellation(
+                f"another program that uses corosync does not agree, or the graceful leave took too long: {STAYS}"
+            )
 
     # Stages shared by `leave` and by a shutdown that corosync initiates
 
-    async def _vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
+    async def _hold_vote(self, timeout_ms: int, forced: bool, removed: bool = False, drain: bool = False) -> list[Veto]:
         """Hold the vote on a shutdown. If a program vetoes, raise RequestRefused, or return the vetoes if `forced` is True."""
         self._node.log.say("shutdown-asked", forced=forced, removed=removed)
-        vetoes = await self._ballot.hold(timeout_ms, forced, removed) if forced or not self._own_veto(drain) else []
-        vetoes += self._own_veto(drain)  # check again: a VM may have moved to this node during the vote
+        vetoes = (
+            await self._ballot.collect_vetoes(timeout_ms, forced, removed)
+            if forced or not self._veto_for_local_vms(drain)
+            else []
+        )
+        vetoes += self._veto_for_local_vms(drain)  # check again: a VM may have moved to this node during the vote
         who = "; ".join(f"{each['name'] or 'a program'} (pid {each['pid']}): {each['reason']}" for each in vetoes)
         if vetoes and not forced:
             raise RequestRefused("vetoed", f"the shutdown is refused by {who}; --force overrules that")
         self._node.log.say("shutdown-agreed", overruled=who or "none")
         return vetoes
 
-    def _own_veto(self, drain: bool) -> list[Veto]:
+    def _veto_for_local_vms(self, drain: bool) -> list[Veto]:
         names = self._node.core.vms_blocking_shutdown(drain)
         shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
         roster = self._node.core.nodes_and_votes()
@@ -179,27 +185,27 @@ class Shutdown:
         reason = f"managed VMs are here ({shown}): run `corolistener drain {me}` first"
         return [Veto(name="corolistener", pid=os.getpid(), reason=reason)] if names else []
 
-    def _cancel(self, why: str) -> str:
+    def _announce_cancellation(self, why: str) -> str:
         self._node.log.say("shutdown-cancelled", why=why)
-        self._ballot.cancel(why)
+        self._ballot.publish_cancellation(why)
         return why
 
-    def _depart(self) -> None:
+    def _begin_graceful_leave(self) -> None:
         # If SIGTERM has already started the leave, do not send LeaveAsked again: the node would stop waiting until its VMs are
         # gone.
         if not self._node.core.leaving:
             self.departing = True
-            self._node.take([LeaveAsked()])
+            self._node.process_events([LeaveAsked()])
 
-    async def _left(self) -> bool:
+    async def _wait_until_left(self) -> bool:
         """Wait until this node has left the cluster. Return False if the daemon is only exiting for a restart."""
         await self._node.left.wait()
         return self._node.core.mode is Mode.LEFT
 
-    async def _stop_units(self) -> None:
+    async def _stop_systemd_units(self) -> None:
         """Stop the systemd units of corosync and the daemon. Otherwise systemd would restart both programs when they exit."""
         try:
-            if by_systemd() and await detached(systemd.systemd):
+            if is_started_by_systemd() and await detached(systemd.systemd):
                 await detached(systemd.stop_soon)
         except EffectError as error:
             self._node.log.say("closing", why=error)

@@ -24,16 +24,16 @@ class Ballot:
         self._awaited: list[Session] = []
         self._vetoes: list[Veto] = []
         self._news = asyncio.Event()
-        sessions.serve(self)
-        sessions.on_subscribe.append(self._subscribed)
-        sessions.on_close.append(self._answered)
+        sessions.register_verbs(self)
+        sessions.on_subscribe.append(self._on_session_subscribed)
+        sessions.on_close.append(self._stop_awaiting_voter)
 
-    async def hold(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
+    async def collect_vetoes(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
         """Ask all voters about a shutdown, and return their vetoes. The first veto ends the vote unless `forced` is True."""
         self._question = {"event": "TRY_SHUTDOWN", "forced": forced, "removed": removed, "deadline_ms": timeout_ms}
-        self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.voters(), []
+        self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.shutdown_voters(), []
         try:
-            self._sessions.publish(self._question)
+            self._sessions.publish_event(self._question)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_ms / 1000):
                     while self._awaited and (forced or not self._vetoes):
@@ -46,22 +46,22 @@ class Ballot:
         finally:
             self._question, self._awaited = {}, []
 
-    def cancel(self, reason: str) -> None:
+    def publish_cancellation(self, reason: str) -> None:
         """Notify subscribers that the shutdown is cancelled. corosync itself does not notify its clients of a cancellation."""
-        self._sessions.publish({"event": "SHUTDOWN_CANCELLED", "reason": reason})
+        self._sessions.publish_event({"event": "SHUTDOWN_CANCELLED", "reason": reason})
 
-    def _subscribed(self, session: Session) -> None:
+    def _on_session_subscribed(self, session: Session) -> None:
         if self._question and session.voter:
             self._awaited.append(session)
             session.push({**self._question, "deadline_ms": max(0, self._deadline_ms - now())})
 
-    def _answered(self, session: Session) -> None:
+    def _stop_awaiting_voter(self, session: Session) -> None:
         if session in self._awaited:
             self._awaited.remove(session)
             self._news.set()
 
     @verb("reply-shutdown", CLIENT)
-    async def _reply(self, request: Request) -> Counted:
+    async def _handle_reply_shutdown(self, request: Request) -> Counted:
         """Answer the event TRY_SHUTDOWN with `yes` (true or false) and a `reason`."""
         session = request.session
         yes, reason = shutdown_reply_in(request.args)
@@ -70,5 +70,5 @@ class Ballot:
         counted = session in self._awaited
         if counted and not yes:
             self._vetoes.append(Veto(name=session.name, pid=session.peer.pid, reason=reason))
-        self._answered(session)
+        self._stop_awaiting_voter(session)
         return {"counted": counted}

@@ -10,7 +10,7 @@ from corolistener.core.protocol.requests import MoveRequest, StartRequest
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
-from corolistener.daemon.process.waiting import until
+from corolistener.daemon.process.waiting import wait_until
 from corolistener.daemon.requests.votes import Progress
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
@@ -37,11 +37,11 @@ class Starts:
         self._by = by
         self._returning: dict[str, int] = {}
 
-    def take_return(self, uuid: str) -> bool:
+    def consume_return_permit(self, uuid: str) -> bool:
         """Return True once after `answer_return` has admitted this VM."""
         return now() < self._returning.pop(uuid, 0)
 
-    async def answer(
+    async def answer_start(
         self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...], returns: bool = False
     ) -> MayStart:
         if request.session.peer.uid == 0 and (why := self.node.core.overcommit_refusal(name, uuid)):
@@ -56,13 +56,13 @@ class Starts:
         reason = partial(self.node.reason_not_to_start, name, uuid, sharing, returns)
         activates = self.node.config.vms.activation and request.session.peer.uid == 0
         if activates:
-            self.node.take([StartAsked(name, uuid)])
+            self.node.process_events([StartAsked(name, uuid)])
         if request.session.peer.uid == 0:
-            await self._await_promotion(name, request.progress)
+            await self._await_mirror_promotion(name, request.progress)
         row = self.node.core.version_and_placements()[1].get(name)
         replaces = row is not None and row.node == self.node.config.me and not row.vm.matches_uuid(uuid)
         limit_s = ACTIVATION_S if activates or replaces or returns else MAY_S
-        why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
+        why = "" if await wait_until(self.node.stepped, lambda: not reason(), limit_s) else reason()
         return {"may": not why, "why": why}
 
     async def answer_return(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
@@ -73,14 +73,14 @@ class Starts:
         except RequestRefused as refused:
             return {"may": False, "why": refused.why}
         request.progress({"code": "waiting"})
-        answer = await self.answer(request, name, uuid, sharing, returns=True)
+        answer = await self.answer_start(request, name, uuid, sharing, returns=True)
         if answer["may"]:
             self._returning[uuid] = now() + PREPARE_MS
         return answer
 
-    async def _await_promotion(self, name: VmName, progress: Progress) -> None:
+    async def _await_mirror_promotion(self, name: VmName, progress: Progress) -> None:
         for _ in range(PROMOTION_ROUNDS):
             if not self.node.core.is_mirror_promotion_pending(name):
                 return
-            await until(self.node.stepped, lambda: not self.node.core.is_mirror_promotion_pending(name), ACTIVATION_S)
+            await wait_until(self.node.stepped, lambda: not self.node.core.is_mirror_promotion_pending(name), ACTIVATION_S)
             progress({"code": "waiting"})

@@ -20,12 +20,12 @@ class Measurements:
         self._node, self._waiting, self._now = node, waiting, now
 
     @verb("statistics", CLIENT, cached=True)
-    async def _statistics(self, request: Request) -> Statistics:
+    async def _handle_statistics(self, request: Request) -> Statistics:
         """Report the delay of the event loop, for how long VMs have waited, and the progress of this node's migrations."""
         hypervisor, now = self._node.vms.hypervisor, self._now()
         moving = hypervisor.migrations() if hypervisor is not None else {}
         return {
-            "loop_delay": self._node.alarm.delays(),
+            "loop_delay": self._node.alarm.delay_histogram(),
             "waiting_ms": {name: now - since for name, since in islice(self._waiting.items(), WAITING_MOST)},
             "migrations": [{"vm": name, "sent_bytes": sent, "left_bytes": left} for name, (sent, left) in moving.items()],
         }

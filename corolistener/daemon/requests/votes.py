@@ -18,7 +18,7 @@ from corolistener.corosync.errors import CsError
 from corolistener.daemon.control.sessions import Frame, Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
-from corolistener.daemon.process.waiting import until
+from corolistener.daemon.process.waiting import wait_until
 from corolistener.daemon.ring import membership
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
@@ -41,34 +41,34 @@ class VoteRequests:
 
     def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Changed]]) -> None:
         self._node, self._change = node, change
-        sessions.serve(self)
+        sessions.register_verbs(self)
 
-    def changeable(self) -> Roster:
+    def require_changeable_roster(self) -> Roster:
         """Return the list of nodes and their votes. Raises RequestRefused if the votes must not be changed now."""
         roster = self._node.core.nodes_and_votes()
         vote_plans.check_changeable(roster)
         return roster
 
-    async def assign(self, wanted: vote_plans.Votes, progress: Progress) -> Changed:
+    async def assign_votes(self, wanted: vote_plans.Votes, progress: Progress) -> Changed:
         """Set the nodes' votes to `wanted`, changing one vote per configuration transaction.
 
         Returns the answer to the last transaction. Raises RequestRefused.
         """
 
-        def step(roster: Roster, text: bytes) -> bytes | None:
+        def with_next_vote_change(roster: Roster, text: bytes) -> bytes | None:
             # Plan again before each step, because nodes may have been lost meanwhile.
             for node, votes in vote_plans.plan_vote_steps(roster, wanted)[:1]:
                 progress({"code": "votes", "node": node, "votes": votes})
                 return with_node_edited(text, node, {"quorum_votes": str(votes)})
             return None
 
-        answer: Changed = {"version": self.changeable().config.version}
-        for _ in vote_plans.plan_vote_steps(self.changeable(), wanted):
-            answer = await self._edit(step, progress)
+        answer: Changed = {"version": self.require_changeable_roster().config.version}
+        for _ in vote_plans.plan_vote_steps(self.require_changeable_roster(), wanted):
+            answer = await self._push_edit_with_retry(with_next_vote_change, progress)
         roster = self._node.core.nodes_and_votes()
         return {**answer, "expected": roster.device + sum(roster.votes.values())}
 
-    async def _edit(self, edit: Callable[[Roster, bytes], bytes | None], progress: Progress) -> Changed:
+    async def _push_edit_with_retry(self, edit: Callable[[Roster, bytes], bytes | None], progress: Progress) -> Changed:
         """Put the result of `edit` into force, unless it is None. Raises RequestRefused.
 
         `edit` keeps config_version, so the master refuses the file if another change came first, such as the swap of priorities
@@ -76,7 +76,7 @@ class VoteRequests:
         """
         end = time.monotonic() + WAIT_S
         while True:
-            roster, text = await self._in_force()
+            roster, text = await self._await_config_in_force()
             if (edited := edit(roster, text)) is None:
                 return {"version": roster.config.version}
             try:
@@ -87,34 +87,38 @@ class VoteRequests:
                     raise RequestRefused(refused.code, strip_file_position(refused.why)) from None
             await asyncio.sleep(AGAIN_S)
 
-    async def _in_force(self) -> tuple[Roster, bytes]:
+    async def _await_config_in_force(self) -> tuple[Roster, bytes]:
         """Wait until all members have the latest corosync.conf and ledger, then return the node list and the file's text."""
-        if not await until(self._node.stepped, lambda: self.changeable().in_step, WAIT_S):
+        if not await wait_until(self._node.stepped, lambda: self.require_changeable_roster().in_step, WAIT_S):
             why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
             raise RequestRefused("busy", why)
-        roster, file = self.changeable(), self._node.config_file.versions
+        roster, file = self.require_changeable_roster(), self._node.config_file.versions
         cluster, text = await detached(file.load)
         if cluster.id != roster.config:
-            if await until(self._node.stepped, lambda: self._node.core.nodes_and_votes().config != roster.config, STORED_S):
-                return await self._in_force()  # the daemon was storing the next version
+            if await wait_until(
+                self._node.stepped, lambda: self._node.core.nodes_and_votes().config != roster.config, STORED_S
+            ):
+                return await self._await_config_in_force()  # the daemon was storing the next version
             raise RequestRefused(
                 "refused", f"{file.path} differs from the cluster's current version: see `corolistener config diff`"
             )
         return roster, text
 
     @verb("votes")
-    async def _votes(self, request: Request) -> Changed:
+    async def _handle_votes(self, request: Request) -> Changed:
         """Set the `votes` of `node` (default: this node)."""
         node = node_in(request.args, "node", optional=True) or self._node.config.me
-        return await self.assign({node: votes_in(request.args)}, request.progress)
+        return await self.assign_votes({node: votes_in(request.args)}, request.progress)
 
     @verb("expected")
-    async def _expected(self, request: Request) -> Changed:
+    async def _handle_expected(self, request: Request) -> Changed:
         """Set the expected `votes`, by taking votes from absent nodes or restoring them."""
         votes = votes_in(request.args)
-        answer = await self.assign(vote_plans.votes_for_expected_total(self.changeable(), votes), request.progress)
+        answer = await self.assign_votes(
+            vote_plans.votes_for_expected_total(self.require_changeable_roster(), votes), request.progress
+        )
 
-        def stated(_: Roster, text: bytes) -> bytes | None:
+        def with_expected_votes(_: Roster, text: bytes) -> bytes | None:
             # quorum.expected_votes overrides the sum of the votes in the nodelist, so this key must be updated too.
             document = parse(text)
             entry = document.entry("quorum.expected_votes")
@@ -122,15 +126,15 @@ class VoteRequests:
                 return None
             return replace_value(document, entry, str(votes)).to_bytes()
 
-        roster, text = await self._in_force()
-        if stated(roster, text) is not None:
-            answer |= await self._edit(stated, request.progress)
+        roster, text = await self._await_config_in_force()
+        if with_expected_votes(roster, text) is not None:
+            answer |= await self._push_edit_with_retry(with_expected_votes, request.progress)
         elif roster.expected != votes:  # `corosync-quorumtool -e` has raised the expected votes
-            await _corosync(partial(membership.set_expected, votes))
+            await _call_corosync(partial(membership.set_expected_votes, votes))
         return answer
 
     @verb("reload")
-    async def _reload(self, request: Request) -> Changed:
+    async def _handle_reload(self, request: Request) -> Changed:
         """Distribute this node's corosync.conf, which must have a higher config_version."""
         file = self._node.config_file.versions
         cluster, text = await detached(file.load)
@@ -143,23 +147,23 @@ class VoteRequests:
             raise RequestRefused(refused.code, refused.why.replace(f"{PUSHED}:", f"{file.path}:", 1)) from None
 
     @verb("kill")
-    async def _kill(self, request: Request) -> None:
+    async def _handle_kill(self, request: Request) -> None:
         """Terminate corosync on `node`. Optional: `reason`, and `forced`: proceed even if quorum would be lost."""
         node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
         roster = self._node.core.nodes_and_votes()
         vote_plans.check_kill(roster, node, yes_in(request.args, "forced", False))
         ring = self._node.core.ring
-        await _corosync(partial(membership.kill, node, reason))
+        await _call_corosync(partial(membership.kill_corosync_on, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)
         # Wait for the new ring. Otherwise the next request would still count the votes of the evicted node.
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
-        if not await until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
+        if not await wait_until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
             raise RequestRefused(
                 "timed-out", f"{roster.node_name(node)} is still in the ring: stop corosync there, or switch it off"
             )
 
 
-async def _corosync(call: Callable[[], None]) -> None:
+async def _call_corosync(call: Callable[[], None]) -> None:
     try:
         await detached(call)
     except CsError as error:

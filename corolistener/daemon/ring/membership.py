@@ -74,16 +74,16 @@ class _Handles:
         self._listed: set[int] = set()
         self.sender: Sender | None = None
         try:
-            self.map = self._own(cmap.Cmap())
-            self.votes = self._own(votequorum.VoteQuorum())
-            self.quorum = self._own(quorum.Quorum())
-            self.group = self._own(cpg.Cpg())
-            self.marker = self._own(cpg.Cpg())
+            self.map = self._register_for_close(cmap.Cmap())
+            self.votes = self._register_for_close(votequorum.VoteQuorum())
+            self.quorum = self._register_for_close(quorum.Quorum())
+            self.group = self._register_for_close(cpg.Cpg())
+            self.marker = self._register_for_close(cpg.Cpg())
             self._me = self.group.local_nodeid()
             self._running = f"runtime.members.{self._me}.config_version"
             for key in (*TIMERS, self._running, RELOADING):
                 self.map.track_add(key)
-            self.found, self.runs = self.timers(), self.running()
+            self.found, self.runs = self.read_timers(), self.read_running_config()
             """corosync's timers and running configuration. Both are read before joining the CPG group, because the daemon needs
             them to handle the group's first messages."""
             self.votes.trackstart(current=False)
@@ -96,7 +96,7 @@ class _Handles:
         self.sender = Sender(self.group.mcast, failed, urgent=True)  # urgent, because this thread sends the heartbeats
         self.sender.start()
 
-    def _own(self, handle: Any) -> Any:
+    def _register_for_close(self, handle: Any) -> Any:
         self._open.append(handle)
         return handle
 
@@ -107,13 +107,13 @@ class _Handles:
             handle.close()
         self._open.clear()
 
-    def leave(self) -> None:
+    def leave_group(self) -> None:
         """Leave the group explicitly. A handle that is only closed counts as a process that has died. Raises CsError."""
         if self.sender is not None:
             self.sender.stop()
         self.group.leave()
 
-    def timers(self) -> Timers:
+    def read_timers(self) -> Timers:
         token, consensus = (int(self.map.get(key)) for key in TIMERS)
         try:
             self.map.get("quorum.device.model")
@@ -124,7 +124,7 @@ class _Handles:
         except NotExist:
             return Timers(token, consensus, 30_000)  # votequorum's default
 
-    def running(self) -> events.CorosyncConfigVersion:
+    def read_running_config(self) -> events.CorosyncConfigVersion:
         """Return the config version, cluster name, node id and addresses that corosync uses on this node.
 
         Also remember the nodelist, so that `counted` asks only votequorum: it runs right when the next ring may begin.
@@ -141,7 +141,7 @@ class _Handles:
         addresses = tuple(str(self.map.get(key)) for key in sorted(self.map.keys(own)) if key.endswith("_addr"))
         return events.CorosyncConfigVersion(int(self.map.get(self._running)), cluster, NodeId(me), addresses)
 
-    def counted(self, nodes: Iterable[int]) -> events.VotesCounted:
+    def read_votes(self, nodes: Iterable[int]) -> events.VotesCounted:
         """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
         self.map.await_turn()  # during a synchronisation, the votes are partly those of the previous ring
         each: dict[NodeId, int] = {}
@@ -200,13 +200,13 @@ class Membership:
     async def keep_connected(self) -> None:
         """Keep the connection to corosync open until cancelled.
 
-        After retire() has been called, this method only polls and reports the members of the CPG group.
+        After leave_group_for_good() has been called, this method only polls and reports the members of the CPG group.
         """
-        Handle.turns = self._synchronisation.turn
+        Handle.turns = self._synchronisation.new_request_gate
         failures, told = 0, ""
         while not self._retired:
             try:
-                handles = await asyncio.to_thread(_Handles, self._failing())
+                handles = await asyncio.to_thread(_Handles, self._new_failure_callback())
             except CsError as error:
                 if str(error) != told:
                     told = str(error)
@@ -215,15 +215,15 @@ class Membership:
                 await asyncio.sleep(RECONNECT.delay_ms(failures) / 1000)
                 continue
             failures, told = 0, ""
-            if self._retired:  # retire() was called during the connect
+            if self._retired:  # leave_group_for_good() was called during the connect
                 await asyncio.to_thread(handles.close)
                 break
-            await self._live(handles)
+            await self._serve_until_lost(handles)
         while True:
-            self._post([events.GroupChanged(await asyncio.to_thread(_others), ())])
+            self._post([events.GroupChanged(await asyncio.to_thread(_query_group_members), ())])
             await asyncio.sleep(ASK_S)
 
-    def _failing(self) -> Callable[[Exception], None]:
+    def _new_failure_callback(self) -> Callable[[Exception], None]:
         """Return a thread-safe callback that closes the connection that is about to be opened.
 
         The sender thread of that connection calls the callback after an error.
@@ -231,80 +231,80 @@ class Membership:
         loop = asyncio.get_running_loop()
         number = self._connections = self._connections + 1
 
-        def failed(error: Exception) -> None:
+        def report_failure(error: Exception) -> None:
             with contextlib.suppress(RuntimeError):  # the event loop is already closed
-                loop.call_soon_threadsafe(self._sender_failed, number, error)
+                loop.call_soon_threadsafe(self._on_sender_failed, number, error)
 
-        return failed
+        return report_failure
 
-    def _sender_failed(self, number: int, error: Exception) -> None:
+    def _on_sender_failed(self, number: int, error: Exception) -> None:
         if number == self._connections and self._handles is not None:
-            self._lost(error)
+            self._on_connection_lost(error)
 
-    async def _live(self, handles: _Handles) -> None:
+    async def _serve_until_lost(self, handles: _Handles) -> None:
         self._log.say("corosync-connected", group=GROUP)
         self._handles, self._counted, self._ran = handles, None, None
         self._gone.clear()
-        self._tell_timers(handles.found)
-        self._tell_running(handles.runs)
-        inquiring = asyncio.create_task(self._inquire(handles))
-        inquiring.add_done_callback(self._inquired)
-        self._watch(handles.group, self._from_cpg)
-        self._watch(handles.marker, lambda values: None)
-        self._watch(handles.quorum, self._from_quorum)
-        self._watch(handles.votes, self._from_votequorum)
-        self._watch(handles.map, self._from_cmap)
+        self._report_timers(handles.found)
+        self._report_running_config(handles.runs)
+        inquiring = asyncio.create_task(self._poll_votes_and_timers(handles))
+        inquiring.add_done_callback(self._on_polling_ended)
+        self._dispatch_when_readable(handles.group, self._on_cpg_events)
+        self._dispatch_when_readable(handles.marker, lambda values: None)
+        self._dispatch_when_readable(handles.quorum, self._on_quorum_events)
+        self._dispatch_when_readable(handles.votes, self._on_votequorum_events)
+        self._dispatch_when_readable(handles.map, self._on_cmap_events)
         self._time.set()
         self._count.set()
         try:
             await self._gone.wait()
         finally:
             self._handles = None
-            self._unwatch()
-            self._synchronisation.forget()
+            self._stop_dispatching()
+            self._synchronisation.reset()
             inquiring.cancel()
         self._post([events.CorosyncLost()])
         await asyncio.gather(inquiring, return_exceptions=True)
         await asyncio.to_thread(handles.close)
 
-    def _watch(self, handle: Handle, take: Callable[[list[Any]], None]) -> None:
+    def _dispatch_when_readable(self, handle: Handle, take: Callable[[list[Any]], None]) -> None:
         """Dispatch `handle` whenever it is readable. Also dispatch it now, because data may have arrived while connecting."""
 
-        def readable() -> None:
+        def on_readable() -> None:
             if self._gone.is_set():
                 return
             try:
                 if values := handle.dispatch():  # type: ignore[attr-defined]
                     take(values)
             except Exception as error:  # noqa: BLE001 - unreadable data is lost, so a new connection is needed
-                self._lost(error)
+                self._on_connection_lost(error)
 
         descriptor = handle.fileno()
         self._watched.append(descriptor)
         loop = asyncio.get_running_loop()
-        loop.add_reader(descriptor, readable)
-        loop.call_soon(readable)
+        loop.add_reader(descriptor, on_readable)
+        loop.call_soon(on_readable)
 
-    def _unwatch(self) -> None:
+    def _stop_dispatching(self) -> None:
         loop = asyncio.get_running_loop()
         for descriptor in self._watched:
             loop.remove_reader(descriptor)
         self._watched.clear()
 
-    def _lost(self, error: Exception) -> None:
+    def _on_connection_lost(self, error: Exception) -> None:
         if not self._gone.is_set():
             if not self.end_expected:
                 self._log.say("corosync-disconnected", why=error)
-            self._unwatch()
+            self._stop_dispatching()
             self._gone.set()
 
     def send(self, data: bytes, message: Message | None) -> bool:
         """Queue `data` for multicast; return False if the queue is full. While disconnected, drop `data` and return True."""
         if self._handles is None or self._handles.sender is None:
             return True
-        return self._handles.sender.put(data)
+        return self._handles.sender.try_enqueue(data)
 
-    def _from_cpg(self, values: list[Any]) -> None:
+    def _on_cpg_events(self, values: list[Any]) -> None:
         found: list[Heard] = []
         for value in values:
             match value:
@@ -313,36 +313,36 @@ class Membership:
                 case cpg.GroupChanged(_, members, left, joined):
                     gone = tuple((NodeId(p.node), _DEPARTURES.get(p.reason, events.Departure.PROCDOWN)) for p in left)
                     there = tuple(sorted((NodeId(p.node), p.pid) for p in members))
-                    nodes = _sorted({p.node for p in members}), _sorted({p.node for p in joined})
+                    nodes = _sorted_node_ids({p.node for p in members}), _sorted_node_ids({p.node for p in joined})
                     found.append(events.GroupChanged(*nodes, gone, there))
                 case cpg.RingChanged(ring, nodes):
-                    self._synchronisation.begun(ring.seq)
-                    found.append(events.RingChanged(_ring(ring), _sorted(nodes), int(time.time())))
+                    self._synchronisation.on_ring_announced(ring.seq)
+                    found.append(events.RingChanged(_to_ring_id(ring), _sorted_node_ids(nodes), int(time.time())))
                 case _:
                     pass
         self._post(found)
 
-    def _from_cmap(self, values: list[Any]) -> None:
+    def _on_cmap_events(self, values: list[Any]) -> None:
         self._time.set()
         if any(value.key == RELOADING for value in values):
             self._post([CorosyncReloaded()])
             for delay in RECOUNTS_S:
                 asyncio.get_running_loop().call_later(delay, self._count.set)
 
-    def _from_votequorum(self, values: list[Any]) -> None:
+    def _on_votequorum_events(self, values: list[Any]) -> None:
         for value in values:
             if isinstance(value, votequorum.NodelistChanged):
-                self._synchronisation.begun(value.ring.seq)
+                self._synchronisation.on_ring_announced(value.ring.seq)
         self._count.set()
 
-    def _from_quorum(self, values: list[Any]) -> None:
+    def _on_quorum_events(self, values: list[Any]) -> None:
         found: list[Heard] = []
         for value in values:
             if isinstance(value, quorum.QuorumChanged):
-                self._synchronisation.finished(value.ring.seq)
+                self._synchronisation.on_ring_synchronised(value.ring.seq)
                 self._nodes.update(value.nodes)
                 self._quorate = value.quorate
-                self._ring = _ring(value.ring)
+                self._ring = _to_ring_id(value.ring)
                 found.append(events.QuorumChanged(self._ring, value.quorate))
         if found:
             if self._counted is not None and self._counted.device:
@@ -350,7 +350,7 @@ class Membership:
             self._post(found)
             self._count.set()
 
-    async def _inquire(self, handles: _Handles) -> None:
+    async def _poll_votes_and_timers(self, handles: _Handles) -> None:
         """Read corosync's votes and timers whenever they may have changed. Runs in the background, so takeovers are not
         delayed."""
         asked = [asyncio.create_task(self._count.wait()), asyncio.create_task(self._time.wait())]
@@ -365,16 +365,16 @@ class Membership:
                 self._count.clear()
                 try:
                     if times:
-                        self._tell_timers(await asyncio.to_thread(handles.timers))
-                        self._tell_running(await asyncio.to_thread(handles.running))
+                        self._report_timers(await asyncio.to_thread(handles.read_timers))
+                        self._report_running_config(await asyncio.to_thread(handles.read_running_config))
                     if counts:
-                        await self._count_votes(handles)
+                        await self._read_and_report_votes(handles)
                 except (TryAgain, NotExist):
                     await asyncio.sleep(AGAIN_S)
                     self._time.set()
                     self._count.set()
                 except CsError as error:
-                    self._lost(error)
+                    self._on_connection_lost(error)
                     return
                 for number, news in enumerate((self._count, self._time)):
                     if asked[number].done():
@@ -383,25 +383,26 @@ class Membership:
             for task in asked:
                 task.cancel()
 
-    def _inquired(self, task: asyncio.Task[None]) -> None:
-        """Close the connection if `_inquire` failed unexpectedly. Reconnecting restarts `_inquire`."""
+    def _on_polling_ended(self, task: asyncio.Task[None]) -> None:
+        """Close the connection if `_poll_votes_and_timers` failed unexpectedly. Reconnecting restarts
+        `_poll_votes_and_timers`."""
         if not task.cancelled() and (error := task.exception()) is not None:
             self._log.say("bug", action="inquire", why=repr(error))
             self._gone.set()
 
-    def _tell_timers(self, timers: Timers) -> None:
+    def _report_timers(self, timers: Timers) -> None:
         self._device = timers.device > 0
         self._told_timers(timers)
 
-    def _tell_running(self, runs: events.CorosyncConfigVersion) -> None:
+    def _report_running_config(self, runs: events.CorosyncConfigVersion) -> None:
         if runs != self._ran:
             self._ran = runs
             self._post([runs])
 
-    async def _count_votes(self, handles: _Handles) -> None:
+    async def _read_and_report_votes(self, handles: _Handles) -> None:
         """Report changed votes, unless they may be those of the former ring. A new ring asks for another count."""
         ring = self._ring
-        counted = await asyncio.to_thread(handles.counted, tuple(self._nodes))
+        counted = await asyncio.to_thread(handles.read_votes, tuple(self._nodes))
         if ring == self._ring and counted != self._counted:
             self._counted = counted
             self._post([counted])
@@ -409,18 +410,18 @@ class Membership:
     async def announce_restart(self) -> None:
         """Tell the members that another daemon process follows. The core hears nothing afterwards, so the process must end."""
         if self._handles is not None:
-            self._unwatch()
+            self._stop_dispatching()
             with contextlib.suppress(CsError, TimeoutError):  # the members then wait only for restart_ms
-                await asyncio.wait_for(detached(self._handles.leave), ANNOUNCE_S)
+                await asyncio.wait_for(detached(self._handles.leave_group), ANNOUNCE_S)
 
-    def retire(self) -> None:
+    def leave_group_for_good(self) -> None:
         """Leave the CPG group permanently, to signal to the other nodes that this node has stopped making decisions.
 
         Afterwards the core receives only the group's member list, which shows whether the other nodes are still running.
         """
         self._retired = True
         if not self._gone.is_set():
-            self._unwatch()
+            self._stop_dispatching()
             self._gone.set()
 
     async def reload(self, version: int, names: Sequence[str]) -> None:
@@ -429,42 +430,42 @@ class Membership:
         Does nothing if all nodes already use that configuration version. Raises CsError if a call to corosync fails. Raises
         EffectError on timeout, or if a host name in `names` cannot be resolved.
         """
-        await asyncio.to_thread(reloading.reload, version, names)
+        await asyncio.to_thread(reloading.reload_until_version_runs, version, names)
 
     async def renumber(self, old: int, new: int) -> None:
         """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
         if (handles := self._handles) is not None:
-            await asyncio.to_thread(reloading.renumber, old, new)
+            await asyncio.to_thread(reloading.renumber_running_version, old, new)
             # Report corosync's new version number now, because the core must receive this number before the new corosync.conf.
-            self._tell_running(await asyncio.to_thread(handles.running))
+            self._report_running_config(await asyncio.to_thread(handles.read_running_config))
 
     async def load_again(self, restart: bool) -> None:
         """Restart the local corosync, or request one reload. Raises CsError or OSError."""
         await detached(systemd.end_corosync if restart else reloading.reload_once)
 
-    def _vote(self, action: CastVote) -> None:
+    def _cast_arbiter_vote(self, action: CastVote) -> None:
         if self._voter is None:
             loop = asyncio.get_running_loop()
 
-            def failed(why: str) -> None:
+            def log_refusal(why: str) -> None:
                 with contextlib.suppress(RuntimeError):  # the event loop is already closed
                     loop.call_soon_threadsafe(lambda: self._log.say("arbiter-cannot-vote", why=why))
 
-            self._voter = Voter(failed)
-        self._voter.cast(action)
+            self._voter = Voter(log_refusal)
+        self._voter.set_vote(action)
 
     async def perform(self, action: Asked) -> Outcome:
         """Perform an action of lane `corosync`. Raises EffectError if the local corosync refuses the action."""
         try:
             match action:
                 case KillNode():
-                    await asyncio.to_thread(kill, action.node, EVICTED)
+                    await asyncio.to_thread(kill_corosync_on, action.node, EVICTED)
                 case TellExpected():
-                    await asyncio.to_thread(set_expected if action.lowers else _expect, action.votes)
+                    await asyncio.to_thread(set_expected_votes if action.lowers else _reassert_expected_votes, action.votes)
                 case CancelWaitForAll():
-                    await asyncio.to_thread(_cancel_wait)
+                    await asyncio.to_thread(_cancel_wait_for_all)
                 case CastVote():
-                    self._vote(action)
+                    self._cast_arbiter_vote(action)
                 case StopCorosync():
                     await detached(systemd.stop_corosync)
                 case StartCorosync():
@@ -474,28 +475,28 @@ class Membership:
         return Outcome(Result.DONE)
 
 
-def _others() -> tuple[NodeId, ...]:
+def _query_group_members() -> tuple[NodeId, ...]:
     """Return the nodes in the daemons' CPG group, without joining the group. Return () if corosync is unreachable."""
     try:
         with cpg.Cpg() as handle:
-            return _sorted(process.node for process in handle.membership(GROUP))
+            return _sorted_node_ids(process.node for process in handle.membership(GROUP))
     except CsError:
         return ()
 
 
-def kill(node: NodeId, reason: str) -> None:
+def kill_corosync_on(node: NodeId, reason: str) -> None:
     """Terminate corosync on `node`. That node's corosync logs `reason`. Blocks. Raises CsError."""
     with cfg.Cfg() as handle:
         handle.kill_node(node, reason)
 
 
-def set_expected(votes: int) -> None:
+def set_expected_votes(votes: int) -> None:
     """Set the votes that votequorum expects on all nodes. Blocks. Raises CsError."""
     with votequorum.VoteQuorum() as handle:
         handle.setexpected(votes)
 
 
-def _expect(votes: int) -> None:
+def _reassert_expected_votes(votes: int) -> None:
     """Set votequorum's expected votes to `votes`.
 
     Fails if `votes` is out of date, because corosync has meanwhile loaded a corosync.conf with a different number of expected
@@ -507,14 +508,14 @@ def _expect(votes: int) -> None:
         handle.setexpected(votes)
 
 
-def _cancel_wait() -> None:
+def _cancel_wait_for_all() -> None:
     with cmap.Cmap() as values:
         values.set("quorum.cancel_wait_for_all", 1, cmap.Type.UINT8)
 
 
-def _ring(ring: CorosyncRing) -> RingId:
+def _to_ring_id(ring: CorosyncRing) -> RingId:
     return RingId(ring.seq, NodeId(ring.node))
 
 
-def _sorted(nodes: Iterable[int]) -> tuple[NodeId, ...]:
+def _sorted_node_ids(nodes: Iterable[int]) -> tuple[NodeId, ...]:
     return tuple(NodeId(node) for node in sorted(set(nodes)))

@@ -14,21 +14,21 @@ RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
 RENUMBERED_S = 1.0
 
 
-def renumber(old: int, new: int) -> None:
+def renumber_running_version(old: int, new: int) -> None:
     with cfg.Cfg() as handle, cmap.Cmap() as values:
         key = f"runtime.members.{handle.local_get()}.config_version"
         if values.get(key) == old:
             values.set("totem.config_version", new, cmap.Type.UINT64)
-            _comes_true(lambda: values.get(key) == new, RENUMBERED_S)
+            _poll_until(lambda: values.get(key) == new, RENUMBERED_S)
 
 
-def _run_by_all(values: cmap.Cmap, version: int) -> bool:
+def _is_version_run_by_all(values: cmap.Cmap, version: int) -> bool:
     """Return whether corosync uses this configuration version on every node of the ring."""
     members = [key.removesuffix("status") for key in values.keys("runtime.members.") if key.endswith(".status")]
     return all(values.get(f"{each}config_version") == version for each in members if values.get(f"{each}status") == "joined")
 
 
-def reload(version: int, names: Sequence[str]) -> None:
+def reload_until_version_runs(version: int, names: Sequence[str]) -> None:
     """Ask corosync to reload its configuration, and retry until corosync uses the configuration version `version`.
 
     The running version is the only reliable sign of success. A reload request can be lost during a ring change. Also, if
@@ -37,7 +37,7 @@ def reload(version: int, names: Sequence[str]) -> None:
     until = time.monotonic() + RELOAD_S
     with cfg.Cfg() as handle, cmap.Cmap() as values:
         key = f"runtime.members.{handle.local_get()}.config_version"
-        if _run_by_all(values, version):
+        if _is_version_run_by_all(values, version):
             return
         if lost := unresolved(names):
             why = f"the resolver does not find {', '.join(lost)}, and corosync would hang on all nodes during the lookup"
@@ -45,7 +45,7 @@ def reload(version: int, names: Sequence[str]) -> None:
         while time.monotonic() < until:
             with contextlib.suppress(TryAgain):
                 handle.reload_config()
-                if _comes_true(lambda: values.get(key) == version, RELOAD_AGAIN_S):
+                if _poll_until(lambda: values.get(key) == version, RELOAD_AGAIN_S):
                     return
             time.sleep(AGAIN_S)
         raise EffectError("reload", f"corosync still runs version {values.get(key)!r}, not {version}; its log says why")
@@ -56,7 +56,7 @@ def reload_once() -> None:
         handle.reload_config()
 
 
-def _comes_true(condition: Callable[[], bool], seconds: float) -> bool:
+def _poll_until(condition: Callable[[], bool], seconds: float) -> bool:
     until = time.monotonic() + seconds
     while not (true := condition()) and time.monotonic() < until:
         time.sleep(AGAIN_S)

@@ -26,7 +26,7 @@ class Sender(threading.Thread):
         self._unsent: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._over = threading.Event()
 
-    def put(self, data: bytes) -> bool:
+    def try_enqueue(self, data: bytes) -> bool:
         if self._unsent.qsize() >= MOST_UNSENT:
             return False
         self._unsent.put(data)
@@ -37,12 +37,13 @@ class Sender(threading.Thread):
             with contextlib.suppress(OSError):  # the main thread already logs a failure to get real-time priority
                 realtime.enter()
         try:
-            while (data := self._unsent.get()) is not None and self._sent(data):
+            while (data := self._unsent.get()) is not None and self._send_with_retry(data):
                 pass
         except Exception as error:  # noqa: BLE001 - every error that stops the sender thread must be reported
             self._failed(error)
 
-    def _sent(self, data: bytes) -> bool:
+    def _send_with_retry(self, data: bytes) -> bool:
+        """Multicast `data`, and retry while corosync is busy. Return False if the thread was stopped first."""
         while not self._over.is_set():
             try:
                 self._mcast(data)

@@ -32,9 +32,9 @@ class Tracker:
         loop = asyncio.get_running_loop()
         while True:
             with contextlib.suppress(CsError):
-                handle = self._handle = await detached(_tracking)
+                handle = self._handle = await detached(_open_tracking_handle)
                 self.gone.clear()
-                loop.add_reader(handle.fileno(), self._readable, handle)
+                loop.add_reader(handle.fileno(), self._on_readable, handle)
                 try:
                     await self.gone.wait()
                 finally:
@@ -43,14 +43,14 @@ class Tracker:
                 await detached(handle.close)
             await asyncio.sleep(AGAIN_S)
 
-    def _readable(self, handle: cfg.Cfg) -> None:
+    def _on_readable(self, handle: cfg.Cfg) -> None:
         try:
             for request in handle.dispatch():
                 self._asked(request.flags is not cfg.Shutdown.REQUEST)
         except CsError:
             self.gone.set()
 
-    async def reply(self, yes: bool) -> None:
+    async def send_vote(self, yes: bool) -> None:
         """Send the daemon's vote on the shutdown. Does nothing if corosync has exited."""
         if (handle := self._handle) is not None:
             with contextlib.suppress(CsError):
@@ -74,7 +74,7 @@ class Tracker:
                 return
 
 
-def _tracking() -> cfg.Cfg:
+def _open_tracking_handle() -> cfg.Cfg:
     with contextlib.ExitStack() as stack:
         handle = stack.enter_context(cfg.Cfg())
         handle.trackstart()
@@ -82,7 +82,7 @@ def _tracking() -> cfg.Cfg:
     return handle
 
 
-def vote_is_open() -> bool:
+def is_vote_open() -> bool:
     """Return whether corosync is waiting for votes on a shutdown. Blocks.
 
     corosync does not announce that a vote was cancelled. So this function registers a temporary tracker, which immediately gets
@@ -90,13 +90,13 @@ def vote_is_open() -> bool:
     affect the vote.
     """
     try:
-        with _tracking() as probe:
+        with _open_tracking_handle() as probe:
             return bool(probe.dispatch())
     except CsError:
         return False
 
 
-def timeout_ms() -> int:
+def read_vote_timeout_ms() -> int:
     """Return how long corosync waits for the replies of its shutdown trackers, in ms. Blocks."""
     try:
         with cmap.Cmap() as values:

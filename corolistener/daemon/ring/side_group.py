@@ -24,16 +24,16 @@ class SideGroup:
     def send(self, data: bytes) -> None:
         """Send a message to all members. Never blocks. Without a connection, or with a full queue, the message is lost."""
         if self._sender is not None:
-            self._sender.put(data)
+            self._sender.try_enqueue(data)
 
     async def run(self) -> None:
         """Stay in the group until cancelled."""
         while True:
             with contextlib.suppress(CsError):  # daemon/ring/membership logs the loss of corosync
-                await self._live(await detached(lambda: joined(self._name)))
+                await self._serve_until_lost(await detached(lambda: connect_and_join(self._name)))
             await asyncio.sleep(AGAIN_S)
 
-    async def _live(self, handle: cpg.Cpg) -> None:
+    async def _serve_until_lost(self, handle: cpg.Cpg) -> None:
         loop, descriptor = asyncio.get_running_loop(), handle.fileno()
         sender = self._sender = Sender(handle.mcast, lambda error: None)
         sender.start()
@@ -50,10 +50,10 @@ class SideGroup:
             loop.remove_reader(descriptor)
             self._sender = None
             self._heard(cpg.GroupChanged(self._name, (), (), ()))
-            started(lambda: _close(sender, handle))
+            started(lambda: _stop_sender_and_close(sender, handle))
 
 
-def joined(name: str) -> cpg.Cpg:
+def connect_and_join(name: str) -> cpg.Cpg:
     """Connect to corosync, join the CPG group, and return the handle. Blocks. Raises CsError."""
     handle = cpg.Cpg()
     try:
@@ -64,6 +64,6 @@ def joined(name: str) -> cpg.Cpg:
     return handle
 
 
-def _close(sender: Sender, handle: cpg.Cpg) -> None:
+def _stop_sender_and_close(sender: Sender, handle: cpg.Cpg) -> None:
     sender.stop()
     handle.close()

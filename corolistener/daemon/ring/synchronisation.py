@@ -17,28 +17,28 @@ class Synchronisation:
         self._reporter = threading.get_ident()
         self._newest = self._finished = 0
 
-    def begun(self, ring: int) -> None:
+    def on_ring_announced(self, ring: int) -> None:
         """Record that a service of corosync has announced this ring."""
         with self._changed:
             self._newest = max(self._newest, ring)
 
-    def finished(self, ring: int) -> None:
+    def on_ring_synchronised(self, ring: int) -> None:
         """Record the quorum notification of this ring, which ends its synchronisation."""
         with self._changed:
             self._finished = max(self._finished, ring)
             self._changed.notify_all()
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Release all waiting threads after the loss of corosync. The next corosync may begin with a lower ring."""
         with self._changed:
             self._newest = self._finished = 0
             self._changed.notify_all()
 
-    def turn(self) -> Callable[[], None]:
+    def new_request_gate(self) -> Callable[[], None]:
         """Return a function for a connection that is opened now. It blocks while corosync would leave a request unread."""
-        return partial(self._wait, self._newest)
+        return partial(self._wait_while_synchronising, self._newest)
 
-    def _wait(self, opened_in: int) -> None:
+    def _wait_while_synchronising(self, opened_in: int) -> None:
         if threading.get_ident() != self._reporter:
             with self._changed:
                 self._changed.wait_for(lambda: self._newest <= self._finished or self._newest == opened_in)

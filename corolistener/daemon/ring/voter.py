@@ -29,21 +29,21 @@ class Voter:
         self._order: CastVote | None = None
         self._wake = -1
 
-    def cast(self, order: CastVote) -> None:
+    def set_vote(self, order: CastVote) -> None:
         """Vote by `order` from now on. Never blocks."""
         first, self._order = self._order is None, order
         if first:
             self._wake = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-            threading.Thread(target=self._run, name="voter", daemon=True).start()
+            threading.Thread(target=self._keep_connected, name="voter", daemon=True).start()
         os.eventfd_write(self._wake, 1)
 
-    def _run(self) -> None:
+    def _keep_connected(self) -> None:
         with contextlib.suppress(OSError):  # the main thread already logs a failure to get real-time priority
             realtime.enter()
         while True:
             try:
                 with VoteQuorum() as handle:
-                    self._serve(handle)
+                    self._keep_polling(handle)
             except (LibraryUnavailable, TryAgain):
                 pass  # the daemon logs the loss of corosync elsewhere
             except CsError as error:
@@ -52,7 +52,7 @@ class Voter:
                 self._why = str(error)
             time.sleep(RECONNECT_S)
 
-    def _serve(self, handle: VoteQuorum) -> None:
+    def _keep_polling(self, handle: VoteQuorum) -> None:
         """Poll after every ring change and every new order, and once in POLL_S. Raises CsError."""
         handle.trackstart()
         ring: NodelistChanged | None = None
@@ -62,11 +62,11 @@ class Voter:
                 os.eventfd_read(self._wake)
             ring = next((each for each in reversed(handle.dispatch()) if isinstance(each, NodelistChanged)), ring)
             try:
-                registered, pause = self._poll(handle, ring, registered), POLL_S
+                registered, pause = self._poll_device(handle, ring, registered), POLL_S
             except (TryAgain, MessageError):  # corosync is busy, or has a newer ring
                 pause = AGAIN_S
 
-    def _poll(self, handle: VoteQuorum, ring: NodelistChanged | None, registered: bool) -> bool:
+    def _poll_device(self, handle: VoteQuorum, ring: NodelistChanged | None, registered: bool) -> bool:
         """Carry out the order for this ring. Return whether the device is registered."""
         order = self._order
         if order is None or order.nodes is None:

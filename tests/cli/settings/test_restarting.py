@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from corolistener.cli.settings import restarting
-from corolistener.daemon.requests.restart import unrest
+from corolistener.daemon.requests.restart import why_not_to_restart
 from corolistener.effects.peer import pull
 from corolistener.errors import RequestRefused
 
@@ -84,7 +84,7 @@ def test_the_first_trouble_ends_it(typed, cluster, daemon, trouble):
 
 
 def test_a_daemon_refuses_unless_it_is_at_rest(daemon):
-    assert unrest(daemon.reply) == ""
-    assert unrest(daemon.reply | {"lease": {"valid": False}}) == "it has no lease"
-    assert unrest(daemon.reply | {"phase": "starting-service"})
-    assert unrest(daemon.reply | {"nodes": [{"member": False}]})
+    assert why_not_to_restart(daemon.reply) == ""
+    assert why_not_to_restart(daemon.reply | {"lease": {"valid": False}}) == "it has no lease"
+    assert why_not_to_restart(daemon.reply | {"phase": "starting-service"})
+    assert why_not_to_restart(daemon.reply | {"nodes": [{"member": False}]})

@@ -12,7 +12,7 @@ import pytest
 from cli.common.test_outputs import OUTPUTS, seen
 from cli.setup.test_config import CONF
 from corolistener.daemon.node.settings_effect import SettingsEffect
-from corolistener.daemon.node.shared_settings import after_reload, relied_on, use_of
+from corolistener.daemon.node.shared_settings import settings_after_reload, settings_that_must_match, shared_settings_use
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import editing, schema, shared
 from corolistener.settings.shared_store import KEPT, SharedStore
@@ -40,11 +40,11 @@ def here(root, daemon):
                 raise RequestRefused("conflict", "changed meanwhile")
             text = shared.stamped(args["text"], load().shared.id.version + 1, "node 1")
             try:
-                effect.stage(text)
+                effect.validate_and_stage(text)
             except ConfigError as error:
                 raise RequestRefused("refused", str(error)) from None
             effect.store.install(text)
-        use = use_of(load(), started)
+        use = shared_settings_use(load(), started)
         told = {"overrides": list(use.overrides), "restart": list(use.restart), "why": ""}
         return {"version": use.id.version, "nodes": [{"id": 1, "name": "n1", "member": True, "current": True, **told}]}
 
@@ -74,7 +74,7 @@ def test_a_key_that_needs_no_restart_is_reported_to_the_members_at_once(typed, h
     """Otherwise a node that starts later would seem to differ, and `join` would wait."""
     started = here.load()
     assert typed("settings", "set", "vms.tolerate=1").err == ""
-    assert dict(relied_on(after_reload(here.load(), started)))["vms.tolerate"] == "1"
+    assert dict(settings_that_must_match(settings_after_reload(here.load(), started)))["vms.tolerate"] == "1"
 
 
 def test_the_own_file_overrides_and_is_not_changed(typed, here):

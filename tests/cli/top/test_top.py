@@ -176,7 +176,7 @@ def test_a_migration_from_this_node_shows_the_memory_that_is_sent(terminal: Term
     with simulated(str(root / "run"), *WATCHED, me=3) as scene:
         hypervisor = SimpleNamespace(migrations=lambda: {"web": (300, 100)})
         node: Any = SimpleNamespace(vms=SimpleNamespace(hypervisor=hypervisor), alarm=Alarm(print))
-        scene.sessions.serve(Measurements(node, {}, int))
+        scene.sessions.register_verbs(Measurements(node, {}, int))
         scene.step_s = 0.2
         terminal.type(*program(root), "vm", "migrate", "web", "--to", "n1")
         terminal.shows(" 75 % 0:", "migrates to n1")

@@ -494,8 +494,8 @@ def test_a_program_gets_the_result_only_if_it_waits(scene: Scene, root: Path) ->
 
 
 def test_a_daemon_that_reports_no_result_is_polled(typed: Type, scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
-    order = scene.operators.order
-    monkeypatch.setattr(scene.operators, "order", lambda request, body: order(request._replace(args={}), body))
+    order = scene.operators.submit_to_master
+    monkeypatch.setattr(scene.operators, "submit_to_master", lambda request, body: order(request._replace(args={}), body))
     assert typed("vm", "migrate", "web", "--to", "n2").out.endswith("web runs on n2\n")
     assert typed("vm", "stop", "web").out.endswith("web is off\n")
     assert typed("vm", "start", "web").out.endswith("web runs on n2\n")

@@ -12,7 +12,7 @@ from cli.conftest import Type
 from corolistener.cli import status
 from corolistener.core.model.config import ProofKind
 from corolistener.daemon.control.server import Peer
-from corolistener.daemon.requests.operators import _name
+from corolistener.daemon.requests.operators import _format_uid
 from corolistener.diagnosis.problems import problems
 from corolistener.errors import RequestRefused
 from corolistener.text import render
@@ -93,8 +93,8 @@ def test_a_reason_is_one_line(reason: object) -> None:
 
 
 def test_who_asked_is_known_by_name_and_number() -> None:
-    assert _name(0) == "root (uid 0)"
-    assert _name(4_000_000_000) == "uid 4000000000"
+    assert _format_uid(0) == "root (uid 0)"
+    assert _format_uid(4_000_000_000) == "uid 4000000000"
 
 
 # -- every command prints the panic warning first

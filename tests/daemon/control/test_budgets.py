@@ -217,11 +217,11 @@ def test_after_a_long_turn_readers_rest_whether_or_not_one_was_waiting(waiting: 
     async def story() -> None:
         turns, asked, took = Turns(READERS.share), asyncio.Event(), 0.02
         if waiting:
-            turns.add(asked.set)
+            turns.schedule(asked.set)
         began = asyncio.get_running_loop().time()
-        turns.charge(took)
+        turns.charge_cpu_time(took)
         if not waiting:
-            turns.add(asked.set)
+            turns.schedule(asked.set)
         await asked.wait()
         assert asyncio.get_running_loop().time() >= began + 9 * took - SAVED_S
 

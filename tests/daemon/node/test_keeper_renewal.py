@@ -26,7 +26,7 @@ def run(tmp_path, monkeypatch):
 async def first_line(answers):
     lines = asyncio.Queue()
     log = SimpleNamespace(say=lambda code, why="": lines.put_nowait((code, str(why))))
-    task = asyncio.create_task(keeper_renewal.run(lambda: answers.pop(0), log))
+    task = asyncio.create_task(keeper_renewal.renew_if_outdated(lambda: answers.pop(0), log))
     try:
         return await asyncio.wait_for(lines.get(), 120)
     finally:

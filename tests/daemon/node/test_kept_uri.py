@@ -8,7 +8,7 @@ import pytest
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Record
-from corolistener.daemon.node.kept_uri import with_uri
+from corolistener.daemon.node.kept_uri import with_fallback_uri
 from corolistener.effects.ledger.sqlite import LedgerFile
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, Ticket, VmName
@@ -42,7 +42,7 @@ def remember(tmp_path: Path, node: int) -> None:
 
 def tried(tmp_path: Path, uri: str | None) -> tuple[Settings, list[str]]:
     log: Any = Heard()
-    return with_uri(settings(tmp_path, uri), ME, log), log.codes
+    return with_fallback_uri(settings(tmp_path, uri), ME, log), log.codes
 
 
 def test_without_a_ledger_nothing_is_needed(tmp_path: Path) -> None:

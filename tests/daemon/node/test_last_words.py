@@ -18,10 +18,10 @@ def life(directory: Path, boot: str, *lines: str) -> list[dict[str, str]]:
 
     def keep(record: Record) -> None:
         records.append(record)
-        words.heard(record)
+        words.on_log_record(record)
 
     log.keep = keep
-    words.tell()
+    words.log_stored_reason()
     for code, *fields in map(str.split, lines):
         log.say(code, **dict(each.split("=") for each in fields))
     words.close(60)

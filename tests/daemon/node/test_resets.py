@@ -26,17 +26,17 @@ class Host:
         self.core = SimpleNamespace(fed_at=1000, armed_ms=10_000, why_starving=lambda now: "vms")
         self.keeper = Announcer(self.run)
         self.start_daemon()
-        self.daemon.stepped(self.core, self.now)
+        self.daemon.on_step(self.core, self.now)
 
     def start_daemon(self):
         self.daemon = Resets(self.run, self.run, SimpleNamespace(say=lambda code, at, why: self.logged.append(why)))
-        self.daemon.recall()
+        self.daemon.load_last_reset()
 
     def passes(self, ms, daemon=False):
         end = self.now + ms
         while self.now < end:
             if daemon:
-                self.daemon.stepped(self.core, self.now)
+                self.daemon.on_step(self.core, self.now)
             self.now += self.keeper.look()
 
     def boot(self):

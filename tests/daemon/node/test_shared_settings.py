@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from corolistener import __version__
-from corolistener.daemon.node.shared_settings import after_reload, relied_on, waiting
+from corolistener.daemon.node.shared_settings import keys_awaiting_restart, settings_after_reload, settings_that_must_match
 from corolistener.settings.schema import KNOWN, TABLES, Disk, Settings, load
 from corolistener.settings.types import LIVE, RESTART, STOP
 from corolistener.text import settings_text
@@ -38,24 +38,24 @@ def test_what_differs_from_the_defaults_is_said_and_the_version_always(tmp_path:
     path = tmp_path / "settings.toml"
     path.write_text(text)
     settings = load(str(path))
-    assert dict(relied_on(settings)) == {"version": __version__, **said}
+    assert dict(settings_that_must_match(settings)) == {"version": __version__, **said}
 
 
 def test_another_name_of_the_disk_needs_no_restart_but_a_first_one_does() -> None:
     none, old, new = (Settings(disk=Disk(device=name)) for name in (None, "/dev/old", "/dev/new"))
-    assert (after_reload(new, old).disk, waiting(new, old)) == (new.disk, ())
-    assert (after_reload(new, none).disk, waiting(new, none)) == (none.disk, ("disk.device",))
-    assert (after_reload(none, old).disk, waiting(none, old)) == (old.disk, ("disk.device",))
+    assert (settings_after_reload(new, old).disk, keys_awaiting_restart(new, old)) == (new.disk, ())
+    assert (settings_after_reload(new, none).disk, keys_awaiting_restart(new, none)) == (none.disk, ("disk.device",))
+    assert (settings_after_reload(none, old).disk, keys_awaiting_restart(none, old)) == (old.disk, ("disk.device",))
 
 
 def test_a_reload_changes_every_key_except_those_that_wait_for_a_restart() -> None:
     started = Settings()
     fresh = replace(started, **{name: table(*["other"] * len(fields(table))) for name, table in TABLES.items()})
-    after = after_reload(fresh, started)
+    after = settings_after_reload(fresh, started)
     changed = {key for key in KNOWN.keys(LIVE | RESTART | STOP) if attrgetter(key)(after) == "other"}
     assert changed == set(KNOWN.keys(LIVE | STOP)) >= {"vms.tolerate", "control.shutdown_timeout_ms"}
     assert (after.cluster.pull_port, after.store.url, after.vms.uri) == (started.cluster.pull_port, None, None)
-    assert list(waiting(fresh, started)) == KNOWN.keys(RESTART | STOP)
+    assert list(keys_awaiting_restart(fresh, started)) == KNOWN.keys(RESTART | STOP)
 
 
 def test_the_advice_to_stop_is_given_for_the_keys_that_need_it() -> None:

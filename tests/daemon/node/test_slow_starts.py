@@ -3,7 +3,7 @@
 import subprocess
 import uuid
 
-from corolistener.daemon.node.slow_starts import Work, work_of
+from corolistener.daemon.node.slow_starts import Work, read_qemu_work
 
 
 def test_a_process_makes_progress_while_it_reads() -> None:
@@ -14,16 +14,16 @@ def test_a_process_makes_progress_while_it_reads() -> None:
         def after(text: str) -> Work:
             print(text, file=process.stdin, flush=True)
             assert process.stdout.readline()
-            return work_of(which)
+            return read_qemu_work(which)
 
         assert process.stdout.readline()
         first = after("")
-        assert first.exceeds(None)
-        assert not after("a timer").exceeds(first)
-        assert after("x" * 512).exceeds(first)
-    assert work_of(which) is None
+        assert first.has_progressed_since(None)
+        assert not after("a timer").has_progressed_since(first)
+        assert after("x" * 512).has_progressed_since(first)
+    assert read_qemu_work(which) is None
 
 
 def test_computing_is_progress_too() -> None:
-    assert Work(7, 0, 1.0).exceeds(Work(7, 0, 0.5))
-    assert not Work(7, 0, 0.51).exceeds(Work(7, 0, 0.5))
+    assert Work(7, 0, 1.0).has_progressed_since(Work(7, 0, 0.5))
+    assert not Work(7, 0, 0.51).has_progressed_since(Work(7, 0, 0.5))

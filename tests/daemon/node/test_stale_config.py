@@ -15,7 +15,7 @@ from corolistener.daemon.node import stale_config
 def test_nothing_is_fetched_if_corosync_has_answered_during_the_comparison(monkeypatch, ring, fetches):
     node = Mock()
     node.core.ring = NO_RING
-    node.turned.when = AsyncMock(side_effect=[None, EOFError])
+    node.turned.wait_until = AsyncMock(side_effect=[None, EOFError])
     newer = ConfigId(version=7)
 
     def compared(node, timeout_s):
@@ -23,9 +23,9 @@ def test_nothing_is_fetched_if_corosync_has_answered_during_the_comparison(monke
         return SimpleNamespace(chosen=newer, local=ConfigId(version=6), answers=[SimpleNamespace(node=1, id=newer)])
 
     monkeypatch.setattr(stale_config, "tick", AsyncMock())
-    monkeypatch.setattr(stale_config, "_compared", compared)
-    monkeypatch.setattr(stale_config, "_fetch", AsyncMock(return_value=""))
+    monkeypatch.setattr(stale_config, "_compare_with_peers", compared)
+    monkeypatch.setattr(stale_config, "_run_config_pull", AsyncMock(return_value=""))
     with pytest.raises(EOFError):
-        asyncio.run(stale_config.catch_up(node))
-    assert stale_config._fetch.called == fetches
+        asyncio.run(stale_config.keep_fetching_newer_config(node))
+    assert stale_config._run_config_pull.called == fetches
     assert node.log.say.called == fetches

@@ -56,7 +56,7 @@ def play(story: Coroutine[Any, Any, None]) -> None:
 
 async def told(made: Guarded, index: int, placed: dict[VmName, Placed]) -> None:
     """Pass this ledger to `Guarded`, and wait until the list of managed VMs is written."""
-    made.tell(Version(1, index), placed)
+    made.update_managed_list(Version(1, index), placed)
     await asyncio.get_running_loop().run_in_executor(made._thread, lambda: None)
 
 
@@ -87,12 +87,12 @@ def test_the_list_has_names_uuids_and_disks(tmp_path: Path) -> None:
         await told(made, 1, rows(WEB, DB))
         wanted = ["/shared/db.img", "/shared/web.img", "db", "uuid-of-db", "uuid-of-web", "web"]
         assert (tmp_path / NAME).read_text().splitlines() == wanted
-        assert made.sharing(("/shared/web.img", "/shared/other.img")) == (WEB,)
+        assert made.vms_writing_to(("/shared/web.img", "/shared/other.img")) == (WEB,)
         await told(made, 2, rows(DB, definition="not here"))
         assert (tmp_path / NAME).read_text().splitlines() == ["db", "uuid-of-db"]
-        assert made.sharing(("/shared/web.img", "/shared/db.img")) == ()
+        assert made.vms_writing_to(("/shared/web.img", "/shared/db.img")) == ()
         await told(made, 3, rows(DB))
-        assert made.sharing(("/shared/db.img",)) == (DB,), "it is here now"
+        assert made.vms_writing_to(("/shared/db.img",)) == (DB,), "it is here now"
 
     play(story())
 
@@ -104,7 +104,7 @@ def test_a_list_that_somebody_removed_is_written_again(tmp_path: Path) -> None:
         (tmp_path / NAME).unlink()
         await told(made, 1, rows(WEB))
         assert not (tmp_path / NAME).exists(), "nobody looks while nobody asks"
-        made.asked(VmName("other"))
+        made.on_hook_request(VmName("other"))
         await told(made, 1, rows(WEB))
         assert "web" in (tmp_path / NAME).read_text()
 
@@ -122,7 +122,7 @@ def test_only_a_start_that_was_carried_out_shows_that_the_hook_is_silent(tmp_pat
 
     async def story() -> None:
         made, log = guarded(tmp_path)
-        watched = made.watching(perform)
+        watched = made.with_hook_check(perform)
         await watched(start(WEB))
         assert (made.silent, log.codes) == (None, []), "the list did not have it yet"
         await told(made, 1, rows(WEB))
@@ -140,10 +140,10 @@ def test_a_hook_that_asks_is_there(tmp_path: Path) -> None:
 
         async def perform(action: TicketedAction) -> Outcome:
             if calls:
-                made.asked(WEB)
+                made.on_hook_request(WEB)
             return DONE
 
-        watched = made.watching(perform)
+        watched = made.with_hook_check(perform)
         await told(made, 1, rows(WEB))
         await watched(start(WEB))
         assert (made.silent, log.codes) == (False, [])

@@ -15,21 +15,21 @@ from corolistener.effects.fencing import holder_program, watchdog_loan, watchdog
 def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp_path):
     reading, writing = os.pipe()
     run = str(tmp_path / "run")
-    assert Holder(run).take() is None
+    assert Holder(run).fetch_descriptor() is None
     try:
-        Holder(run).keep(writing)
-        Holder(run).keep(writing)  # a second holder would outlast `forget`
+        Holder(run).hold_descriptor(writing)
+        Holder(run).hold_descriptor(writing)  # a second holder would outlast `forget`
         os.close(writing)
         for word in (b"1", b"2"):
-            copy = Holder(run).take()
+            copy = Holder(run).fetch_descriptor()
             assert copy is not None
             os.write(copy, word)
             assert (os.read(reading, 1), os.get_inheritable(copy)) == (word, False)
             os.close(copy)
             assert select.select([reading], [], [], 0)[0] == []
     finally:
-        Holder(run).forget()
-    assert (select.select([reading], [], [], 0)[0], Holder(run).take(), os.listdir(run)) == (
+        Holder(run).stop()
+    assert (select.select([reading], [], [], 0)[0], Holder(run).fetch_descriptor(), os.listdir(run)) == (
         [reading],
         None,
         [watchdog_loan.LOCK],
@@ -42,7 +42,7 @@ def test_it_outlasts_signals_and_a_shutdown_while_the_device_is_armed(tmp_path, 
     monkeypatch.setattr(watchdog_sysfs, "directory", lambda device: tmp_path)
     holder = Holder(str(tmp_path))
     with open(os.devnull) as device, socket.socket(socket.AF_UNIX) as line:
-        holder.keep(device.fileno())
+        holder.hold_descriptor(device.fileno())
         try:
             line.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
             line.connect(str(tmp_path / holder_program.NAME))
@@ -54,15 +54,15 @@ def test_it_outlasts_signals_and_a_shutdown_while_the_device_is_armed(tmp_path, 
             assert os.getsid(pid) != os.getsid(0)
             for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGABRT):
                 os.kill(pid, number)
-                copy = holder.take()
+                copy = holder.fetch_descriptor()
                 assert copy is not None
                 os.close(copy)
         finally:
-            holder.forget()
+            holder.stop()
 
 
 def test_a_holder_that_cannot_start_is_an_error(tmp_path, monkeypatch):
     monkeypatch.setattr("sys.executable", "/bin/false")
     monkeypatch.setattr("corolistener.daemon.process.holder.START_S", 60)
     with open(os.devnull) as file, pytest.raises(OSError, match=r"ended"):
-        Holder(str(tmp_path)).keep(file.fileno())
+        Holder(str(tmp_path)).hold_descriptor(file.fileno())

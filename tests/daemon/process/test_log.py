@@ -64,7 +64,7 @@ def lines(path: Path) -> list[str]:
 def test_a_line_carries_the_time_of_its_event(tmp_path: Path) -> None:
     log = Log(str(tmp_path / "new" / "log"))
     log.stamp = Moment(1_700_000_000.25, 1)
-    log.note(Note(NoteCode.MASTER, (("node", "4"),)))
+    log.write_note(Note(NoteCode.MASTER, (("node", "4"),)))
     log.close()
     assert lines(tmp_path / "new" / "log") == ["2023-11-14T22:13:20.250000+00:00 INFO master node=4"]
 

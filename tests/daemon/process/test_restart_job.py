@@ -4,7 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.process.restart_job import host_reboots, host_stops, restart_job, stop_jobs
+from corolistener.daemon.process.restart_job import (
+    is_host_rebooting,
+    is_host_shutting_down,
+    is_unit_restarting,
+    query_stop_jobs,
+)
 
 
 @pytest.fixture
@@ -34,30 +39,30 @@ def says(program: Path, text: str) -> None:
 )
 def test_only_a_restart_job_of_this_unit_counts(systemctl: Path, jobs: str, restarting: bool) -> None:
     says(systemctl, jobs)
-    assert restart_job(stop_jobs()) is restarting
+    assert is_unit_restarting(query_stop_jobs()) is restarting
 
 
 def test_a_stop_of_the_unit_is_no_shutdown_of_the_host(systemctl: Path) -> None:
     says(systemctl, "7 corolistener.service stop running")
-    assert not host_stops(stop_jobs())
+    assert not is_host_shutting_down(query_stop_jobs())
     says(systemctl, "7 corolistener.service stop running\n9 shutdown.target start waiting")
-    assert host_stops(stop_jobs())
+    assert is_host_shutting_down(query_stop_jobs())
 
 
 @pytest.mark.parametrize(("target", "reboots"), [("reboot", True), ("kexec", True), ("soft-reboot", True), ("poweroff", False)])
 def test_a_reboot_is_told_from_a_poweroff(systemctl, target, reboots):
     says(systemctl, f"7 corolistener.service stop running\n8 {target}.target start waiting\n9 shutdown.target start waiting")
-    assert host_reboots(stop_jobs()) is reboots
+    assert is_host_rebooting(query_stop_jobs()) is reboots
 
 
 def test_without_systemd_or_without_an_answer_it_is_a_farewell(systemctl: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert restart_job(stop_jobs()) is False, "there is no systemctl"
+    assert is_unit_restarting(query_stop_jobs()) is False, "there is no systemctl"
     says(systemctl, "4711 corolistener.service restart running")
     monkeypatch.delenv("INVOCATION_ID")
-    assert restart_job(stop_jobs()) is False, "systemd did not start this process"
+    assert is_unit_restarting(query_stop_jobs()) is False, "systemd did not start this process"
 
 
 def test_a_slow_answer_of_systemd_does_not_turn_a_restart_into_a_farewell(systemctl: Path) -> None:
     systemctl.write_text("#!/bin/sh\n/bin/sleep 2.5\necho '4711 corolistener.service restart running'\n")
     systemctl.chmod(0o755)
-    assert restart_job(stop_jobs()) is True
+    assert is_unit_restarting(query_stop_jobs()) is True

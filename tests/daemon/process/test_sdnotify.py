@@ -25,11 +25,11 @@ def test_ready_status_watchdog_stopping(systemd: socket.socket, monkeypatch: pyt
     monkeypatch.setenv("WATCHDOG_USEC", "9000000")
     notifier = Notifier()
     assert notifier.watchdog_s == 3
-    notifier.ready()
-    notifier.status("master, quorate")
-    notifier.status("master, quorate")
-    notifier.feed()
-    notifier.stopping()
+    notifier.send_ready()
+    notifier.send_status("master, quorate")
+    notifier.send_status("master, quorate")
+    notifier.feed_watchdog()
+    notifier.send_stopping()
     heard = [systemd.recv(4096).decode() for _ in range(4)]
     assert heard == [f"READY=1\nMAINPID={os.getpid()}", "STATUS=master, quorate", "WATCHDOG=1", "STOPPING=1"]
 
@@ -43,8 +43,8 @@ def test_a_watchdog_for_another_process_is_not_fed(systemd: socket.socket, monke
 def test_nobody_listens(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     silent = Notifier()
-    silent.ready()
+    silent.send_ready()
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "gone"))
     deaf = Notifier()
-    deaf.ready()
+    deaf.send_ready()
     assert silent.watchdog_s is deaf.watchdog_s is None

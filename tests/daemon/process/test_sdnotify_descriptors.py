@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.process.sdnotify import FIRST, Notifier, take_kept
+from corolistener.daemon.process.sdnotify import FIRST, Notifier, take_stored_descriptors
 
 LIMIT_S = 60
 FAR = 100
@@ -20,16 +20,16 @@ TOP = Path(__file__).resolve().parents[3]
 # The test program prints the descriptors that it received, then does its task. It exits when its stdin is closed.
 LIFE = """
 import os, sys
-from corolistener.daemon.process.sdnotify import Notifier, take_kept
-kept, notifier, deed = take_kept(("watchdog",)), Notifier(), sys.argv[1]
+from corolistener.daemon.process.sdnotify import Notifier, take_stored_descriptors
+kept, notifier, deed = take_stored_descriptors(("watchdog",)), Notifier(), sys.argv[1]
 left = sorted(name for name in os.environ if name.startswith("LISTEN_"))
 inherited = os.system(f"test -e /proc/self/fd/{kept.get('watchdog', 99)}") == 0
 print(sorted(kept), left, inherited, flush=True)
 if deed == "keep":
     writing = os.open(sys.argv[2], os.O_WRONLY)
-    print(notifier.keep("watchdog", writing), flush=True)
+    print(notifier.store_descriptor("watchdog", writing), flush=True)
 elif deed == "forget":
-    print(notifier.forget("watchdog"), flush=True)
+    print(notifier.remove_descriptor("watchdog"), flush=True)
 sys.stdin.read()
 """
 
@@ -153,13 +153,13 @@ def test_what_was_passed_to_another_process_is_left_alone(monkeypatch: pytest.Mo
     monkeypatch.setenv("LISTEN_PID", str(os.getppid()))
     monkeypatch.setenv("LISTEN_FDS", "1")
     monkeypatch.setenv("LISTEN_FDNAMES", "watchdog")
-    assert take_kept(("watchdog",)) == {}
+    assert take_stored_descriptors(("watchdog",)) == {}
     assert "LISTEN_FDS" not in os.environ
 
 
 def test_nobody_keeps_anything(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
-    assert not Notifier().keep("watchdog", 0)
+    assert not Notifier().store_descriptor("watchdog", 0)
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "gone"))
-    assert not Notifier().keep("watchdog", 0)
-    assert not Notifier().forget("watchdog")
+    assert not Notifier().store_descriptor("watchdog", 0)
+    assert not Notifier().remove_descriptor("watchdog")

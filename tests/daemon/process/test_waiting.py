@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from corolistener.daemon.process.waiting import StepCallbacks, Turned, until
+from corolistener.daemon.process.waiting import StepCallbacks, Turned, wait_until
 from corolistener.errors import RequestRefused
 
 
@@ -18,7 +18,7 @@ def waited(results: list[bool | Exception], steps: int, timeout_s: float | None 
         return result
 
     async def story() -> bool:
-        waiter = asyncio.create_task(until(stepped, condition, timeout_s))
+        waiter = asyncio.create_task(wait_until(stepped, condition, timeout_s))
         for _ in range(steps):
             await asyncio.sleep(0)
             (callback,) = stepped
@@ -56,7 +56,7 @@ def test_cancelling_one_waiter_does_not_affect_another() -> None:
     async def story() -> None:
         stepped: StepCallbacks = []
         ready = False
-        first, second = (asyncio.create_task(until(stepped, lambda: ready, None)) for _ in range(2))
+        first, second = (asyncio.create_task(wait_until(stepped, lambda: ready, None)) for _ in range(2))
         await asyncio.sleep(0)
         second.cancel()
         await asyncio.wait([second])
@@ -82,11 +82,11 @@ def test_a_long_wait_wakes_its_task_only_once(last: bool | Exception) -> None:
 
     async def story() -> object:
         nonlocal value
-        waiter = asyncio.create_task(turned.when(condition))
+        waiter = asyncio.create_task(turned.wait_until(condition))
         for each in (False, False, False, last):
             await asyncio.sleep(0)
             value = each
-            turned.wake()
+            turned.run_callbacks()
         (result,) = await asyncio.gather(waiter, return_exceptions=True)
         assert askers.count(waiter) == 2
         return result

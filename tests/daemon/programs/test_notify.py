@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from corolistener.daemon.programs.notify import Notify, environment_of
+from corolistener.daemon.programs.notify import Notify, event_environment
 
 CHANGE = {"event": "STATECHANGE", "quorate": False, "members": [1, 2]}
 
@@ -20,7 +20,7 @@ def logged(directory: Path, lines: int, deadline_s: float = 60) -> list[tuple[st
     async def story() -> list[tuple[str, str]]:
         log: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
         notify = Notify(directory, lambda code, **fields: log.put_nowait(fields), deadline_s)
-        notify.add(CHANGE)
+        notify.queue_event(CHANGE)
         running = asyncio.create_task(notify.run())
         found = [await asyncio.wait_for(log.get(), 60) for _ in range(lines)]
         running.cancel()
@@ -47,4 +47,4 @@ def test_a_program_that_hangs_is_ended_and_an_untrusted_one_does_not_run(tmp_pat
 
 
 def test_an_event_that_cman_did_not_have() -> None:
-    assert environment_of({"event": "MASTER", "node": None}) == {"COROLISTENER_EVENT": "MASTER", "COROLISTENER_NODE": ""}
+    assert event_environment({"event": "MASTER", "node": None}) == {"COROLISTENER_EVENT": "MASTER", "COROLISTENER_NODE": ""}

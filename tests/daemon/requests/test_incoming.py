@@ -41,7 +41,9 @@ class Target:
         self.logged = []
         self.log = SimpleNamespace(say=lambda code, **fields: self.logged.append((code, fields)))
         self.config = SimpleNamespace(me=2, vms=SimpleNamespace(activation=False))
-        self.vms = SimpleNamespace(expect=self.expect, hypervisor=SimpleNamespace(landed=self.reread.append))
+        self.vms = SimpleNamespace(
+            define_incoming_vm=self.define_incoming_vm, hypervisor=SimpleNamespace(landed=self.reread.append)
+        )
         self.incoming = SimpleNamespace(
             name="web",
             row=ROW,
@@ -70,12 +72,12 @@ class Target:
     def reason_not_to_start(self, *facts):
         return "db has its disk" if ("db",) in facts else self.obstacle
 
-    async def expect(self, vm, transient):
+    async def define_incoming_vm(self, vm, transient):
         if self.libvirt_says:
             raise EffectError("expect", self.libvirt_says)
         self.defined.append((vm.name, transient))
 
-    def take(self, events):
+    def process_events(self, events):
         [event] = events
         if event is CREATED:
             self.reported.append(event)
@@ -88,7 +90,7 @@ class Target:
     def refusal(self, operation, uid=0, sharing=(), meanwhile=lambda: None):
         """`meanwhile` is called when the daemon first waits."""
         operators = self.operators
-        operators.guarded = SimpleNamespace(asked=lambda _: None, sharing=lambda _: sharing)
+        operators.guarded = SimpleNamespace(on_hook_request=lambda _: None, vms_writing_to=lambda _: sharing)
         session = SimpleNamespace(peer=SimpleNamespace(uid=uid))
         request = SimpleNamespace(args={"vm": "web", "operation": operation}, session=session, progress=self.progress.append)
 

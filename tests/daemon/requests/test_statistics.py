@@ -16,7 +16,7 @@ def test_a_stall_counts_whether_the_timer_fires_or_is_replaced() -> None:
         alarm = Alarm(rung.set)
         alarm.set(3_600_000)
         alarm.set(0)
-        assert not any(alarm.delays()["counts"]), "the replaced timer was not due"
+        assert not any(alarm.delay_histogram()["counts"]), "the replaced timer was not due"
         time.sleep(0.03)  # noqa: ASYNC251 - the stall
         await rung.wait()
         rung.clear()
@@ -24,7 +24,7 @@ def test_a_stall_counts_whether_the_timer_fires_or_is_replaced() -> None:
         time.sleep(0.03)  # noqa: ASYNC251 - the stall
         alarm.set(None)
         await asyncio.sleep(0.01)
-        found = alarm.delays()
+        found = alarm.delay_histogram()
         assert not rung.is_set()
         assert sum(found["counts"]) == sum(found["counts"][BOUNDS_MS.index(25) + 1 :]) == 2
         assert found["sum_ms"] >= 59

@@ -17,15 +17,15 @@ def ring(seq):
 def test_the_vote_of_a_device_is_told_once_for_each_ring_and_never_late():
     told = []
     membership = Membership(told.extend, lambda timers: None, None)
-    handles = SimpleNamespace(counted=lambda nodes: VOTED)
+    handles = SimpleNamespace(read_votes=lambda nodes: VOTED)
 
     async def scene():
         for seq in (4, 8):
-            membership._from_quorum(ring(seq))
-            await membership._count_votes(handles)
-            await membership._count_votes(handles)
-        asyncio.get_running_loop().call_soon(membership._from_quorum, ring(12))
-        await membership._count_votes(handles)
+            membership._on_quorum_events(ring(seq))
+            await membership._read_and_report_votes(handles)
+            await membership._read_and_report_votes(handles)
+        asyncio.get_running_loop().call_soon(membership._on_quorum_events, ring(12))
+        await membership._read_and_report_votes(handles)
 
     asyncio.run(scene())
     assert list(map(type, told)) == [QuorumChanged, VotesCounted, QuorumChanged, VotesCounted, QuorumChanged]

@@ -19,9 +19,9 @@ def test_an_error_of_corosync_is_told_once() -> None:
 
     sender = Sender(mcast, failed)
     sender.start()
-    sender.put(b"one")
+    sender.try_enqueue(b"one")
     assert over.wait(30)
-    sender.put(b"two")
+    sender.try_enqueue(b"two")
     sender.stop()
     assert [str(error) for error in told] == ["one"]
 
@@ -41,8 +41,8 @@ def test_what_corosync_does_not_take_now_is_sent_again_in_order() -> None:
 
     sender = Sender(mcast, lambda error: sent.append(repr(error).encode()))
     sender.start()
-    sender.put(b"one")
-    sender.put(b"two")
+    sender.try_enqueue(b"one")
+    sender.try_enqueue(b"two")
     assert over.wait(30)
     sender.stop()
     assert sent == [b"one", b"two"]

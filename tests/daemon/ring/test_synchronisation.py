@@ -14,14 +14,16 @@ def is_held(request) -> bool:
     return not wait([request], 0.05).done
 
 
-@pytest.mark.parametrize("end", [lambda it: it.finished(12), Synchronisation.forget], ids=["quorum", "corosync-lost"])
+@pytest.mark.parametrize(
+    "end", [lambda it: it.on_ring_synchronised(12), Synchronisation.reset], ids=["quorum", "corosync-lost"]
+)
 def test_an_older_connection_waits_for_the_newest_ring(end):
     rings = Synchronisation()
-    older = rings.turn()
-    rings.begun(8)
+    older = rings.new_request_gate()
+    rings.on_ring_announced(8)
     request = started(older)
-    rings.begun(12)
-    rings.finished(8)
+    rings.on_ring_announced(12)
+    rings.on_ring_synchronised(8)
     assert is_held(request)
     end(rings)
     request.result(LIMIT_S)
@@ -29,26 +31,26 @@ def test_an_older_connection_waits_for_the_newest_ring(end):
 
 def test_a_connection_is_served_only_in_the_ring_in_which_it_was_opened():
     rings = Synchronisation()
-    rings.begun(8)
-    fresh = rings.turn()
+    rings.on_ring_announced(8)
+    fresh = rings.new_request_gate()
     started(fresh).result(LIMIT_S)
-    rings.begun(12)
+    rings.on_ring_announced(12)
     request = started(fresh)
     assert is_held(request)
-    rings.finished(12)
+    rings.on_ring_synchronised(12)
     request.result(LIMIT_S)
 
 
 def test_a_ring_that_is_read_after_its_quorum_holds_nothing():
     rings = Synchronisation()
-    older = rings.turn()
-    rings.finished(8)
-    rings.begun(8)
+    older = rings.new_request_gate()
+    rings.on_ring_synchronised(8)
+    rings.on_ring_announced(8)
     assert started(older).result(LIMIT_S) is None
 
 
 def test_the_thread_that_reports_the_end_does_not_wait_for_it():
     rings = Synchronisation()
-    older = rings.turn()
-    rings.begun(8)
+    older = rings.new_request_gate()
+    rings.on_ring_announced(8)
     assert older() is None

@@ -29,11 +29,11 @@ def run(tmp_path: Path) -> str:
 @pytest.fixture
 def device(run: str) -> Iterator[int]:
     reading, writing = os.pipe()
-    Holder(run).keep(writing)
+    Holder(run).hold_descriptor(writing)
     os.close(writing)
-    os.close(Holder(run).take())  # the holder has started
+    os.close(Holder(run).fetch_descriptor())  # the holder has started
     yield reading
-    Holder(run).forget()
+    Holder(run).stop()
     os.close(reading)
 
 
@@ -42,7 +42,7 @@ def test_it_feeds_only_when_allowed_and_armed_and_keeps_no_copy(run: str, device
     assert files.read(run, hold_files.FED) is None
     assert feeder.feed(run, lambda: True)
     assert files.read(run, hold_files.FED)
-    Holder(run).forget()
+    Holder(run).stop()
     assert not feeder.feed(run, lambda: True)
     assert [os.read(device, 9), os.read(device, 9)] == [b"\0", b""]
 
@@ -51,7 +51,7 @@ def test_a_keeper_that_hangs_with_the_descriptor_is_killed_before_a_disarm(run: 
     with subprocess.Popen([sys.executable, "-c", HANGS, run]) as keeper:
         try:
             assert os.WIFSTOPPED(os.waitpid(keeper.pid, os.WUNTRACED)[1])
-            Holder(run).forget()
+            Holder(run).stop()
             assert keeper.wait(60) == -signal.SIGKILL
         finally:
             keeper.kill()

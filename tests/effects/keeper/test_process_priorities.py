@@ -46,10 +46,10 @@ def supervised(here: Path) -> Iterator[int]:
 @pytest.fixture
 def device(here: Path) -> Iterator[int]:
     with here.with_name("device").open("w") as file:
-        Holder(str(here)).keep(file.fileno())
-        os.close(Holder(str(here)).take())  # the holder has started
+        Holder(str(here)).hold_descriptor(file.fileno())
+        os.close(Holder(str(here)).fetch_descriptor())  # the holder has started
         yield file.fileno()
-        Holder(str(here)).forget()
+        Holder(str(here)).stop()
 
 
 def holder_of(device: int) -> int:
@@ -76,6 +76,6 @@ def test_the_holder_is_above_the_daemon(device) -> None:
 def test_a_new_daemon_raises_the_holder_of_an_earlier_release(here, device) -> None:
     os.sched_setscheduler(holder_of(device), os.SCHED_RR, os.sched_param(realtime.PRIORITY))
     descriptors = os.listdir("/proc/self/fd")
-    Holder(str(here)).keep(device)
+    Holder(str(here)).hold_descriptor(device)
     assert priorities(holder_of(device)) == {ABOVE_DAEMON}
     assert os.listdir("/proc/self/fd") == descriptors, "a copy would keep the device busy after a disarm"

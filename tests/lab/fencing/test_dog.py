@@ -17,14 +17,14 @@ PROGRAM = """
 import asyncio, signal, sys
 from corolistener.core.protocol.actions import DisarmWatchdog
 from corolistener.core.protocol.actions import FeedWatchdog
-from corolistener.daemon.process.sdnotify import Notifier, watchdog_store
+from corolistener.daemon.process.sdnotify import Notifier, open_watchdog_store
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.ids import Ticket
 from lab.dog import DogLine
 
 async def life(timeout_ms):
-    store = watchdog_store(Notifier(), {}, "/run/corolistener")
-    dog = Watchdog(Mode.REQUIRED, DogLine(), timeout_ms, kept=store.kept, keep=store.keep, forget=store.forget)
+    store = open_watchdog_store(Notifier(), {}, "/run/corolistener")
+    dog = Watchdog(Mode.REQUIRED, DogLine(), timeout_ms, kept=store.kept, keep=store.keep_descriptor, forget=store.close_copies)
     asked = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asked.set)
     print("open", await dog.open(), dict(dog.found)["adopted"], flush=True)
@@ -94,7 +94,7 @@ def test_the_last_close_feeds_it(machine: Machine, dog: Dog, monkeypatch) -> Non
     machine.stop("program", signal.SIGKILL)
     assert dog.told == ["armed 60000"]
     monkeypatch.chdir(machine.path("/run/corolistener"))  # the whole path may be too long for a socket
-    Holder(".").forget()
+    Holder(".").stop()
     wait_for(lambda: dog.told == ["armed 60000", "fed by a close"], "the close feeds it")
 
 

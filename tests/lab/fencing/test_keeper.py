@@ -59,7 +59,7 @@ run = tempfile.mkdtemp()
 held = pathlib.Path(run, files.HELD)
 held.write_text('{"permits":true,"kills":[]}')
 device, descriptor = os.pipe()
-Holder(run).keep(descriptor)
+Holder(run).hold_descriptor(descriptor)
 keeper = link.Keeper(run, print)
 permit = Permit(voters=voters(1), lease_ms=HOUR_MS, beat_ms=50, granted=True, leased_until=files.now() + HOUR_MS)
 keeper.set_permit(permit)
@@ -80,7 +80,7 @@ def play(node, probe):
     daemon = probe(node)
     daemon.run(A_HOLD)
     yield daemon.run
-    daemon.run("keeper._child.kill(); Holder(run).forget()")
+    daemon.run("keeper._child.kill(); Holder(run).stop()")
 
 
 def test_an_older_daemon_bars_this_keeper_and_the_next(play):
