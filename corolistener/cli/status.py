@@ -12,8 +12,8 @@ from corolistener.cli.common.colour import RED, YELLOW, colourize
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import format_loss_of
-from corolistener.diagnosis.causes import folded
-from corolistener.diagnosis.problems import diagnosed, well_duties
+from corolistener.diagnosis.causes import group_by_cause
+from corolistener.diagnosis.problems import fetch_diagnosis, healthy_duties
 from corolistener.text import database_text, hold_text, mirror_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import one_line
 
@@ -29,7 +29,7 @@ def add_arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print the status and return 0. Raises ClientError if the daemon cannot be reached."""
     with session.open_reader(args.config) as daemon:
-        status = diagnosed(daemon.request)
+        status = fetch_diagnosis(daemon.request)
     if args.json:
         session.warn_of_state(status, True)
         print(json.dumps(status, indent=2))
@@ -42,8 +42,8 @@ def status_lines(status: Diagnosed) -> Iterator[str]:
     """Yield the human-readable status: the problems, labelled lines about this node, and a table of all nodes."""
     if status["panic"]:
         yield from (render.panic(status["panic"]), "")
-    for group in folded(status["problems"]):
-        first, *rest = map(one_line, group.lines())
+    for group in group_by_cause(status["problems"]):
+        first, *rest = map(one_line, group.text_lines())
         yield colourize(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
         yield from (" " * LABEL + line for line in rest)
     if status["problems"]:
@@ -79,7 +79,7 @@ def labelled_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
         yield "doing", doing
     yield "cloud IP", _describe_cloud_ip(status["address"])
     yield "service", _describe_service(status)
-    yield from (("health", f"{topic} {text}") for topic, text in well_duties(status))
+    yield from (("health", f"{topic} {text}") for topic, text in healthy_duties(status))
     yield from (("database", line) for line in database_text.lines(status, warnings=False))
     yield "config", _describe_config(status)
     yield "ledger", _describe_ledger(status["ledger"], names)

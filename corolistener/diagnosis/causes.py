@@ -156,12 +156,12 @@ class Found(NamedTuple):
         return {self.code, f"{self.code}/{self.fault.kind}"}
 
 
-def explained_by(*circumstances: Circumstance) -> set[str]:
+def codes_explained_by(*circumstances: Circumstance) -> set[str]:
     """Return the codes of the problems that can follow from these circumstances."""
     return {code for each in circumstances for code in CAUSES[each].anywhere}
 
 
-def causes_of(found: list[Found]) -> dict[int, int]:
+def find_root_causes(found: list[Found]) -> dict[int, int]:
     """Return the position of each consequence with that of its deepest cause."""
     roots: dict[int, int] = {}
     for name, effects in CAUSES.items():
@@ -199,10 +199,10 @@ class Folded(NamedTuple):
         """The most urgent level of them all."""
         return min((each["level"] for each in (self.cause, *self.consequences)), key=LEVELS.index)
 
-    def concerns(self, node: int) -> bool:
+    def concerns_node(self, node: int) -> bool:
         return any(each["node"] == node for each in (self.cause, *self.consequences))
 
-    def brief(self, consequence: Problem) -> str:
+    def brief_text(self, consequence: Problem) -> str:
         """Return what the views say about a consequence. That is mostly its headline, because the cause has the remedy."""
         if consequence["code"] in LAST_RESORTS:
             return consequence["text"]
@@ -210,23 +210,23 @@ class Folded(NamedTuple):
             return f"{consequence['text']}; {consequence['remedy']}"
         return consequence["text"].partition(": ")[0]
 
-    def distinct(self) -> list[Problem]:
+    def distinct_consequences(self) -> list[Problem]:
         """Return the consequences that the views show. Of those that would read the same, the first stands for all."""
         firsts = dict[tuple[str, str], Problem]()
         for each in self.consequences:
-            firsts.setdefault((each["code"], self.brief(each)), each)
+            firsts.setdefault((each["code"], self.brief_text(each)), each)
         return list(firsts.values())
 
-    def lines(self) -> Iterator[str]:
+    def text_lines(self) -> Iterator[str]:
         """Yield the cause, its remedy and the consequences, for `status` and the notifications."""
         yield f"{self.cause['text']} [{self.cause['code']}]"
         yield self.cause["remedy"]
         if self.consequences:
             yield "consequences:"
-        yield from (f"- {self.brief(each)} [{each['code']}]" for each in self.distinct())
+        yield from (f"- {self.brief_text(each)} [{each['code']}]" for each in self.distinct_consequences())
 
 
-def folded(problems: list[Problem]) -> list[Folded]:
+def group_by_cause(problems: list[Problem]) -> list[Folded]:
     """Return all problems of a diagnosis, each once. The most urgent are first, and among those the deepest causes."""
     groups = {at: Folded(each, []) for at, each in enumerate(problems) if each.get("cause") is None}
     for each in sorted(problems, key=lambda it: (it["code"] in LAST_RESORTS, it["code"] not in NEVER_SHORTENED)):

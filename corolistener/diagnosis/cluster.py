@@ -22,18 +22,19 @@ def _node_held(answers: Answers, names: Names) -> Iterator[Fault]:
     """The keeper hears a held node, so this is current without a lease too."""
     for node in hold_text.held(answers):
         state = hold_text.MAY_BE_HELD if answers.get("hold") in ("waits", "unconfirmed") else hold_text.HELD
-        yield Fault(f"{names(node)} {state}", hold_text.remedy(names.word(node), answers["lease"]["valid"]), node)
+        yield Fault(f"{names(node)} {state}", hold_text.remedy(names.as_argument(node), answers["lease"]["valid"]), node)
 
 
 @rule("on-hold", ERROR, local=True)
 def _on_hold(answers: Answers, names: Names) -> Iterator[Fault]:
     if _is_on_hold(answers):
         text = "this node has no lease, because too few daemons work: its VMs run on, but none is started or fails over"
-        yield Fault(text, f"on {names.listed(hold_text.held(answers))}, {hold_text.REPAIR}", answers["node"]["id"])
+        yield Fault(text, f"on {names.join(hold_text.held(answers))}, {hold_text.REPAIR}", answers["node"]["id"])
 
 
 def _is_on_hold(answers: Answers) -> bool:
-    """A daemon that restarts uses its hold for a moment too."""
+    """Return whether this node's VMs run on its hold while a node is held. A daemon that restarts uses its hold for a moment
+    too."""
     return answers.get("hold") == "holds" and bool(hold_text.held(answers))
 
 
@@ -46,13 +47,13 @@ def _hold_unconfirmed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 
 @rule("panic", ERROR)
-def _panic(answers: Answers, names: Names) -> Iterator[Fault]:
+def _cluster_in_panic(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["panic"] and not render.disarmed(answers):
         yield Fault(render.panic(answers["panic"]), "remove the cause, then run that command")
 
 
 @rule("disarmed", ERROR)
-def _disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
+def _cluster_disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["panic"] and render.disarmed(answers):
         yield Fault(render.panic(answers["panic"]), "`corolistener arm --dry-run` shows what has changed meanwhile")
 
@@ -62,9 +63,9 @@ def _node_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     """Silent nodes may be off. If something else is out of reach too, the network is the likelier cause."""
     me = answers["node"]["id"]
     others = [each for each in answers["nodes"] if each["id"] != me]
-    if not others or any(each["status"] == "joined" for each in others) or _why(answers) in NOT_THE_NETWORK:
+    if not others or any(each["status"] == "joined" for each in others) or _verdict_reason(answers) in NOT_THE_NETWORK:
         return
-    if answers["quorate"] and _why(answers) not in ("ballot", "link-dead"):
+    if answers["quorate"] and _verdict_reason(answers) not in ("ballot", "link-dead"):
         return
     if sign := next(_signs_of_a_cut(answers, me), ""):
         text = f"{names(me)} is cut off from the network: it reaches no other node, and {sign}"
@@ -78,11 +79,11 @@ def _signs_of_a_cut(answers: Answers, me: int) -> Iterator[str]:
     yield from (f"{each['device']} has no uplink" for each in health["uplinks"] if each["node"] == me and each["count"])
     if any("disk_error" in each for each in answers["nodes"]):
         yield "it has lost the heartbeat disk"
-    if _why(answers) in ("link-dead", "no-network"):
+    if _verdict_reason(answers) in ("link-dead", "no-network"):
         yield "its public link is dead"
 
 
-def _why(answers: Answers) -> str | None:
+def _verdict_reason(answers: Answers) -> str | None:
     """Return the reason of the verdict. An older daemon reports none."""
     return answers["verdict"]["why"] if "verdict" in answers else None
 
@@ -96,9 +97,9 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     if info and info["votes"] < info["quorum"]:
         text += f" (votes present: {info['votes']}, needed: {info['quorum']})"
     remedy = "bring the network back, or start the other nodes"
-    if _why(answers) in NOT_THE_NETWORK:
+    if _verdict_reason(answers) in NOT_THE_NETWORK:
         remedy = answers["verdict"]["text"]
-    elif render.waits(answers) and _why(answers) != "ballot":  # a ballot can be lost
+    elif render.waits(answers) and _verdict_reason(answers) != "ballot":  # a ballot can be lost
         remedy = render.wait_advice(answers)
     yield Fault(text, remedy)
 
@@ -138,7 +139,7 @@ def _corosync_foreign(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("link-missing", ERROR, local=True)
 def _link_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["missing_links"]:
-        pair = names.listed((each["node"], each["other"]))
+        pair = names.join((each["node"], each["other"]))
         text = f"{pair} do not hear each other: {names(each['heard_by'])} hears both, so the three cannot form a stable ring"
         yield Fault(text, "repair the network between these two", subject=pair)
 

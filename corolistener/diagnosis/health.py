@@ -11,12 +11,12 @@ from corolistener.diagnosis.rule import ERROR, WARNING, Fault, Names, rule
 from corolistener.text import health_text, render, vm_text
 
 
-def _down(duty: Duty, answers: Answers) -> bool:
+def _has_duty_failed(duty: Duty, answers: Answers) -> bool:
     """Return whether a duty has failed. During a pause, an operator may have stopped the service or the database."""
     return duty["state"] == "failed" and (duty["duty"] == "address" or not answers["health"]["paused_by"])
 
 
-def _of_duty(duty: Duty, answers: Answers, names: Names, remedy: str) -> Fault:
+def _duty_fault(duty: Duty, answers: Answers, names: Names, remedy: str) -> Fault:
     subject = health_text.topic(duty)
     return Fault(f"the {subject} {health_text.duty(duty, answers, names.by_id)}", remedy, answers["master"], subject)
 
@@ -53,7 +53,7 @@ def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(health_text.device(each, names.by_id), remedy, each["node"], each["vm"])
 
 
-def _uplink(uplink: LostUplink, names: Names) -> str:
+def _describe_lost_uplink(uplink: LostUplink, names: Names) -> str:
     return f"{uplink['device']} on {names(uplink['node'])} does not reach the network: {uplink['why']}"
 
 
@@ -61,8 +61,8 @@ def _uplink(uplink: LostUplink, names: Names) -> str:
 def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if each["count"]:
-            text = f"{_uplink(each, names)}; cut off: {vm_text.count(each['count'])} ({health_text.named(each)})"
-            move = f"`corolistener drain {names.word(each['node'])}` or `corolistener vm migrate NAME` moves them"
+            text = f"{_describe_lost_uplink(each, names)}; cut off: {vm_text.count(each['count'])} ({health_text.named(each)})"
+            move = f"`corolistener drain {names.as_argument(each['node'])}` or `corolistener vm migrate NAME` moves them"
             yield Fault(text, f"repair the uplink; if that takes long, {move}", each["node"], each["device"])
 
 
@@ -79,15 +79,15 @@ def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("duty-failed", ERROR)
 def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for duty in answers["health"]["duties"]:
-        if _down(duty, answers):
-            yield _of_duty(duty, answers, names, "remove the cause, then run `corolistener service clear`")
+        if _has_duty_failed(duty, answers):
+            yield _duty_fault(duty, answers, names, "remove the cause, then run `corolistener service clear`")
 
 
 @rule("duty-waits", ERROR)
 def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
     """Only the master knows for which nodes it waits, and an earlier release reports no duties."""
     waiting = [health_text.topic(each) for each in answers["health"]["duties"] if each["state"] == "waiting"]
-    former = names.listed(answers["waits_for"])
+    former = names.join(answers["waits_for"])
     for topic in waiting or (["service"] if former else []):
         text = f"the {topic} waits: it may still run on {former or 'the former master'}"
         yield Fault(text, "if that lasts, see `corolistener why master`", subject=topic)
@@ -97,8 +97,8 @@ def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
 def _duty_doubtful(answers: Answers, names: Names) -> Iterator[Fault]:
     for duty in answers["health"]["duties"]:
         well = duty["state"] in ("ok", "starting") and not (duty["failures"] or duty["why"])
-        if not well and duty["state"] != "waiting" and not _down(duty, answers):
-            yield _of_duty(duty, answers, names, "see `corolistener why master`")
+        if not well and duty["state"] != "waiting" and not _has_duty_failed(duty, answers):
+            yield _duty_fault(duty, answers, names, "see `corolistener why master`")
 
 
 @rule("watching-paused", WARNING)
@@ -131,13 +131,15 @@ def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
 def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if not each["count"]:
-            yield Fault(f"{_uplink(each, names)}; no VM uses it there", "repair the uplink", each["node"], each["device"])
+            yield Fault(
+                f"{_describe_lost_uplink(each, names)}; no VM uses it there", "repair the uplink", each["node"], each["device"]
+            )
 
 
 @rule("ring-link-down", WARNING)
 def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["links"]:
-        pair = names.listed((each["node"], each["other"]))
+        pair = names.join((each["node"], each["other"]))
         yield Fault(
             f"link {each['link']} between {pair} is down: another link still works", "repair that network", subject=pair
         )

@@ -60,7 +60,7 @@ def may_be_down(names: frozenset[str] | None, status: Diagnosed) -> bool:
     if "vms" not in status or status["vms"]["states"].get("held"):
         return True
     for code in NOT_RUNNING.intersection(each["code"] for each in status["problems"]):
-        down = vms.named(status, code)
+        down = vms.names_with_problem(status, code)
         if names is None or down is None or names & down:
             return True
     return False

@@ -27,7 +27,7 @@ class Seen(NamedTuple):
     other: MirrorCopy
 
 
-def _sides(answers: Answers, stages: tuple[str, ...] = WITH_DATA) -> Iterator[Seen]:
+def _host_views(answers: Answers, stages: tuple[str, ...] = WITH_DATA) -> Iterator[Seen]:
     for mirror in answers.get("mirrors", ()):
         if mirror["stage"] in stages:
             first, second = mirror["copies"]
@@ -35,81 +35,85 @@ def _sides(answers: Answers, stages: tuple[str, ...] = WITH_DATA) -> Iterator[Se
             yield Seen(mirror, second, first)
 
 
-def _by_host(
+def _matching_by_host(
     answers: Answers, has: Callable[[Seen], bool], stages: tuple[str, ...] = WITH_DATA
 ) -> list[tuple[int, list[Seen]]]:
     found = defaultdict[int, list[Seen]](list)
-    for each in filter(has, _sides(answers, stages)):
+    for each in filter(has, _host_views(answers, stages)):
         found[each.copy["node"]].append(each)
     return sorted(found.items())
 
 
-def _listed(found: list[Seen]) -> str:
+def _join_mirror_names(found: list[Seen]) -> str:
     return mirror_text.listed([each.mirror["name"] for each in found])
 
 
-def _copies_are(found: list[Seen], names: Names) -> str:
+def _copies_are_phrase(found: list[Seen], names: Names) -> str:
     host = names(found[0].copy["node"])
-    return f"{host}'s copy of {_listed(found)} is" if len(found) == 1 else f"{host}'s copies of {_listed(found)} are"
+    return (
+        f"{host}'s copy of {_join_mirror_names(found)} is"
+        if len(found) == 1
+        else f"{host}'s copies of {_join_mirror_names(found)} are"
+    )
 
 
-def _likewise(found: list[Seen]) -> str:
+def _other_mirrors_hint(found: list[Seen]) -> str:
     return f"; {LIST} shows the others" if len(found) > 1 else ""
 
 
-def _discard(seen: Seen, names: Names) -> str:
-    return f"`corolistener mirror discard {seen.mirror['name']} --on {names.word(seen.copy['node'])}`"
+def _discard_command(seen: Seen, names: Names) -> str:
+    return f"`corolistener mirror discard {seen.mirror['name']} --on {names.as_argument(seen.copy['node'])}`"
 
 
-def _members(answers: Answers) -> set[int]:
+def _member_ids(answers: Answers) -> set[int]:
     return {each["id"] for each in answers["nodes"] if each["member"]}
 
 
-def are_awaited(answers: Answers) -> bool:
+def are_reports_awaited(answers: Answers) -> bool:
     """Return whether a host is about to report its copies. Until then, a forecast knows no place for their VMs."""
-    return any(each.copy["awaited"] for each in _sides(answers))
+    return any(each.copy["awaited"] for each in _host_views(answers))
 
 
 @rule("mirror-frozen", ERROR, local=True)
-def _frozen(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: it.copy["frozen"]):
-        why, remedy = _thaw(answers, found[0], names)
-        text = f"writes to {_listed(found)} on {names(node)} are frozen: they wait {why}"
+def _mirror_frozen(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: it.copy["frozen"]):
+        why, remedy = _freeze_cause_and_remedy(answers, found[0], names)
+        text = f"writes to {_join_mirror_names(found)} on {names(node)} are frozen: they wait {why}"
         yield Fault(text, remedy, node, hosts=(found[0].other["node"],))
 
 
-def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
+def _freeze_cause_and_remedy(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     """Return what frozen writes wait for, and the remedy."""
     peer = names(seen.other["node"])
     back = f"bring {peer} or the mirror's link back"
     if _is_deposed(seen.copy):
-        return f"in vain, because only the copy on {peer} counts", _reset(seen.copy, names)
+        return f"in vain, because only the copy on {peer} counts", _host_reset_advice(seen.copy, names)
     if seen.copy["state"] != "current":
-        remedy = _way_to_a_copy(seen, names, back)
+        remedy = _no_current_copy_advice(seen, names, back)
         return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
     if seen.other["node"] in hold_text.held(answers):
         return f"for the mirror's link, or for the daemon of {peer}", f"bring that link back; on {peer}, {hold_text.REPAIR}"
     if not answers["quorate"]:
         return f"for {peer}, or for a quorum", back
-    if seen.other["node"] not in _members(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
+    if seen.other["node"] not in _member_ids(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
         return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.waits(answers) else back
     return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
 
 
-def _way_to_a_copy(seen: Seen, names: Names, back: str) -> str:
+def _no_current_copy_advice(seen: Seen, names: Names, back: str) -> str:
     is_needed = seen.mirror["sole"] == seen.copy["node"] or seen.other["state"] == "unconfirmed"
     if seen.copy["state"] == "failed" and is_needed:
-        return _mend(seen.mirror, seen.copy, names)
+        return _disk_repair_advice(seen.mirror, seen.copy, names)
     if seen.other["state"] == "failed":
-        return _mend(seen.mirror, seen.other, names)
+        return _disk_repair_advice(seen.mirror, seen.other, names)
     if seen.other["state"] != "current":
         return back
     if seen.copy["failing"]:
-        return f"{back}; {_reset(seen.copy, names)}"
+        return f"{back}; {_host_reset_advice(seen.copy, names)}"
     return f"{back}; if the writes freeze again and again, {mirror_text.link_test(seen.mirror, names.by_id)}"
 
 
-def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
+def _disk_repair_advice(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
     host = names(copy["node"])
     remedy = f"mend the disk of {host}, then run `corolistener mirror repair {mirror['name']}`"
     if mirror_text.has_failed_source(mirror):
@@ -117,7 +121,7 @@ def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
     if not copy["failing"]:
         remedy += f"; if only some sectors are bad, add --zero-unreadable, on {host}"
     if frozen := [each["node"] for each in mirror["copies"] if each["frozen"]]:
-        remedy += f"; if the writes stay frozen, migrate the other VMs off {names.listed(frozen)}, and reset it"
+        remedy += f"; if the writes stay frozen, migrate the other VMs off {names.join(frozen)}, and reset it"
     return remedy
 
 
@@ -126,26 +130,30 @@ def _is_deposed(copy: MirrorCopy) -> bool:
     return copy["frozen"] and copy["state"] == "behind" and copy["disk"] == "up-to-date"
 
 
-def _reset(copy: MirrorCopy, names: Names) -> str:
+def _host_reset_advice(copy: MirrorCopy, names: Names) -> str:
     return f"if that lasts, migrate the other VMs off {names(copy['node'])}, and reset it; no acknowledged write is lost"
 
 
 @rule("mirror-unusable", ERROR)
-def _unusable(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_unusable(answers: Answers, names: Names) -> Iterator[Fault]:
     """The problem belongs to the host that has, or may have, the newest data. A host without a daemon may be using it."""
     daemonless = {each["id"] for each in answers["nodes"] if each["status"] == "joined" and not each["member"]}
     daemonless.update(hold_text.held(answers))
-    for node, found in _by_host(answers, _is_missed) if answers["quorate"] else ():
+    for node, found in _matching_by_host(answers, _is_the_missing_copy) if answers["quorate"] else ():
         if node in daemonless:
             continue
         first = found[0]
         states = "; ".join(mirror_text.sentence(first.mirror, each, names.by_id) for each in (first.copy, first.other))
-        yield Fault(f"no member has a current copy of {_listed(found)}: {states}", _way_out(answers, first, names), node)
+        yield Fault(
+            f"no member has a current copy of {_join_mirror_names(found)}: {states}",
+            _unusable_mirror_advice(answers, first, names),
+            node,
+        )
 
 
-def _is_missed(seen: Seen) -> bool:
+def _is_the_missing_copy(seen: Seen) -> bool:
     copies = seen.mirror["copies"]
-    if _are_apart(seen) or any(each["state"] == "current" or each["awaited"] for each in copies):
+    if _are_copies_disconnected(seen) or any(each["state"] == "current" or each["awaited"] for each in copies):
         return False
     if _is_needed_to_confirm(seen.copy, seen.other):
         return True
@@ -166,19 +174,19 @@ def _is_whole(copy: MirrorCopy) -> bool:
     return any(copy["disk"] == each.value for each in WHOLE) and copy["state"] not in ("missing", "failed")
 
 
-def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
+def _unusable_mirror_advice(answers: Answers, seen: Seen, names: Names) -> str:
     if _is_deposed(seen.other) and seen.copy["state"] == "unconfirmed":
-        return _reset(seen.other, names)
+        return _host_reset_advice(seen.other, names)
     host = names(seen.copy["node"])
     remedy = f"bring {host} back"
     if seen.copy["state"] == "failed":
-        remedy = _mend(seen.mirror, seen.copy, names)
-    elif seen.copy["node"] in _members(answers):
+        remedy = _disk_repair_advice(seen.mirror, seen.copy, names)
+    elif seen.copy["node"] in _member_ids(answers):
         remedy = f"see `corolistener check` and `journalctl -k` on {host}"
     if seen.other["disk"] == "inconsistent":
         return f"{remedy}; if its data is gone for good, only a backup helps, because the other copy is incomplete"
     if _needs_recovery(answers, seen):
-        recover = f"`corolistener recover --without {names.word(seen.copy['node'])}`"
+        recover = f"`corolistener recover --without {names.as_argument(seen.copy['node'])}`"
         return f"{remedy}; if it is off and stays off, {recover} goes on with the other copy, which MAY LACK the last writes"
     is_off = seen.copy["state"] == "removed" or any(each["node"] == seen.copy["node"] for each in answers["proven"])
     if not _is_whole(seen.other) or not (seen.copy["reported"] or is_off):
@@ -186,91 +194,96 @@ def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
     cost = f"goes on with the other copy, and LOSES every write that only {host} has"
     if seen.copy["frozen"]:
         cost += f"; reset {host} before that, to end the waiting guest"
-    return f"{remedy}; only if its data is gone for good, {_discard(seen, names)} {cost}"
+    return f"{remedy}; only if its data is gone for good, {_discard_command(seen, names)} {cost}"
 
 
 def _needs_recovery(answers: Answers, seen: Seen) -> bool:
     """Return whether the other copy is whole, and only waits for a comparison with that of an absent host."""
-    is_absent = seen.copy["state"] != "removed" and seen.copy["node"] not in _members(answers)
+    is_absent = seen.copy["state"] != "removed" and seen.copy["node"] not in _member_ids(answers)
     return is_absent and seen.other["state"] == "unconfirmed" and _is_whole(seen.other)
 
 
 @rule("mirror-disk-failed", ERROR)
-def _disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: it.copy["state"] == "failed"):
+def _mirror_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: it.copy["state"] == "failed"):
         how = "it fails its reads, or does not answer" if found[0].copy["failing"] else "DRBD has detached it"
-        text = f"the disk of {_listed(found)} on {names(node)} has FAILED: {how}"
+        text = f"the disk of {_join_mirror_names(found)} on {names(node)} has FAILED: {how}"
         repair = f"`corolistener mirror repair {found[0].mirror['name']}`"
-        remedy = f"see `journalctl -k` there; if the disk works again, run {repair}{_likewise(found)}"
+        remedy = f"see `journalctl -k` there; if the disk works again, run {repair}{_other_mirrors_hint(found)}"
         remedy += "; docs/guide/mirrors.md shows how to replace it"
         if frozen := [each for each in found if each.copy["frozen"] and each.other["state"] == "current"]:
-            _, thaw = _thaw(answers, frozen[0], names)  # the views show no remedy of a consequence
+            _, thaw = _freeze_cause_and_remedy(answers, frozen[0], names)  # the views show no remedy of a consequence
             remedy = f"{thaw}; also {remedy}"
         yield Fault(text, remedy, node)
 
 
 @rule("mirror-unreadable", ERROR)
-def _unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: bool(it.copy["unreadable"])):
+def _mirror_unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: bool(it.copy["unreadable"])):
         first = found[0]
         name = first.mirror["name"]
         text = f"{names(node)}'s copy of {name} has unreadable sectors, so {names(first.other['node'])}'s is not rebuilt"
-        remedy = mirror_text.past_unreadable(name, names(node)) + _likewise(found)
+        remedy = mirror_text.past_unreadable(name, names(node)) + _other_mirrors_hint(found)
         yield Fault(f"{text}: {mirror_text.sectors(mirror_text.unreadable(first.copy))}", remedy, node)
 
 
 @rule("mirror-disk-slow", WARNING)
-def _disk_slow(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: bool(it.copy["write_ms"])):
+def _mirror_disk_slow(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: bool(it.copy["write_ms"])):
         slowest = max(found, key=lambda each: each.copy["write_ms"])
         takes = f"a write takes {slowest.copy['write_ms'] / 1000:g} s, and the guests wait for it"
-        remedy = f"see `smartctl -a` and `iostat -x` there{_around_slow(slowest, names)}{_likewise(found)}"
-        yield Fault(f"the disk of {_listed(found)} on {names(node)} is slow: {takes}", remedy, node)
+        remedy = f"see `smartctl -a` and `iostat -x` there{_slow_copy_advice(slowest, names)}{_other_mirrors_hint(found)}"
+        yield Fault(f"the disk of {_join_mirror_names(found)} on {names(node)} is slow: {takes}", remedy, node)
 
 
-def _around_slow(seen: Seen, names: Names) -> str:
+def _slow_copy_advice(seen: Seen, names: Names) -> str:
     """Return how to go on without a slow copy, if the other is better."""
     if seen.other["state"] != "current" or seen.other["write_ms"]:
         return ""
-    offline = f"`corolistener mirror offline {seen.mirror['name']} --on {names.word(seen.copy['node'])}`"
+    offline = f"`corolistener mirror offline {seen.mirror['name']} --on {names.as_argument(seen.copy['node'])}`"
     if seen.copy["primary"]:
         offline = f"migrate its VM to {names(seen.other['node'])}; then {offline}"
     return f"; meanwhile, {offline} goes on with one copy"
 
 
 @rule("mirror-differs", WARNING)
-def _differs(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_differs(answers: Answers, names: Names) -> Iterator[Fault]:
     """The problem belongs to the host whose blocks a resync would overwrite."""
-    for node, found in _by_host(answers, lambda it: it.mirror["scrub"]["differs"] and it.copy["node"] != it.mirror["owner"]):
+    for node, found in _matching_by_host(
+        answers, lambda it: it.mirror["scrub"]["differs"] and it.copy["node"] != it.mirror["owner"]
+    ):
         first = found[0]
         name = first.mirror["name"]
         amount = mirror_text.amount(sum(each.mirror["scrub"]["differing"] for each in found))
-        text = f"a scrub has found that the copies of {_listed(found)} differ: in {amount}; `journalctl -k` has the sectors"
-        resync = f"`corolistener mirror offline {name} --on {names.word(node)}` and `corolistener mirror repair {name}`"
+        text = (
+            f"a scrub has found that the copies of {_join_mirror_names(found)} differ: "
+            f"in {amount}; `journalctl -k` has the sectors"
+        )
+        resync = f"`corolistener mirror offline {name} --on {names.as_argument(node)}` and `corolistener mirror repair {name}`"
         remedy = f"swap and discards cause that too; if the guest's data is sound, {resync} overwrite them on {names(node)}"
-        yield Fault(text, remedy + _likewise(found), node)
+        yield Fault(text, remedy + _other_mirrors_hint(found), node)
 
 
 @rule("mirror-apart", WARNING)
-def _apart(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_apart(answers: Answers, names: Names) -> Iterator[Fault]:
     pairs = defaultdict[tuple[int, ...], list[Seen]](list)
-    for each in filter(_are_apart, _sides(answers)):
+    for each in filter(_are_copies_disconnected, _host_views(answers)):
         if each.copy["node"] < each.other["node"]:
             pairs[each.copy["node"], each.other["node"]].append(each)
     for hosts, found in pairs.items():
         first = found[0]
         ends = " and ".join(f"{names(each['node'])} ({each['address']})" for each in (first.copy, first.other))
-        text = f"the copies of {_listed(found)} are not connected: DRBD has no link between {ends}"
+        text = f"the copies of {_join_mirror_names(found)} are not connected: DRBD has no link between {ends}"
         ports = sorted(each.mirror["port"] for each in found)
         which = f"port {ports[0]}" if len(ports) == 1 else f"ports {ports[0]} to {ports[-1]}"
-        remedy = f"repair that network, and open TCP {which} in both firewalls{_after_split(first, names)}"
-        yield Fault(text, remedy, subject=names.listed(hosts), hosts=hosts)
+        remedy = f"repair that network, and open TCP {which} in both firewalls{_split_brain_advice(first, names)}"
+        yield Fault(text, remedy, subject=names.join(hosts), hosts=hosts)
 
 
-def _are_apart(seen: Seen) -> bool:
-    if _is_deposed(seen.copy) or _is_deposed(seen.other) or _is_kept_apart(seen) or _is_kept_apart(_turned(seen)):
+def _are_copies_disconnected(seen: Seen) -> bool:
+    if _is_deposed(seen.copy) or _is_deposed(seen.other) or _is_kept_apart(seen) or _is_kept_apart(_from_other_side(seen)):
         return False
-    if _must_grow(seen) or _must_grow(_turned(seen)):
+    if _must_grow(seen) or _must_grow(_from_other_side(seen)):
         return False
     return all(each["reported"] and each["state"] in MEETING and not each["connected"] for each in seen.mirror["copies"])
 
@@ -281,33 +294,34 @@ def _must_grow(seen: Seen) -> bool:
     return extends and seen.copy["size"] < seen.other["size"] and not seen.copy["connected"]
 
 
-def _turned(seen: Seen) -> Seen:
+def _from_other_side(seen: Seen) -> Seen:
     return Seen(seen.mirror, seen.other, seen.copy)
 
 
 def _is_kept_apart(seen: Seen) -> bool:
-    """Without a current copy beside it, the daemons connect the copies in spite of an order."""
+    """Return whether this copy stays disconnected on purpose. Without a current copy beside it, the daemons connect the copies
+    in spite of an order."""
     if seen.copy["apart"] == "breaking" and not seen.copy["reported"]:
         return False  # its host is the cause now, and not the link
     return bool(seen.copy["apart"]) and seen.copy["state"] == "behind" and seen.other["state"] == "current"
 
 
-def _after_split(seen: Seen, names: Names) -> str:
-    """Only the kernel's log tells a split brain from a cut link."""
+def _split_brain_advice(seen: Seen, names: Names) -> str:
+    """Return the end of the remedy for disconnected copies. Only the kernel's log tells a split brain from a cut link."""
     if seen.mirror["sole"] is None:
         return "; `journalctl -k` has DRBD's reason"
     if seen.mirror["sole"] == seen.copy["node"]:
-        seen = _turned(seen)
+        seen = _from_other_side(seen)
     cost = f"ends it, and LOSES every write that only {names(seen.copy['node'])} has"
-    split = f"; only if `journalctl -k` reports a split brain, {_discard(seen, names)} {cost}"
+    split = f"; only if `journalctl -k` reports a split brain, {_discard_command(seen, names)} {cost}"
     if seen.copy["disk"] == "up-to-date" and seen.other["disk"] == "consistent":  # a secondary may still be frozen
         return f"; if `drbdsetup status` on {names(seen.copy['node'])} says suspended, reboot that host{split}"
     return split
 
 
 @rule("mirror-kept-apart", WARNING)
-def _kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, _is_kept_apart):
+def _mirror_kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, _is_kept_apart):
         first = max(found, key=lambda each: each.copy["apart"] == "breaking")
         alike = [each for each in found if each.copy["apart"] == first.copy["apart"]]
         repair = f"`corolistener mirror repair {first.mirror['name']}`"
@@ -318,36 +332,38 @@ def _kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
             disk = f"if it does, see `journalctl -k` for a hanging disk on {names(node)}"
             remedy = f"{mirror_text.link_test(first.mirror, names.by_id)}; {disk}; then {repair} ends the pause"
         hosts = tuple(sorted({each.other["node"] for each in found}))
-        yield Fault(f"{_copies_are(alike, names)} kept apart: {why}", remedy + _likewise(found), node, hosts=hosts)
+        yield Fault(
+            f"{_copies_are_phrase(alike, names)} kept apart: {why}", remedy + _other_mirrors_hint(found), node, hosts=hosts
+        )
 
 
 @rule("mirror-behind", WARNING)
-def _behind(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: it.copy["state"] == "behind" and not _is_kept_apart(it)):
-        text = f"{_copies_are(found, names)} behind"
+def _mirror_behind(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: it.copy["state"] == "behind" and not _is_kept_apart(it)):
+        text = f"{_copies_are_phrase(found, names)} behind"
         remedy = f"if no resync begins, see {LIST} and `journalctl -k`"
         sources = sorted({each.other["node"] for each in found})
         if progress := mirror_text.joint_progress([each.copy for each in found]):
             text += f": {progress}"
-            remedy = f"wait, and keep {names.listed(sources)} running until the resync has ended"
-        elif node not in _members(answers):
+            remedy = f"wait, and keep {names.join(sources)} running until the resync has ended"
+        elif node not in _member_ids(answers):
             remedy = f"bring {names(node)} back, and it catches up by itself"
         elif small := [each for each in found if _must_grow(each)]:
-            text += f": {_listed(small)} has grown, and the volume there cannot follow"
+            text += f": {_join_mirror_names(small)} has grown, and the volume there cannot follow"
             remedy = f"remove this cause on {names(node)}, and it catches up by itself: {small[0].copy['why']}"
-        kind = "apart" if all(map(_are_apart, found)) else ""
+        kind = "apart" if all(map(_are_copies_disconnected, found)) else ""
         yield Fault(text, remedy, node, kind=kind, hosts=tuple(sources))
 
 
 @rule("mirror-missing", WARNING)
-def _missing(answers: Answers, names: Names) -> Iterator[Fault]:
-    members = _members(answers)
+def _mirror_missing(answers: Answers, names: Names) -> Iterator[Fault]:
+    members = _member_ids(answers)
 
-    def lacks(seen: Seen) -> bool:
+    def lacks_copy(seen: Seen) -> bool:
         is_silent = seen.copy["node"] in members and not (seen.copy["reported"] or seen.copy["awaited"])
         return is_silent or seen.copy["state"] == "missing"
 
-    for node, found in _by_host(answers, lacks):
+    for node, found in _matching_by_host(answers, lacks_copy):
         why = "the volume is not there"
         remedy = "the daemon makes a new one from a current copy; if that does not begin, run `corolistener check` there"
         if not found[0].copy["reported"]:
@@ -357,52 +373,58 @@ def _missing(answers: Answers, names: Names) -> Iterator[Fault]:
             furthest = max(sources, key=lambda each: each["read_percent"] or 0)
             why = f"{names(furthest['node'])} first reads the source: {mirror_text.read_progress(furthest)}"
             remedy = f"wait, and keep {names(furthest['node'])} running until the resync has ended"
-        yield Fault(f"{_copies_are(found, names)} missing: {why}", remedy, node)
+        yield Fault(f"{_copies_are_phrase(found, names)} missing: {why}", remedy, node)
 
 
 @rule("mirror-kept", WARNING)
-def _kept(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: it.copy["state"] == "kept"):
-        text = f"{_copies_are(found, names)} kept from before a recovery: that data may be newer, so nothing is mirrored"
+def _mirror_kept(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: it.copy["state"] == "kept"):
+        text = f"{_copies_are_phrase(found, names)} kept from before a recovery: that data may be newer, so nothing is mirrored"
         cost = f"resumes the mirroring, and LOSES every write that only {names(node)} has"
-        yield Fault(text, f"save what you need from it; then {_discard(found[0], names)} {cost}{_likewise(found)}", node)
+        yield Fault(
+            text,
+            f"save what you need from it; then {_discard_command(found[0], names)} {cost}{_other_mirrors_hint(found)}",
+            node,
+        )
 
 
 @rule("mirror-host-removed", WARNING)
-def _host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
     """A successor needs the other copy. Without it, `mirror-unusable` has the remedy."""
-    if found := [each for each in _sides(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
+    if found := [each for each in _host_views(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
         room = vm_text.memory(sum(each.mirror["size"] for each in found) >> 20)
-        text = f"there is no second copy of {_listed(found)}: its host was removed, and no member can succeed it"
+        text = f"there is no second copy of {_join_mirror_names(found)}: its host was removed, and no member can succeed it"
         needed = f"more than {room} free and the same sector size"
         yield Fault(text, f"join a host whose [vms] mirror_group has {needed}, and it gets the data by itself")
 
 
 @rule("mirror-step-failed", WARNING)
-def _step_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_step_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     """A failure of `close` only refuses a removal."""
-    for node, found in _by_host(answers, lambda it: it.copy["step"] not in ("", "close"), (*WITH_DATA, "creating", "removing")):
+    for node, found in _matching_by_host(
+        answers, lambda it: it.copy["step"] not in ("", "close"), (*WITH_DATA, "creating", "removing")
+    ):
         copy = found[0].copy
         alike = [each for each in found if each.copy["step"] == copy["step"]]
-        text = f"the step {copy['step']!r} fails for {_listed(alike)} on {names(node)}: {copy['why']}"
+        text = f"the step {copy['step']!r} fails for {_join_mirror_names(alike)} on {names(node)}: {copy['why']}"
         yield Fault(text, "remove that cause, and the daemon tries again; `journalctl -k` there has DRBD's reasons", node)
 
 
 @rule("mirror-old-member", WARNING)
-def _old_member(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_old_member(answers: Answers, names: Names) -> Iterator[Fault]:
     """Report a member that knows no mirrors. Only a daemon up to 0.7.0 can have such a member."""
     if answers.get("mirrors") and answers["level"] is not None and answers["level"] < FIRST_LEVEL_WITH_MIRRORS:
-        old = names.listed(answers["held_back_by"])
+        old = names.join(answers["held_back_by"])
         text = f"the release on {old} knows no mirrors: under such a master, the loss of a copy freezes the writes to the other"
         yield Fault(text, f"upgrade corolistener on {old}")
 
 
 @rule("mirror-unfinished", NOTE)
-def _unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
+def _mirror_unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
     """The daemons do not know whether the command still runs."""
-    for node, found in _by_host(answers, lambda it: it.copy["node"] == it.mirror["owner"], ("creating", "filling")):
+    for node, found in _matching_by_host(answers, lambda it: it.copy["node"] == it.mirror["owner"], ("creating", "filling")):
         mirror = found[0].mirror
-        text = f"the creation of {_listed(found)} is not finished"
+        text = f"the creation of {_join_mirror_names(found)} is not finished"
         if progress := mirror_text.joint_progress([copy for each in found for copy in each.mirror["copies"]]):
             text += f": {progress}"
         words = ["corolistener", "mirror", "create", mirror["name"], f"{(mirror['size'] - mirror['snapshots']) >> 20}M"]
@@ -411,4 +433,6 @@ def _unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
         if mirror["source"]:
             words += ["--from", mirror["source"]]
         again = f"if its command has ended, `{shlex.join(words)}` on {names(node)} continues"
-        yield Fault(text, f"{again}, and `corolistener mirror remove {mirror['name']}` gives it up{_likewise(found)}", node)
+        yield Fault(
+            text, f"{again}, and `corolistener mirror remove {mirror['name']}` gives it up{_other_mirrors_hint(found)}", node
+        )

@@ -9,7 +9,7 @@ from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text
 
 
-def _unproven(answers: Answers) -> list[Debt]:
+def _unproven_debts(answers: Answers) -> list[Debt]:
     """Return the lost nodes whose VMs wait for a proof. Without a quorum, it may be this node that is lost."""
     if not answers["quorate"]:
         return []
@@ -58,7 +58,7 @@ def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("proof-missing", ERROR)
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
-    for debt in _unproven(answers):
+    for debt in _unproven_debts(answers):
         node, details = debt["node"], [f"{vm_text.count(debt['vms'])} waiting"]
         if debt["agent_waits_ms"]:
             grace = f"{render.at_most(debt['grace_ms'])} more" if "grace_ms" in debt else "time"
@@ -81,7 +81,9 @@ def _drill_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["drills"]:
         if not each["passed"]:
             text = f"{names(each['node'])} has failed the drill of its {each['means']}: {each['text']}"
-            remedy = f"repair that, and repeat `corolistener drill {names.word(each['node'])}`; its --clear drops the result"
+            remedy = (
+                f"repair that, and repeat `corolistener drill {names.as_argument(each['node'])}`; its --clear drops the result"
+            )
             yield Fault(text, remedy, each["node"], each["means"])
 
 
@@ -95,7 +97,7 @@ def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("node-absent", WARNING)
 def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
-    unproven = {debt["node"] for debt in _unproven(answers)}
+    unproven = {debt["node"] for debt in _unproven_debts(answers)}
     for node in answers["nodes"]:
         starting = node["id"] == answers["node"]["id"] and node["status"] == "joined"
         if node["member"] or starting or node.get("held") or "refused_protocol" in node or node["id"] in unproven:
@@ -105,7 +107,7 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
             details = [f"it runs nothing ({render.word(render.PROOF, proof)})"]
         text = f"{names(node['id'])} is {node_text.state(node, answers)}: {'; '.join([*details, *why_text.on_disk(node)])}"
         remedy = "start corolistener there" if node["status"] == "joined" else "bring it back"
-        yield Fault(text, f"{remedy}; see `corolistener why node {names.word(node['id'])}`", node["id"])
+        yield Fault(text, f"{remedy}; see `corolistener why node {names.as_argument(node['id'])}`", node["id"])
 
 
 @rule("node-disallowed", WARNING)
@@ -131,16 +133,16 @@ def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("node-without-vote", WARNING)
 def _node_without_vote(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["info"]["voteless"] if "info" in answers else ():
-        yield Fault(f"{names(node)} has no vote", f"`corolistener votes 1 --node {names.word(node)}` gives it one", node)
+        yield Fault(f"{names(node)} has no vote", f"`corolistener votes 1 --node {names.as_argument(node)}` gives it one", node)
 
 
 @rule("maintenance", NOTE)
-def _maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
+def _node_in_maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if (maintenance := each["maintenance"]) is None:
             continue
         how = "given no VMs"
-        remedy = f"when the work there is done, `corolistener maintenance {names.word(each['id'])} off` ends it"
+        remedy = f"when the work there is done, `corolistener maintenance {names.as_argument(each['id'])} off` ends it"
         kind = ""
         if maintenance["leaving"]:
             kind = "leaving"

@@ -7,7 +7,7 @@ from typing import Any
 from corolistener.answers.diagnosis import Answers, Diagnosed, Problem
 from corolistener.answers.vms import Layout, VmCounts, Vms
 from corolistener.diagnosis import cluster, health, mirrors, nodes, self_checks, setup, vms  # noqa: F401 - fills RULES
-from corolistener.diagnosis.causes import Found, causes_of
+from corolistener.diagnosis.causes import Found, find_root_causes
 from corolistener.diagnosis.rule import LEVELS, RULES, Names
 from corolistener.errors import RequestRefused
 from corolistener.text import health_text
@@ -17,12 +17,12 @@ Request = Callable[[str, dict[str, Any]], Any]
 CLUSTER = "cluster"
 
 
-def problems(answers: Answers) -> list[Problem]:
+def find_problems(answers: Answers) -> list[Problem]:
     """Return what is wrong, the most urgent first."""
     names = Names(answers)
     found = [Found(code, fault) for code, rule in RULES.items() for fault in rule.look(answers, names)]
     found.sort(key=lambda each: LEVELS.index(RULES[each.code].level))
-    causes = causes_of(found)
+    causes = find_root_causes(found)
     return [
         {
             "code": code,
@@ -37,21 +37,21 @@ def problems(answers: Answers) -> list[Problem]:
     ]
 
 
-def diagnosed(request: Request) -> Diagnosed:
+def fetch_diagnosis(request: Request) -> Diagnosed:
     """Ask the daemon, and return its answers with their problems. Raises what `request` raises, such as ClientError."""
-    answers, layout = asked(request)
+    answers, layout = fetch_answers(request)
     if layout is not None:
         from corolistener.text import tolerance  # it imports the planner, which a cluster without VMs does not need
 
         answers["tolerance"] = tolerance.summary(layout)
-    return judged(answers)
+    return with_problems(answers)
 
 
-def asked(request: Request) -> tuple[Answers, Layout | None]:
+def fetch_answers(request: Request) -> tuple[Answers, Layout | None]:
     """Return the daemon's answers, and the layout from which their `tolerance` is still to be computed, if there is one."""
     answers: Answers = request("status", {})
     with contextlib.suppress(RequestRefused):  # an older daemon lacks the later verbs, and `layout` needs a quorum
-        answers["vms"] = counts(request("vms", {"most": 0}))
+        answers["vms"] = vm_counts(request("vms", {"most": 0}))
         answers["info"] = request("info", {})
         answers["failover"] = request("failover", {})
         if answers["vms"]["states"]:
@@ -59,12 +59,12 @@ def asked(request: Request) -> tuple[Answers, Layout | None]:
     return answers, None
 
 
-def judged(answers: Answers) -> Diagnosed:
+def with_problems(answers: Answers) -> Diagnosed:
     """Return the answers with their problems."""
-    return {**answers, "problems": problems(answers)}
+    return {**answers, "problems": find_problems(answers)}
 
 
-def counts(told: Vms) -> VmCounts:
+def vm_counts(told: Vms) -> VmCounts:
     """Return the summary in an answer to `vms`."""
     return {
         "states": told["states"],
@@ -76,17 +76,17 @@ def counts(told: Vms) -> VmCounts:
     }
 
 
-def sentence(problem: Problem) -> str:
+def describe_problem(problem: Problem) -> str:
     """Return a problem with its remedy, as one line."""
     return f"{problem['text']}; {problem['remedy']}"
 
 
-def level_of(found: list[Problem], node: int) -> str:
+def node_problem_level(found: list[Problem], node: int) -> str:
     """Return the level of a node's most urgent problem; '' if it has no problem."""
     return next((each["level"] for each in found if each["node"] == node), "")
 
 
-def well_duties(status: Diagnosed) -> list[tuple[str, str]]:
+def healthy_duties(status: Diagnosed) -> list[tuple[str, str]]:
     """Return the topic and the state of each duty of the master that has no problem."""
     troubled = {each["subject"] for each in status["problems"] if each["code"].startswith("duty-")}
     return [(topic, text) for topic, text in health_text.duties(status, Names(status).by_id) if topic not in troubled]

@@ -22,18 +22,18 @@ class Rounds:
     def is_due(self, every_ms: int, now: int) -> bool:
         return now >= self._ended_at + (CONFIRM_MS if self._suspected else min(self._pause_ms, every_ms))
 
-    def asks_agents(self, every_ms: int, now: int) -> bool:
+    def must_ask_agents(self, every_ms: int, now: int) -> bool:
         """Return whether this round must ask the fence agents."""
         suspects = any(code == AGENT for code, _ in self._suspected)
         return suspects or self._agents_at is None or now >= self._agents_at + every_ms
 
-    def typed(self, report: CheckReport, now: int) -> None:
+    def on_manual_check(self, report: CheckReport, now: int) -> None:
         """Take what an operator has just seen. It counts at once, so that no view contradicts it."""
         self._suspected = set()
         self._agents_at = None
-        self._take(report.findings, self._unexamined(report, agents=True), now)
+        self._store_findings(report.findings, self._unexamined_findings(report, agents=True), now)
 
-    def ran(self, report: CheckReport, agents: bool, began: int, now: int) -> None:
+    def on_round_result(self, report: CheckReport, agents: bool, began: int, now: int) -> None:
         """Take the result of a round, unless an operator's is newer."""
         if began < self._ended_at:
             return
@@ -45,12 +45,12 @@ class Rounds:
             self._ended_at = now
             return
         confirmed = tuple(each for each in report.findings if each.key in seen_before)
-        self._take(confirmed, self._unexamined(report, agents), now)
+        self._store_findings(confirmed, self._unexamined_findings(report, agents), now)
 
-    def _unexamined(self, report: CheckReport, agents: bool) -> Findings:
+    def _unexamined_findings(self, report: CheckReport, agents: bool) -> Findings:
         return tuple(each for each in self.findings or () if not report.complete or (each.code == AGENT and not agents))
 
-    def _take(self, found: Findings, kept: Findings, now: int) -> None:
+    def _store_findings(self, found: Findings, kept: Findings, now: int) -> None:
         before = {each.key for each in self.findings or ()}
         current = {each.key: each for each in (*kept, *found)}
         self.findings = tuple(current[key] for key in sorted(current))

@@ -20,11 +20,11 @@ class Names:
     def __call__(self, node: int | None) -> str:
         return vm_text.called(self.by_id, node)
 
-    def listed(self, nodes: Iterable[int]) -> str:
+    def join(self, nodes: Iterable[int]) -> str:
         """Return `n1, n2 and n3`."""
         return vm_text.enumerated([self(node) for node in nodes])
 
-    def word(self, node: int) -> str:
+    def as_argument(self, node: int) -> str:
         """Return the node as an argument of a command."""
         return commands.node_argument(node, self.by_id)
 

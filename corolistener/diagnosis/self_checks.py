@@ -21,7 +21,7 @@ KINDS = {
 """The level and the headline of each code."""
 
 
-def _found(code: str, headline: str, answers: Answers, names: Names) -> Iterator[Fault]:
+def _finding_faults(code: str, headline: str, answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["findings"]:
         known = each["code"] if each["code"] in KINDS else findings.OTHER
         if known == code:
@@ -31,4 +31,4 @@ def _found(code: str, headline: str, answers: Answers, names: Names) -> Iterator
 
 
 for _code, (_level, _headline) in KINDS.items():
-    rule(_code, _level)(partial(_found, _code, _headline))
+    rule(_code, _level)(partial(_finding_faults, _code, _headline))

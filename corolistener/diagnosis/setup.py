@@ -37,7 +37,7 @@ def _versions_differ(answers: Answers, names: Names) -> Iterator[Fault]:
         if each["setting"] == "version":
             text = f"{names(each['node'])} runs corolistener {each['there']}, this node {each['here']}"
             yield Fault(text, "complete the upgrade", subject=names(each["node"]))
-    if old := names.listed(answers["held_back_by"]):
+    if old := names.join(answers["held_back_by"]):
         yield Fault(f"the cluster uses protocol level {answers['level']}: that is the highest of {old}", f"upgrade {old}")
 
 

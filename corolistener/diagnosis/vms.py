@@ -32,7 +32,7 @@ CODES = {
 """The problem of each `Notable.kind`."""
 
 
-def _code(kind: str, vms: list[Vm]) -> str:
+def _problem_code(kind: str, vms: list[Vm]) -> str:
     """Return the code of the problem that VMs of this kind have, or ''."""
     if kind == "starting" and any(vm["troubles"] or vm["advice"] or vm["storage_problem"] for vm in vms):
         return "vms-held-up"
@@ -46,7 +46,7 @@ def level_of_vm(vm: Vm) -> str:
     kind = vm["kind"] or vm["why"]
     if not kind and waits(vm) and vm["pause"] != "busy":  # an older daemon sends no kind
         kind = vm["state"]
-    if code := _code(kind, [vm]):
+    if code := _problem_code(kind, [vm]):
         return RULES[code].level
     if vm["storage_problem"]:
         return RULES["storage-failed"].level
@@ -55,24 +55,24 @@ def level_of_vm(vm: Vm) -> str:
     return RULES["vms-misplaced"].level if vm["breaches"] else ""
 
 
-def _groups(answers: Answers, code: str) -> list[Notable]:
+def _groups_with_problem(answers: Answers, code: str) -> list[Notable]:
     """Return the groups of VMs that have this problem. An older daemon only counts the VMs that are down."""
     if "vms" not in answers:
         return []
     counted = {why: Notable(kind=why, count=count, vms=[]) for why, count in answers["vms"]["owed"].items()}
     groups = counted | {each["kind"]: each for each in answers["vms"]["notable"]}
-    return [each for kind, each in groups.items() if _code(kind, each["vms"]) == code]
+    return [each for kind, each in groups.items() if _problem_code(kind, each["vms"]) == code]
 
 
-def named(answers: Answers, code: str) -> frozenset[str] | None:
+def names_with_problem(answers: Answers, code: str) -> frozenset[str] | None:
     """Return the VMs that have this problem; None if the answers do not name them all."""
-    groups = _groups(answers, code)
+    groups = _groups_with_problem(answers, code)
     if not groups or any(each["count"] > len(each["vms"]) for each in groups):
         return None
     return frozenset(vm["name"] for each in groups for vm in each["vms"])
 
 
-def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
+def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
     """Describe a group by the VMs that it names. `otherwise`: the reason of a VM that has none of its own."""
     vms, count = group["vms"], group["count"]
     reasons = {vm["name"]: "; ".join(vm_text.reasons(vm, names.by_id)) or otherwise for vm in vms}
@@ -90,10 +90,10 @@ def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fau
         remedy = f"see {mirrors.LIST}"
     if why:
         text += f": {why}"
-    return Fault(text, remedy, subject=subject, kind=_kind(group), hosts=tuple(vm["node"] for vm in vms))
+    return Fault(text, remedy, subject=subject, kind=_fault_kind(group), hosts=tuple(vm["node"] for vm in vms))
 
 
-def _kind(group: Notable) -> str:
+def _fault_kind(group: Notable) -> str:
     """Return the kind of a group. That of suspended VMs is their reason, if they have one in common."""
     if group["kind"] == "suspended" and not any(vm["pause"] for vm in group["vms"]):
         return "no-lease"
@@ -104,44 +104,44 @@ def _kind(group: Notable) -> str:
 
 @rule("vms-down", ERROR)
 def _vms_down(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-down"):
-        yield _about(group, names, "down")
+    for group in _groups_with_problem(answers, "vms-down"):
+        yield _group_fault(group, names, "down")
 
 
 @rule("vms-held-up", WARNING)
 def _vms_held_up(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-held-up"):
-        yield _about(group, names, "slow to start")
+    for group in _groups_with_problem(answers, "vms-held-up"):
+        yield _group_fault(group, names, "slow to start")
 
 
 @rule("vms-suspended", WARNING)
 def _vms_suspended(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-suspended"):
-        yield _about(group, names, "suspended", "its node has no lease, or is not readmitted yet")
+    for group in _groups_with_problem(answers, "vms-suspended"):
+        yield _group_fault(group, names, "suspended", "its node has no lease, or is not readmitted yet")
 
 
 @rule("vms-in-doubt", WARNING)
 def _vms_in_doubt(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-in-doubt"):
-        yield _about(group, names, "in doubt", vm_text.IN_DOUBT)
+    for group in _groups_with_problem(answers, "vms-in-doubt"):
+        yield _group_fault(group, names, "in doubt", vm_text.IN_DOUBT)
 
 
 @rule("vms-troubled", WARNING)
 def _vms_troubled(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-troubled"):
-        yield _about(group, names, "in trouble")
+    for group in _groups_with_problem(answers, "vms-troubled"):
+        yield _group_fault(group, names, "in trouble")
 
 
 @rule("vms-left", WARNING)
 def _vms_left(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-left"):
-        yield _about(group, names, "gone")
+    for group in _groups_with_problem(answers, "vms-left"):
+        yield _group_fault(group, names, "gone")
 
 
 @rule("vms-unprotected", WARNING)
 def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-unprotected"):
-        yield _about(group, names, "not protected")
+    for group in _groups_with_problem(answers, "vms-unprotected"):
+        yield _group_fault(group, names, "not protected")
 
 
 @rule("vms-misplaced", WARNING)
@@ -161,19 +161,19 @@ def _single_losses(answers: Answers) -> list[Loss]:
 
 @rule("failover-blocked", WARNING)
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
-    held = names.listed(hold_text.held(answers))
-    for each in obstacles(answers, names):
+    held = names.join(hold_text.held(answers))
+    for each in failover_obstacles(answers, names):
         remedy = f"repair the daemon on {held} first" if held else each.remedy
         yield Fault(f"a failover is not certain: {each.text}", remedy, kind=each.kind)
 
 
-def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
+def failover_obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
     """Yield what the loss of one node would cost, for each kind of gap."""
     kinds = defaultdict[str, list[tuple[int, Gap]]](list)
     for loss in () if answers["panic"] else _single_losses(answers):
         for gap in loss["gaps"]:
             kinds[gap["why"]].append((loss["lose"][0], gap))
-    if mirrors.are_awaited(answers):
+    if mirrors.are_reports_awaited(answers):
         kinds.pop("not-known-yet", None)
     for why, found in kinds.items():
         which = " or ".join(names(node) for node, _ in found) if len(found) < len(answers["nodes"]) else "any node"
@@ -184,7 +184,7 @@ def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("no-room-for-failover", WARNING)
 def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
-    short = answers["tolerance"]["short"] if "tolerance" in answers and not mirrors.are_awaited(answers) else []
+    short = answers["tolerance"]["short"] if "tolerance" in answers and not mirrors.are_reports_awaited(answers) else []
     stale = {loss["lose"][0] for loss in _single_losses(answers) for gap in loss["gaps"] if gap["why"] == "mirror-behind"}
     short = [each for each in short if each["node"] not in stale]  # those VMs lack a copy, not room
     losses = [f"if {names(each['node'])} were lost, {vm_text.unfitting(each['vms'])}" for each in short[:NODES_MOST]]
@@ -196,7 +196,7 @@ def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("reserve-too-small", WARNING)
 def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
-    if mirrors.are_awaited(answers):
+    if mirrors.are_reports_awaited(answers):
         return
     if "tolerance" in answers and answers["tolerance"]["any"] < (wanted := answers["tolerance"]["tolerate"]):
         text = f"the reserve is too small: it is not certain that all VMs survive {format_loss_of(wanted)} ([vms] tolerate)"
@@ -205,8 +205,8 @@ def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("vms-starting", NOTE)
 def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "vms-starting"):
-        yield _about(group, names, "starting")
+    for group in _groups_with_problem(answers, "vms-starting"):
+        yield _group_fault(group, names, "starting")
 
 
 @rule("vms-pinned", NOTE)

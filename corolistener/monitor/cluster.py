@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.answers.vms import Vm
-from corolistener.diagnosis.problems import level_of
+from corolistener.diagnosis.problems import node_problem_level
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import NodeFacts, overview
 from corolistener.monitor.snapshot import Snapshot
@@ -71,7 +71,7 @@ def nodes(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     """Return the rows of all nodes. A node has the tone of its most urgent problem."""
     names, found = vm_text.names_of(status["nodes"]), []
     for node in overview(status, list(snapshot.carriers.values()))[1]:
-        level, carrier, used = level_of(status["problems"], node["id"]), node["carrier"], None
+        level, carrier, used = node_problem_level(status["problems"], node["id"]), node["carrier"], None
         if carrier and node["member"] and (memory := carrier["memory_mib"]):
             used = max(0, 100 - 100 * (carrier["free_mib"] or 0) // memory)
         state, master = node_text.state(node, status, level), node["id"] == status["master"]

@@ -12,8 +12,8 @@ from markupsafe import Markup
 
 from corolistener.answers.history import Event, Incident
 from corolistener.answers.status import Status
-from corolistener.diagnosis.causes import folded
-from corolistener.diagnosis.problems import well_duties
+from corolistener.diagnosis.causes import group_by_cause
+from corolistener.diagnosis.problems import healthy_duties
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
@@ -78,8 +78,8 @@ class View:
     async def overview(self) -> Data:
         latest = self.snapshot.incidents[-1] if self.snapshot.incidents else None
         return {
-            "problems": folded(self.status["problems"]),
-            "duties": well_duties(self.status),
+            "problems": group_by_cause(self.status["problems"]),
+            "duties": healthy_duties(self.status),
             "latest": latest,
             "report": latest and await self._report(latest, 0.05),
         }
@@ -89,8 +89,8 @@ class View:
         replicas = self.status["database"]["replicas"] if self.status["database"] else []
         return {
             "row": row,
-            "problems": [each for each in folded(self.status["problems"]) if each.concerns(row.id)],
-            "duties": well_duties(self.status) if row.master else [],
+            "problems": [each for each in group_by_cause(self.status["problems"]) if each.concerns_node(row.id)],
+            "duties": healthy_duties(self.status) if row.master else [],
             "replica": next((database_text.replica(each) for each in replicas if each["node"] == row.id), ""),
             "paged": self._paged(self.fleet.on.get(row.id, [])),
             "events": await self._events(node=row.id, most=40),

@@ -22,7 +22,7 @@ from corolistener.answers.statistics import Statistics
 from corolistener.answers.status import Status
 from corolistener.answers.vms import Carrier, Failover, Unmanaged, Vm, VmCounts
 from corolistener.client import ClientError, aio
-from corolistener.diagnosis.problems import counts, problems
+from corolistener.diagnosis.problems import find_problems, vm_counts
 from corolistener.effects.store.record import FAILURE, LOSS, OVER
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
@@ -86,7 +86,7 @@ class Snapshot:
         """Return `status`, which is known to have arrived, with the other answers and the problems."""
         parts = {"info": self.info, "vms": self.summary, "tolerance": self.tolerance, "failover": self.failover}
         answers = cast(Answers, status | {key: part for key, part in parts.items() if part is not None})
-        return {**answers, "problems": problems(answers)}
+        return {**answers, "problems": find_problems(answers)}
 
     @property
     def age_s(self) -> float:
@@ -213,7 +213,7 @@ class Watcher:
         if names is None:
             self._forecast_at = 0.0
         self._set(
-            summary=counts(summary),
+            summary=vm_counts(summary),
             listed=True,
             vms=dict(sorted(vms.items())),
             carriers={each["id"]: each for each in summary["nodes"]},

@@ -21,7 +21,7 @@ def scene(root: Path) -> Iterator[Scene]:
 
 def problems(scene: Scene) -> list[str]:
     """Return the code of each problem."""
-    return [each["code"] for each in diagnosis.problems(scene.operators.status())]
+    return [each["code"] for each in diagnosis.find_problems(scene.operators.status())]
 
 
 def test_a_service_that_is_down(typed: Type, scene: Scene) -> None:

@@ -8,7 +8,7 @@ from corolistener.answers.members import Info
 from corolistener.answers.mirrors import MirroredDisk
 from corolistener.core.status.vms import Selection
 from corolistener.diagnosis import self_checks
-from corolistener.diagnosis.problems import counts
+from corolistener.diagnosis.problems import vm_counts
 from corolistener.sim.runs.script import Teller
 from corolistener.wire.control.older import filled
 
@@ -39,7 +39,10 @@ def _healthy():
     daemon = teller.w.daemons[1]
     core = daemon.pump.core
     tolerance = {"any": 1, "tolerate": 1, "load_percent": 10, "pinned": [], "covered": 1, "short": [], "blocked": []}
-    answers = core.status(daemon.now()) | {"vms": counts(core.list_vms(Selection(most=0))), "failover": core.failover_survey()}
+    answers = core.status(daemon.now()) | {
+        "vms": vm_counts(core.list_vms(Selection(most=0))),
+        "failover": core.failover_survey(),
+    }
     answers |= {"info": filled(Info, {}), "tolerance": tolerance}
     for node in (*answers["nodes"], *answers["vms"]["nodes"], answers["node"]):
         node["name"] = NAMES[node["id"]]

@@ -2,18 +2,18 @@
 
 import pytest
 
-from corolistener.cli.notify.texts import subject_of
+from corolistener.cli.notify.texts import subject_line
 from corolistener.cli.top import sections
-from corolistener.diagnosis.causes import AMBIGUOUS, CAUSES, NEVER_SHORTENED, Circumstance, folded
+from corolistener.diagnosis.causes import AMBIGUOUS, CAUSES, NEVER_SHORTENED, Circumstance, group_by_cause
 from corolistener.diagnosis.lasting import Key
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.problems import find_problems
 from corolistener.diagnosis.rule import LEVELS, RULES
 
 from .examples import EXAMPLES, answers
 
 
 def codes(given):
-    return [[each["code"] for each in (group.cause, *group.consequences)] for group in folded(problems(given))]
+    return [[each["code"] for each in (group.cause, *group.consequences)] for group in group_by_cause(find_problems(given))]
 
 
 def test_the_table_names_only_codes_that_exist():
@@ -22,8 +22,8 @@ def test_the_table_names_only_codes_that_exist():
 
 
 def test_all_problems_at_once_are_each_shown_once_and_json_keeps_its_order():
-    found = problems(answers(*EXAMPLES))
-    shown = [each for group in folded(found) for each in (group.cause, *group.consequences)]
+    found = find_problems(answers(*EXAMPLES))
+    shown = [each for group in group_by_cause(found) for each in (group.cause, *group.consequences)]
     assert sorted(map(id, shown)) == sorted(map(id, found))
     assert found == sorted(found, key=lambda each: LEVELS.index(each["level"]))
 
@@ -46,15 +46,15 @@ def test_a_problem_with_another_reason_or_on_another_node_stands_alone(cause, co
 
 
 def test_a_consequence_that_is_worse_than_its_cause_keeps_its_level_and_its_remedy():
-    (group,) = folded(problems(answers("maintenance", "no-room-for-failover")))
+    (group,) = group_by_cause(find_problems(answers("maintenance", "no-room-for-failover")))
     assert (group.cause["code"], group.level) == ("maintenance", "warning")
-    assert "plan --any 1" in list(group.lines())[-1]
+    assert "plan --any 1" in list(group.text_lines())[-1]
 
 
 def test_the_subject_of_a_mail_names_the_cause_and_does_not_count_its_consequences():
-    found = problems(answers("cannot-be-master", "no-master", "storage-full"))
-    keys = [str(Key.of(each)) for each in found]
-    assert subject_of(found, keys) == "error (and 1 more): gamma cannot become master: it has no device"
+    found = find_problems(answers("cannot-be-master", "no-master", "storage-full"))
+    keys = [str(Key.from_problem(each)) for each in found]
+    assert subject_line(found, keys) == "error (and 1 more): gamma cannot become master: it has no device"
 
 
 def test_a_storage_that_no_member_reaches_is_shown_first_where_vms_use_it():
@@ -62,12 +62,12 @@ def test_a_storage_that_no_member_reaches_is_shown_first_where_vms_use_it():
     used = given["health"]["storages"][0] | {"reached_by": []}
     unused = used | {"node": 1, "vms": [], "count": 0}
     given["health"]["storages"] = [unused, used]
-    (group,) = folded(problems(given))
+    (group,) = group_by_cause(find_problems(given))
     assert group.cause["node"] == used["node"] != unused["node"]
 
 
 def test_top_gives_a_coming_reset_a_row_of_its_own():
     given = answers("node-cut-off", "reset-coming")
-    _, reset, _ = sections._problem_rows(given | {"problems": problems(given)})
+    _, reset, _ = sections._problem_rows(given | {"problems": find_problems(given)})
     assert "will be reset" in reset.text
     assert reset.level == "error"

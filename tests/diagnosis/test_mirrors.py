@@ -5,8 +5,8 @@ from history.test_alerts import Notified
 from sequences.reader import diagnosis_of
 
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.diagnosis.causes import folded
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.causes import group_by_cause
+from corolistener.diagnosis.problems import find_problems
 from corolistener.sim.runs.script import Teller
 
 from .examples import answers, mirror
@@ -44,7 +44,7 @@ def test_healthy_work_raises_no_alarm(work):
     ],
 )
 def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequences):
-    (group,) = folded(diagnosis_of(after(fault, "advance 15s").w.daemons[1])["problems"])
+    (group,) = group_by_cause(diagnosis_of(after(fault, "advance 15s").w.daemons[1])["problems"])
     assert group.cause["code"] == cause
     assert consequences <= {each["code"] for each in group.consequences}
 
@@ -52,7 +52,7 @@ def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequenc
 def test_a_hanging_disk_explains_the_lost_link_before_its_test_has_ended():
     status = diagnosis_of(after("fault mirror-disk-hangs n2", "advance 15s").w.daemons[1])
     status["mirrors"][0]["copies"][1].update(state="behind", failing=False)
-    (group,) = folded(problems(status))
+    (group,) = group_by_cause(find_problems(status))
     assert group.cause["code"] == "storage-failed"
     assert "mirror-apart" in {each["code"] for each in group.consequences}
 
@@ -64,9 +64,9 @@ def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
     teller.w.vm_world.blind.add(3)
     teller.play(["boot", "advance 5s", "mirror n1 create web", "advance 3s", "vm create a on n1 mirrors=web", "advance 5s"])
     teller.play(["kill n2", "advance 30s"])
-    (group,) = folded(diagnosis_of(teller.w.daemons[1])["problems"])
+    (group,) = group_by_cause(diagnosis_of(teller.w.daemons[1])["problems"])
     assert [each["code"] for each in group.consequences].count("failover-blocked") == 2
-    assert list(group.lines()).count("- a failover is not certain [failover-blocked]") == 1
+    assert list(group.text_lines()).count("- a failover is not certain [failover-blocked]") == 1
 
 
 @pytest.mark.parametrize("delay", ["1s", "4s"])
@@ -80,14 +80,14 @@ def test_a_disk_that_fails_in_a_freeze_needs_a_reset(delay):
 
 
 def test_a_guest_without_a_disk_gets_the_test_for_large_frames():
-    found = problems(answers() | mirror({"state": "failed", "frozen": True}, {}))
+    found = find_problems(answers() | mirror({"state": "failed", "frozen": True}, {}))
     assert "ping -M do" in next(each["remedy"] for each in found if each["code"] == "mirror-frozen")
 
 
 def test_a_guest_that_waits_for_its_only_disk_has_each_way_out():
     failed = {"state": "failed", "disk": "diskless", "frozen": True, "connected": False}
     stale = {"state": "behind", "disk": "outdated", "connected": False}
-    remedies = {each["code"]: each["remedy"] for each in problems(answers() | mirror(failed, stale, sole=2))}
+    remedies = {each["code"]: each["remedy"] for each in find_problems(answers() | mirror(failed, stale, sole=2))}
     assert "mirror repair web" in remedies["mirror-frozen"]
     for way in ("mirror repair web", "off beta, and reset it", "discard web --on beta", "reset beta before that"):
         assert way in remedies["mirror-unusable"]
@@ -96,36 +96,36 @@ def test_a_guest_that_waits_for_its_only_disk_has_each_way_out():
 def test_a_named_copy_that_cannot_be_compared_waits_for_the_other_disk():
     named = {"state": "unconfirmed", "disk": "consistent", "connected": False}
     failed = {"state": "failed", "disk": "diskless", "connected": False}
-    remedies = {each["code"]: each["remedy"] for each in problems(answers() | mirror(named, failed, sole=2))}
+    remedies = {each["code"]: each["remedy"] for each in find_problems(answers() | mirror(named, failed, sole=2))}
     assert "discard web --on gamma" in remedies["mirror-unusable"]
 
 
 def test_fifty_copies_of_a_host_are_one_problem():
     given = answers("mirror-behind")
-    assert [each["text"] for each in problems(given)] == ["gamma's copy of web is behind: 43 %, 4 minutes left"]
+    assert [each["text"] for each in find_problems(given)] == ["gamma's copy of web is behind: 43 %, 4 minutes left"]
     given["mirrors"] = [given["mirrors"][0] | {"name": f"m{number}"} for number in range(50)]
-    (problem,) = problems(given)
+    (problem,) = find_problems(given)
     assert problem["text"].endswith("m4 and 45 more are behind: the slowest has 43 %, 4 minutes left")
 
 
 def test_the_network_is_not_blamed_if_the_daemons_keep_the_copies_apart():
     named = {"state": "unconfirmed", "disk": "consistent", "connected": False}
     deposed = {"state": "behind", "frozen": True, "connected": False}
-    (group,) = folded(problems(answers() | mirror(named, deposed, sole=2)))
+    (group,) = group_by_cause(find_problems(answers() | mirror(named, deposed, sole=2)))
     assert "off gamma, and reset it" in group.cause["remedy"]
 
 
 def test_a_freeze_that_may_have_outlasted_its_guest_has_a_remedy():
     named = {"state": "unconfirmed", "disk": "consistent", "connected": False}
     demoted = {"state": "behind", "connected": False}
-    (group,) = folded(problems(answers() | mirror(named, demoted, sole=2)))
+    (group,) = group_by_cause(find_problems(answers() | mirror(named, demoted, sole=2)))
     assert "on gamma says suspended, reboot" in group.cause["remedy"]
 
 
 def test_a_lost_host_is_one_problem_beside_a_third_node():
     teller = Teller()
     teller.play(["nodes 3", "vms mirrors=n1,n2 boots=never", "boot", "settle", *WEB, "kill n2", "advance 20s"])
-    groups = folded(diagnosis_of(teller.w.daemons[3])["problems"])
+    groups = group_by_cause(diagnosis_of(teller.w.daemons[3])["problems"])
     assert [each.cause["code"] for each in groups if each.level != "note"] == ["node-absent"]
 
 
@@ -149,14 +149,14 @@ def test_a_lost_host_is_one_mail_and_its_long_resync_is_another(tmp_path):
     ],
 )
 def test_hardware_that_fails_by_halves_is_one_problem(story, cause, words):
-    (group,) = folded(diagnosis_of(after(*story, "advance 15s").w.daemons[1])["problems"])
+    (group,) = group_by_cause(diagnosis_of(after(*story, "advance 15s").w.daemons[1])["problems"])
     assert group.cause["code"] == cause
     assert words in group.cause["remedy"]
 
 
 def test_a_slow_copy_is_taken_offline_only_beside_a_better_one():
     def remedy(slow, other):
-        found = problems(answers() | mirror({"write_ms": 3000} | slow, other))
+        found = find_problems(answers() | mirror({"write_ms": 3000} | slow, other))
         return next(each["remedy"] for each in found if each["code"] == "mirror-disk-slow")
 
     assert "meanwhile, `corolistener mirror offline web --on beta`" in remedy({}, {})

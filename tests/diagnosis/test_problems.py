@@ -16,7 +16,7 @@ from corolistener.cli.checks import daemon
 from corolistener.cli.checks.findings import Found
 from corolistener.cli.notify import texts
 from corolistener.cli.top import sections
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.problems import find_problems
 from corolistener.diagnosis.rule import RULES
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.monitor.metrics import Metrics
@@ -80,21 +80,21 @@ def unread(kind, read, path=""):
 def test_every_key_of_the_status_is_judged_or_is_information():
     read = set()
     for code in EXAMPLES:
-        problems(Watched(answers(code), "", read))
-    problems(Watched(answers("node-absent") | {"proven": []}, "", read))
+        find_problems(Watched(answers(code), "", read))
+    find_problems(Watched(answers("node-absent") | {"proven": []}, "", read))
     assert set(unread(Status, read)) == {
         f"{part}.{key}".lstrip(".") for part, keys in INFORMATION.items() for key in keys.split()
     }
 
 
 def test_a_healthy_cluster_has_no_problem():
-    assert problems(answers()) == []
+    assert find_problems(answers()) == []
 
 
 def test_a_start_that_is_in_doubt_blocks_the_failover():
     given = answers()
     given["tolerance"] |= {"any": 0, "tolerate": 0, "blocked": [{"lose": [3], "gaps": [{"why": "image-locks", "nodes": []}]}]}
-    assert [each["code"] for each in problems(given)] == ["failover-blocked"]
+    assert [each["code"] for each in find_problems(given)] == ["failover-blocked"]
 
 
 @pytest.fixture(scope="module")
@@ -107,7 +107,7 @@ def watcher():
 @pytest.mark.parametrize("code", RULES)
 def test_each_problem_appears_alike_in_every_view(code, watcher):
     given = answers(code)
-    diagnosed = given | {"problems": problems(given)}
+    diagnosed = given | {"problems": find_problems(given)}
     (problem,) = (each for each in diagnosed["problems"] if each["code"] == code)
     is_folded = problem["cause"] is not None
     assert is_folded == (code == "on-hold"), "it never occurs without its cause"
@@ -120,7 +120,7 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
             f"{row.level} {row.cells} {row.text}" for it in sections.from_snapshot(watcher.snapshot) for row in it.rows
         ),
         "check": "\n".join(map(str, daemon.check_status(Found(Settings(""), None, None, None, diagnosed)))),
-        "notification": "\n".join(texts.listed(diagnosed["problems"])),
+        "notification": "\n".join(texts.current_problem_lines(diagnosed["problems"])),
     }
     if is_folded:
         assert all(problem["text"].partition(": ")[0] in text for text in (page, *views.values()))

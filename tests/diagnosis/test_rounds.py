@@ -12,7 +12,7 @@ AGENT = NodeFinding(findings.AGENT, "fence agent 2", "no answer")
 
 
 def ran(rounds, *found, agents=True, complete=True):
-    rounds.ran(CheckReport("", found, complete), agents, 0, 0)
+    rounds.on_round_result(CheckReport("", found, complete), agents, 0, 0)
     return rounds.findings
 
 
@@ -23,7 +23,7 @@ def test_a_finding_needs_two_rounds_and_its_end_one():
 
 def test_what_a_round_has_not_examined_stays():
     rounds = Rounds(0)
-    rounds.typed(CheckReport("", (AGENT, DISK)), 0)
+    rounds.on_manual_check(CheckReport("", (AGENT, DISK)), 0)
     assert ran(rounds, complete=False) == (AGENT, DISK)
     assert ran(rounds, agents=False) == (AGENT,)
     assert ran(rounds) == ()
@@ -31,7 +31,7 @@ def test_what_a_round_has_not_examined_stays():
 
 def test_a_round_does_not_undo_a_later_check():
     rounds = Rounds(0)
-    rounds.typed(CheckReport("", (DISK,)), 5)
+    rounds.on_manual_check(CheckReport("", (DISK,)), 5)
     assert ran(rounds) == (DISK,)
 
 

@@ -14,9 +14,9 @@ from sequences.reader import diagnosis_of
 from corolistener.cli.notify import texts
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.daemon.programs.notifications import Notifications
-from corolistener.diagnosis.digest import briefed
-from corolistener.diagnosis.lasting import Key, Lasting, look_ms
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.digest import with_fallback_text
+from corolistener.diagnosis.lasting import Key, Lasting, poll_interval_ms
+from corolistener.diagnosis.problems import find_problems
 from corolistener.diagnosis.rule import RULES
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
@@ -40,9 +40,9 @@ class Member:
 
     def tick(self):
         now = self.daemon.now()
-        if now >= self.looked_at + look_ms(DELAY_MS):
+        if now >= self.looked_at + poll_interval_ms(DELAY_MS):
             self.looked_at = now
-            self.lasting.look(diagnosis_of(self.daemon), now, DELAY_MS)
+            self.lasting.on_diagnosis(diagnosis_of(self.daemon), now, DELAY_MS)
         return self.outbox.tick(self.alerts.look(now, DELAY_MS) | self.lasting.due, now, DELAY_MS, self.lasting.explained)
 
 
@@ -65,7 +65,9 @@ class Notified(Chronicled):
         """Return the last message, as it is written if neither the daemon nor a store answers."""
         _, node, job = self.sent[-1]
         scribe, member = next(each for each in self.members.items() if each[1].me == node)
-        return texts.build_message(briefed(job, member.lasting, scribe.findings, {}, member.daemon.now()), "/nonexistent")
+        return texts.build_message(
+            with_fallback_text(job, member.lasting, scribe.findings, {}, member.daemon.now()), "/nonexistent"
+        )
 
     def _tick(self):
         for scribe in self.scribes:
@@ -225,7 +227,7 @@ def test_two_read_only_slaves_are_one_message(cluster):
 def test_a_fault_on_both_nodes_of_a_pair_is_sent_once_for_each(tmp_path, fault, code):
     cluster = Notified(tmp_path / "store.db", "nodes 2 device=1 disk arbiter lease_ms=7130", *SMALL[1:])
     cluster.run(f"fault {fault} n1", f"fault {fault} n2", "advance 180s")
-    keys = [Key.parsed(each) for _, _, job in cluster.sent for each in job.subjects]
+    keys = [Key.parse(each) for _, _, job in cluster.sent for each in job.subjects]
     assert sorted(key.node for key in keys if key.code == code) == [1, 2]
 
 
@@ -254,12 +256,12 @@ def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
     well["health"]["checked"] = [1, 2, 3]
 
     def due_at(now):
-        if now % look_ms(DELAY_MS) == 0:
+        if now % poll_interval_ms(DELAY_MS) == 0:
             given = unwell if 0 < now < 800_000 else well
-            lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+            lasting.on_diagnosis(given | {"problems": find_problems(given)}, now, DELAY_MS)
         return lasting.due
 
-    sent = [(at, job.topic) for at, job in alone(due_at, 1000)[0] for each in job.subjects if Key.parsed(each).code == code]
+    sent = [(at, job.topic) for at, job in alone(due_at, 1000)[0] for each in job.subjects if Key.parse(each).code == code]
     if RULES[code].level == "error":
         assert sent == [(80, "problem"), (860, "problem-over")]
     else:
@@ -275,9 +277,9 @@ def test_a_problem_that_gives_way_to_a_worse_one_is_not_over_and_its_return_is_s
     phases = [answers(code), answers(worse)] * 3 + [answers()]
 
     def due_at(now):
-        if now % look_ms(DELAY_MS) == 0:
+        if now % poll_interval_ms(DELAY_MS) == 0:
             given = phases[bisect([100, 140, 300, 500, 700, 900], now // 1000)]
-            lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+            lasting.on_diagnosis(given | {"problems": find_problems(given)}, now, DELAY_MS)
         return lasting.due
 
     sent = [(at, job.topic) for at, job in alone(due_at, 1000)[0] if code in job.subjects]
@@ -306,11 +308,11 @@ def test_an_error_in_the_text_does_not_cost_the_notification():
 def test_the_status_of_an_older_program_names_no_causes():
     lasting = Lasting(Findings(Memory()), 0)
     given = answers("state-disk-failed", "failover-blocked")
-    found = problems(given)
+    found = find_problems(given)
     for each in found:
         del each["cause"]
     for now in (0, DELAY_MS):
-        lasting.look(given | {"problems": found}, now, DELAY_MS)
+        lasting.on_diagnosis(given | {"problems": found}, now, DELAY_MS)
     assert set(lasting.due["problem"]) == {"state-disk-failed 3 gamma", "failover-blocked"}
 
 
@@ -320,9 +322,9 @@ def test_a_consequence_is_mailed_if_it_outlasts_its_cause_or_begins_much_later(b
     phases = [answers("state-disk-failed"), answers("state-disk-failed", "reserve-too-small"), answers("reserve-too-small")]
 
     def due_at(now):
-        if now % look_ms(DELAY_MS) == 0:
+        if now % poll_interval_ms(DELAY_MS) == 0:
             given = phases[bisect([begins_s, 400], now // 1000)]
-            lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+            lasting.on_diagnosis(given | {"problems": find_problems(given)}, now, DELAY_MS)
         return lasting.due
 
     attempts, _ = alone(due_at, 600, explained=lambda: lasting.explained)
@@ -336,7 +338,7 @@ def test_the_incident_of_a_lost_node_does_not_cover_the_lack_of_a_proof_for_the_
     lasting = Lasting(incidents, -10 * DELAY_MS)
     given = answers("node-absent", "failover-blocked", "reserve-too-small")
     for now in (0, 10 * DELAY_MS):
-        lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+        lasting.on_diagnosis(given | {"problems": find_problems(given)}, now, DELAY_MS)
     assert lasting.due == {"problem": {"failover-blocked": 10 * DELAY_MS}}
 
 

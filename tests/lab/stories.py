@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from corolistener.client import ClientError, connect_to_read
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import RUN_DIRECTORY
 from lab.cluster import Cluster, Node, daemon_argv
@@ -30,7 +30,7 @@ def status(node: Node) -> dict[str, Any]:
     """
     try:
         with connect_to_read(str(node.path(RUN_DIRECTORY))) as daemon:
-            return diagnosed(daemon.request)
+            return fetch_diagnosis(daemon.request)
     except (ClientError, RequestRefused):
         return {}
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from corolistener.answers.members import Info
 from corolistener.cli import status
 from corolistener.core.status.vms import Selection
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.wire.control.layout import layout_frame
 from corolistener.wire.control.older import filled
 
@@ -35,7 +35,7 @@ def diagnosis_of(daemon):
         "failover": core.failover_survey,
         "layout": lambda: layout_frame(core),
     }
-    return diagnosed(lambda verb, _: verbs[verb]())
+    return fetch_diagnosis(lambda verb, _: verbs[verb]())
 
 
 def read(room: Room, host: int) -> Reading:

@@ -48,7 +48,7 @@ from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import Document, parse
 from corolistener.coroconf.validate import problems
 from corolistener.corosync.errors import CsError, LibraryUnavailable
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.effects.config.corosync_check import objection
 from corolistener.effects.keys.keys import AUTHKEY, load_keys
 from corolistener.effects.service.probes import Needs, directories, exists
@@ -158,7 +158,7 @@ def run_checks(config: str | None, agents: bool = True, noisy: bool = True) -> I
 def _fetch_diagnosis(run: str) -> Diagnosed:
     # so a daemon that hangs is not taken for a daemon that does not run
     with connect_to_read(run, 2 * local_timeout_s()) as session:
-        return diagnosed(session.request)
+        return fetch_diagnosis(session.request)
 
 
 def _await_diagnosis(answers: Future[Diagnosed], began: float) -> tuple[Diagnosed | None, list[Finding]]:

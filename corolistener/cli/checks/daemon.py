@@ -9,7 +9,7 @@ from corolistener.cli.checks import disk, xapi
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import self_checks
-from corolistener.diagnosis.problems import sentence, well_duties
+from corolistener.diagnosis.problems import describe_problem, healthy_duties
 from corolistener.host.local_node import devices_with
 
 IDLE_ROUNDS = "totem.seqno_unchanged_const"
@@ -53,13 +53,13 @@ def problem_findings(status: Diagnosed) -> Iterator[Finding]:
     for each in status["problems"]:
         if each["code"] in self_checks.KINDS and each["node"] == status["node"]["id"] and os.geteuid() == 0:
             continue  # the other checks have newer results
-        yield Finding(each["level"], _topic_of_problem(each), sentence(each), code=each["code"], local=False)
+        yield Finding(each["level"], _topic_of_problem(each), describe_problem(each), code=each["code"], local=False)
 
 
 def _ok_findings(status: Diagnosed) -> Iterator[Finding]:
     if status["mode"] != "broken":
         yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
-    yield from (Finding(OK, topic, text) for topic, text in well_duties(status))
+    yield from (Finding(OK, topic, text) for topic, text in healthy_duties(status))
     yield from disk.arbiter_findings(status)
     members = sum(node["member"] for node in status["nodes"])
     if not status["differences"] and members > 1:

@@ -12,9 +12,9 @@ from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.diagnosis.digest import listed, named, subject_of
+from corolistener.diagnosis.digest import current_problem_lines, problem_key_lines, subject_line
 from corolistener.diagnosis.lasting import Key
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import started
@@ -96,7 +96,7 @@ def _topic_parts(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequen
     The function yields a better subject or '', and then the lines of the body.
     """
     names, count = vm_text.enumerated(job.subjects, 3), len(job.subjects)
-    codes = vm_text.enumerated(sorted({Key.parsed(each).code for each in job.subjects}), 3)
+    codes = vm_text.enumerated(sorted({Key.parse(each).code for each in job.subjects}), 3)
     kinds = {
         OVER: (
             f"incident {names} is over" if count == 1 else f"incidents {names} are over",
@@ -144,21 +144,21 @@ def _no_quorum_details(config: str | None, subjects: Sequence[str]) -> Iterator[
 
 def _lasting_problem_details(config: str | None, keys: Sequence[str]) -> Iterator[str]:
     with session.open_reader(config) as daemon:
-        status = diagnosed(daemon.request)
-    yield subject_of(status["problems"], keys)
+        status = fetch_diagnosis(daemon.request)
+    yield subject_line(status["problems"], keys)
     yield "These problems are new, and last:"
-    yield from named(keys, vm_text.names_of(status["nodes"]))
+    yield from problem_key_lines(keys, vm_text.names_of(status["nodes"]))
 
 
 def _ended_problem_details(config: str | None, keys: Sequence[str]) -> Iterator[str]:
     yield ""
     yield "These problems are over:"
-    yield from named(keys, session.fetch_node_names(config))
+    yield from problem_key_lines(keys, session.fetch_node_names(config))
 
 
 def _fetch_problem_lines(config: str | None) -> list[str]:
     with session.open_reader(config) as daemon:
-        return listed(diagnosed(daemon.request)["problems"])
+        return current_problem_lines(fetch_diagnosis(daemon.request)["problems"])
 
 
 def _waiting_vm_details(config: str | None, waiting: Sequence[str]) -> Iterator[str]:

@@ -88,7 +88,7 @@ class _Cluster:
 
     def _fetch_diagnosis(self) -> Diagnosed:
         with session.open_reader(self._config) as daemon:
-            return problems.diagnosed(daemon.request)
+            return problems.fetch_diagnosis(daemon.request)
 
     def request_restart(self, node: int, now: bool) -> str:
         """Ask a node whether its daemon can be restarted, or with `now` to do that. Returns the objection, or ''."""

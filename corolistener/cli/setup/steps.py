@@ -25,7 +25,7 @@ from corolistener.client import ClientError
 from corolistener.coroconf.facts import Facts, qnetd_of, read_facts
 from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.effects.config import corosync_check
 from corolistener.effects.fencing import watchdog_device
 from corolistener.effects.keys import certificates, keys
@@ -350,7 +350,7 @@ def _await_settled_status(args: argparse.Namespace) -> Diagnosed:
     """Return the status once the gaps that follow a join have passed, or after SETTLE_S. Raises ClientError."""
     end = time.monotonic() + SETTLE_S
     with session.open_reader(args.config) as daemon:
-        while verdict.is_premature(status := diagnosed(daemon.request)) and time.monotonic() < end:
+        while verdict.is_premature(status := fetch_diagnosis(daemon.request)) and time.monotonic() < end:
             time.sleep(LOOK_S)
     return status
 

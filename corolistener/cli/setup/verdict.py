@@ -7,9 +7,9 @@ from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.cli.checks import mirrors
 from corolistener.core.fencing import kinds
 from corolistener.core.model.config import ProofKind
-from corolistener.diagnosis.problems import sentence
+from corolistener.diagnosis.problems import describe_problem
 from corolistener.diagnosis.rule import Names
-from corolistener.diagnosis.vms import obstacles
+from corolistener.diagnosis.vms import failover_obstacles
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted
 from corolistener.text.render import THIRD_NODE
@@ -41,7 +41,7 @@ def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool
             )
     elif alone:
         yield from _first_node_forecast(found, status, weak, device)
-    elif obstacle := next(obstacles(status, Names(status)), None):
+    elif obstacle := next(failover_obstacles(status, Names(status)), None):
         yield f"{NO}, {obstacle.text}."
         yield f"Missing: {obstacle.remedy}"
     elif lack := _find_problem(status, "no-room-for-failover"):
@@ -53,7 +53,7 @@ def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
         yield f"{YES}. The VMs of a dead node are restarted {restarted(figures)}."
         if pinned:
-            yield f"But {sentence(pinned)}."
+            yield f"But {describe_problem(pinned)}."
 
 
 def _find_problem(status: Diagnosed, code: str) -> Problem | None:

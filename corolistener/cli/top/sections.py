@@ -9,8 +9,8 @@ from corolistener.answers.status import Debt, Status
 from corolistener.answers.vms import Carrier, Vm
 from corolistener.cli import status as status_verb
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
-from corolistener.diagnosis.causes import folded
-from corolistener.diagnosis.problems import level_of, sentence, well_duties
+from corolistener.diagnosis.causes import group_by_cause
+from corolistener.diagnosis.problems import describe_problem, healthy_duties, node_problem_level
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import Snapshot
@@ -94,7 +94,7 @@ def _node_rows(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
     rows = []
     for node in nodes:
         carrier, down = snapshot.carriers.get(node["id"]), links[node["id"]]
-        level = level_of(status["problems"], node["id"])
+        level = node_problem_level(status["problems"], node["id"])
         state = node_text.state(node, status, level)
         role = {"M": "master", "S": "slave"}.get(node["role"], "-")
         link = f"{down} DOWN" if down else "ok" if node["member"] else "-"
@@ -126,21 +126,21 @@ def _load_cells(carrier: Carrier | None) -> tuple[str, str, str]:
 def _problem_rows(status: Diagnosed) -> Iterator[Row]:
     """Yield a row for each cause, and the rows of its consequences. Ordinary consequences share a row, so that they cannot push
     another cause off the screen."""
-    for group in folded(status["problems"]):
-        yield Row([group.cause["code"]], sentence(group.cause), group.level)
+    for group in group_by_cause(status["problems"]):
+        yield Row([group.cause["code"]], describe_problem(group.cause), group.level)
         ordinary = []
-        for each in group.distinct():
+        for each in group.distinct_consequences():
             if each["code"] == "reset-coming":
-                yield Row([f"  {each['code']}"], group.brief(each), each["level"])
+                yield Row([f"  {each['code']}"], group.brief_text(each), each["level"])
             else:
-                ordinary.append(group.brief(each))
+                ordinary.append(group.brief_text(each))
         if ordinary:
             yield Row(["  consequences"], "; ".join(ordinary))
 
 
 def _health_rows(status: Diagnosed) -> Iterator[Row]:
     """Yield the duties and replicas, and what the cluster tolerates."""
-    yield from (Row([topic], text) for topic, text in well_duties(status))
+    yield from (Row([topic], text) for topic, text in healthy_duties(status))
     yield from (Row(["replicas"], text) for text in database_text.lines(status, warnings=False))
     if "tolerance" in status:
         yield Row(["tolerates"], status_verb.describe_tolerance(status["tolerance"]))

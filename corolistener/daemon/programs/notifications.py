@@ -17,8 +17,8 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.programs.own_diagnosis import OwnDiagnosis
 from corolistener.daemon.ring.side_group import SideGroup
-from corolistener.diagnosis.digest import briefed
-from corolistener.diagnosis.lasting import Lasting, look_ms
+from corolistener.diagnosis.digest import with_fallback_text
+from corolistener.diagnosis.lasting import Lasting, poll_interval_ms
 from corolistener.effects.store.last_words import WordsFile, load
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
@@ -79,7 +79,7 @@ class Notifications:
     def _with_briefing(self, job: Job, lasting: Lasting) -> Job:
         try:
             names = {int(each.id): each.name or f"node {each.id}" for each in self._node.core.config_file_states().nodes}
-            return briefed(job, lasting, self._findings, names, now())
+            return with_fallback_text(job, lasting, self._findings, names, now())
         except Exception as error:  # noqa: BLE001 - it would end all notifications, and the job can be sent without the text
             self._node.log.say("bug", action="notification", why=repr(error))
             return job
@@ -88,14 +88,14 @@ class Notifications:
         diagnosis = OwnDiagnosis(self._node, self._programs)
         while True:
             delay_ms = int(self._node.settings.notify.delay_s * 1000)
-            await asyncio.sleep(look_ms(delay_ms) / 1000)
+            await asyncio.sleep(poll_interval_ms(delay_ms) / 1000)
             if not self._node.settings.notify.channels():
                 continue
             status = await diagnosis.diagnose()
             if status is None:
                 lasting.due = {}  # the other nodes report, also that this one cannot run its self-check
             else:
-                lasting.look(status, now(), delay_ms)
+                lasting.on_diagnosis(status, now(), delay_ms)
 
     async def _keep_ticking_outbox(self, alerts: Alerts, lasting: Lasting, file: WordsFile) -> None:
         saved = None

@@ -14,7 +14,7 @@ from corolistener.answers.losses import Tolerance
 from corolistener.answers.vms import Layout
 from corolistener.client import ClientError, connect_to_read
 from corolistener.daemon.node.node import Node
-from corolistener.diagnosis.problems import asked, judged
+from corolistener.diagnosis.problems import fetch_answers, with_problems
 from corolistener.errors import RequestRefused
 from corolistener.history.outbox import ATTEMPT_MS
 from corolistener.host.programs import Programs, how, own_command
@@ -46,7 +46,7 @@ class OwnDiagnosis:
                 if tolerance is None:
                     return None  # a look without it would end the problems about room
                 answers["tolerance"] = tolerance
-            return await detached(lambda: judged(answers))
+            return await detached(lambda: with_problems(answers))
         except (OSError, ClientError, RequestRefused):
             return None
         except Exception as error:  # noqa: BLE001 - a fault in one rule would end all notifications
@@ -55,7 +55,7 @@ class OwnDiagnosis:
 
     def _query_daemon(self) -> tuple[Answers, Layout | None]:
         with connect_to_read(self._node.settings.paths.run) as daemon:
-            return asked(daemon.request)
+            return fetch_answers(daemon.request)
 
     async def _refresh_tolerance(self, layout: Layout) -> Tolerance | None:
         """Return the losses that the layout survives, or None without a result. Search again if the layout has changed. If the

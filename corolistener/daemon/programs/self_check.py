@@ -45,7 +45,7 @@ class SelfCheck:
         except msgspec.ValidationError as error:
             raise RequestRefused("bad-request", f"checked: {error}") from None
         if self._node.settings.cluster.self_check_s and report.settings == self._path and self._is_calm():
-            self._rounds.typed(report, now())
+            self._rounds.on_manual_check(report, now())
         return {"changed": self._report_changed_findings()}
 
     async def run(self) -> None:
@@ -55,7 +55,7 @@ class SelfCheck:
                 await tick(TICK_S)
                 every_ms = self._node.settings.cluster.self_check_s * 1000
                 if not every_ms:
-                    self._rounds.typed(CheckReport("", ()), now())
+                    self._rounds.on_manual_check(CheckReport("", ()), now())
                 elif self._rounds.is_due(every_ms, now()) and self._is_calm():
                     await self._run_check_round(every_ms)
                 self._report_changed_findings()
@@ -72,10 +72,10 @@ class SelfCheck:
     async def _run_check_round(self, every_ms: int) -> None:
         node = self._node
         began = now()
-        agents = self._rounds.asks_agents(every_ms * (len(node.core.config_file_states().nodes) - 1), began)
+        agents = self._rounds.must_ask_agents(every_ms * (len(node.core.config_file_states().nodes) - 1), began)
         report = await self._run_check_process(agents)
         if self._is_calm():
-            self._rounds.ran(report, agents, began, now())
+            self._rounds.on_round_result(report, agents, began, now())
 
     async def _run_check_process(self, agents: bool) -> CheckReport:
         words = [*own_command(self._node.settings.path), "check", "--for-daemon"]

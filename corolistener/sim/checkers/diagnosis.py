@@ -9,7 +9,7 @@ from typing import NamedTuple, cast
 from corolistener.answers.diagnosis import Answers, Problem
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection
-from corolistener.diagnosis.problems import counts, problems
+from corolistener.diagnosis.problems import find_problems, vm_counts
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.checkers.health import RECOVERY_MS
 from corolistener.sim.checkers.rule import Records, Rule
@@ -95,8 +95,8 @@ class DiagnosisChecker(Rule):
         daemon = self.world.daemons[node]
         core = daemon.pump.core
         answers = cast(Answers, core.status(Instant(daemon.now())))
-        answers["vms"] = counts(core.list_vms(Selection(most=0)))
-        return [each for each in problems(answers) if each["level"] != "note"]
+        answers["vms"] = vm_counts(core.list_vms(Selection(most=0)))
+        return [each for each in find_problems(answers) if each["level"] != "note"]
 
 
 def _explained(down: Down, shown: list[Problem]) -> bool:

@@ -8,7 +8,7 @@ from daemon.simulated import simulated
 from corolistener.cli.setup import verdict
 from corolistener.client import connect
 from corolistener.core.model.config import ProofKind
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.settings.schema import Agent, Disk, Fencing, Settings, Vms
 
 READY = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/srv",)), disk=Disk(device="/srv/beats"))
@@ -47,7 +47,7 @@ def test_the_first_node_with_mirrors_names_both_tie_breakers():
 def status_after(root, *story):
     begin = "nodes 3", "vms memory=16G", "boot", "settle"
     with simulated(str(root / "run"), *begin, *story, "advance 5s"), connect(str(root / "run")) as daemon:
-        return diagnosed(daemon.request)
+        return fetch_diagnosis(daemon.request)
 
 
 def test_no_failover_is_promised_without_room(root):

@@ -23,7 +23,7 @@ from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import Found
 from corolistener.client import connect, connect_admin
 from corolistener.daemon.node.start_guard import Guarded
-from corolistener.diagnosis.problems import diagnosed
+from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
@@ -519,7 +519,7 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     assert "warning:      big on n1 is not protected: not relocatable: no other node has" in typed("status").out
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
     with connect_admin(str(root / "run")) as daemon:
-        (found,) = vms.check_vm_requirements(Found(Settings(), None, None, None, diagnosed(daemon.request)))
+        (found,) = vms.check_vm_requirements(Found(Settings(), None, None, None, fetch_diagnosis(daemon.request)))
     assert "there is no bridge vmbr7" in found.text
     done = typed("drain", "n1")
     assert (done.status, "big: missing there: bridge vmbr9 (2 nodes)" in done.err) == (1, True)

@@ -13,7 +13,7 @@ from corolistener.cli import status
 from corolistener.core.model.config import ProofKind
 from corolistener.daemon.control.server import Peer
 from corolistener.daemon.requests.operators import _format_uid
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.problems import find_problems
 from corolistener.errors import RequestRefused
 from corolistener.text import render
 from corolistener.wire.control.requests import reason_in
@@ -164,7 +164,7 @@ def test_what_is_owed_is_said_with_its_proof() -> None:
     told["proven"] = [{"node": 13, "proof": "operator"}]
     for node in told["nodes"][1:]:
         node.update(member=False, status="left")
-    assert [each["text"] for each in problems(told)] == [
+    assert [each["text"] for each in find_problems(told)] == [
         "n9 is lost, with no proof yet that it runs nothing: 3 VMs waiting",
         "n13 is off: it runs nothing (confirmed by an operator)",
     ]

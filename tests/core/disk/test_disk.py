@@ -7,7 +7,7 @@ from corolistener.cli import status as status_verb
 from corolistener.core.disk import beats, paths
 from corolistener.core.membership.lease import Lease
 from corolistener.core.protocol.messages import DiskReport
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.problems import find_problems
 from corolistener.sim.machine.shared_disk import SharedDisk
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
@@ -29,7 +29,7 @@ def frame(teller, node):
 
 def lines(teller, node):
     told = frame(teller, node)
-    found = [each["text"] for each in problems(told) if "disk" in each["text"]]
+    found = [each["text"] for each in find_problems(told) if "disk" in each["text"]]
     return [text for label, text in status_verb.labelled_facts(told | {"problems": []}) if label == "disk"] + found
 
 

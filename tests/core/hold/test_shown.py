@@ -12,7 +12,7 @@ from corolistener.core.fencing import side_text
 from corolistener.core.membership.verdict import Need, NeedsOperator
 from corolistener.core.status.forecast import build_forecast
 from corolistener.core.status.vms import Selection
-from corolistener.diagnosis.problems import counts, problems
+from corolistener.diagnosis.problems import find_problems, vm_counts
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.holds import HUNG
@@ -32,8 +32,11 @@ def cluster(nodes, *faults):
 def seen(teller):
     daemon = teller.w.daemons[1]
     core = daemon.pump.core
-    answers = core.status(daemon.now()) | {"vms": counts(core.list_vms(Selection(most=0))), "failover": core.failover_survey()}
-    return answers | {"problems": problems(answers)}
+    answers = core.status(daemon.now()) | {
+        "vms": vm_counts(core.list_vms(Selection(most=0))),
+        "failover": core.failover_survey(),
+    }
+    return answers | {"problems": find_problems(answers)}
 
 
 def codes(teller, level):

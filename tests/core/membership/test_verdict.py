@@ -9,7 +9,7 @@ import pytest
 from corolistener.core.membership import verdict
 from corolistener.core.membership.verdict import ACTS, Absence, Boot, Members, Need, NeedsOperator, Votes, Wait, Waits
 from corolistener.core.status import failover
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.problems import find_problems
 from corolistener.sim.runs.script import Teller
 
 NOW = 1000
@@ -87,8 +87,8 @@ def test_a_failover_ends_when_the_verdict_says_and_advises_nothing():
     teller.play(["advance 6s"])
     waiting = status(teller, 2)
     assert (waiting["verdict"]["state"], waiting["verdict"]["why"]) == ("waits", "proof")
-    assert "waits-to-go-on" in [each["code"] for each in problems(waiting)]
-    assert not [each for each in problems(waiting) if "corolistener fence" in each["text"] + each["remedy"]]
+    assert "waits-to-go-on" in [each["code"] for each in find_problems(waiting)]
+    assert not [each for each in find_problems(waiting) if "corolistener fence" in each["text"] + each["remedy"]]
     teller.play([f"advance {waiting['verdict']['wait_ms'] - 100}ms"])
     assert status(teller, 2)["verdict"]["state"] == "waits"
     teller.play(["advance 300ms"])
@@ -137,4 +137,4 @@ def test_plan_foretells_the_verdict(nodes, vms, fault, gap, why):
     teller.play(["kill n1", "advance 15s"])
     found = status(teller, 2)
     assert (found["verdict"]["state"], found["verdict"]["why"]) == ("needs-operator", why)
-    assert "error" in [each["level"] for each in problems(found)]
+    assert "error" in [each["level"] for each in find_problems(found)]

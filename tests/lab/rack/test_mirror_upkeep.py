@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.problems import find_problems
 from lab import manual
 from lab.rack.kernels.pair import CARD, LARGE_FRAMES_LOST
 from lab.rack.mirror_recipe import HIDDEN, SECTORS, ThirdNodeRecipe, fail_disk, mend_disk
@@ -53,7 +53,7 @@ def problem(story, code):
 
     def found():
         status = story.host.ask("status")
-        return [each for each in problems(status) if each["code"] == code] if status else []
+        return [each for each in find_problems(status) if each["code"] == code] if status else []
 
     story.rack.wait_for(found, code, LIMIT_S, 3)
     (each,) = found()
