@@ -21,14 +21,14 @@ def add_arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Replace this process with the keeper. It needs no valid settings. Raises ConfigError or EffectError."""
     directory = last_good.run_directory(args.config)
-    directories.require_run(directory)
+    directories.require_safe_run_directory(directory)
     try:
         os.makedirs(directory, 0o755, exist_ok=True)
         for _ in range(TRIES):
-            if (descriptor := files.lock(directory, files.SUPERVISED)) is not None:
+            if (descriptor := files.try_lock(directory, files.SUPERVISED)) is not None:
                 os.dup2(descriptor, 0)
                 os.set_inheritable(0, True)
-                words = process.command(directory)
+                words = process.keeper_command(directory)
                 os.execv(words[0], words)
             time.sleep(0.02)
     except OSError as error:

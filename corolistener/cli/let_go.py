@@ -6,7 +6,7 @@ import contextlib
 from corolistener.cli.common import run_directory
 from corolistener.cli.common.parser import Parser
 from corolistener.daemon.process import restart_job
-from corolistener.effects.service.held import Held, left
+from corolistener.effects.service.held import Held, read_if_abandoned
 from corolistener.errors import ConfigError
 
 
@@ -37,8 +37,8 @@ def run(args: argparse.Namespace) -> int:
 def _read_held_record(config: str | None) -> Held | None:
     """Return what the last daemon process has left. Load the settings only if the quick search finds nothing."""
     with contextlib.suppress(ConfigError, ValueError):
-        if (held := left(run_directory.read_from_settings(config))) is not None:
+        if (held := read_if_abandoned(run_directory.read_from_settings(config))) is not None:
             return held
     from corolistener.settings import last_good
 
-    return left(last_good.run_directory(config))
+    return read_if_abandoned(last_good.run_directory(config))

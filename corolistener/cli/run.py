@@ -59,5 +59,5 @@ def _refuse_old_corosync() -> None:
     from corolistener.effects.config import corosync_check
 
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
-        if (version := corosync_check.version()) is not None and (why := corosync_check.too_old(version)):
-            raise ConfigError(corosync_check.program() or "", 0, why)
+        if (version := corosync_check.installed_version()) is not None and (why := corosync_check.why_too_old(version)):
+            raise ConfigError(corosync_check.find_corosync() or "", 0, why)

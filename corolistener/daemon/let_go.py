@@ -28,7 +28,7 @@ from corolistener.daemon.process.log import STDERR, is_journal_stream, with_jour
 from corolistener.daemon.ring.membership import GROUP
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.keeper import files, groups
-from corolistener.effects.service.held import NAME, Held, decode, left
+from corolistener.effects.service.held import NAME, Held, decode, read_if_abandoned
 from corolistener.effects.service.lockfiles import LockFiles
 from corolistener.effects.service.service import Service
 from corolistener.errors import EffectError
@@ -54,7 +54,7 @@ class Programs:
 def run(path: str | None) -> int:
     """Run `let-go`. Return the exit status 1 if the cloud IP, a lock or the service could not be released, and 0 otherwise."""
     directory = last_good.run_directory(path)
-    if left(directory) is None:
+    if read_if_abandoned(directory) is None:
         _print_message("nothing to release: no cloud IP, lock or service is recorded, or a running daemon still manages them")
         return 0
     return 0 if release_recorded_duties(directory) else 1
@@ -67,7 +67,7 @@ def run_for_keeper(deadline: int) -> int:
     except ValueError as error:
         _print_message(f"--overdue is for the keeper, and needs {NAME} on standard input: {error}", logging.ERROR)
         return 1
-    if files.read(held.run, files.DEADLINE) not in (None, deadline):
+    if files.read_number(held.run, files.DEADLINE) not in (None, deadline):
         _print_message("the daemon is back, and manages the cloud IP, locks and service again")
         return 0
     if not asyncio.run(_release_all_duties(held, orderly=not held.kills)):
@@ -81,13 +81,13 @@ def release_recorded_duties(directory: str) -> bool:
 
     Returns True if nothing is held any more.
     """
-    held = left(directory)
+    held = read_if_abandoned(directory)
     if held is None:
         return True
     gone = held.boot != boot_id() or asyncio.run(_release_all_duties(held))
     if gone:
         with contextlib.suppress(OSError):  # the keeper would only repeat the release
-            files.write(directory, files.DEADLINE, 0)
+            files.write_number(directory, files.DEADLINE, 0)
         _try_announce_release()
         Path(directory, NAME).unlink(missing_ok=True)
     return gone

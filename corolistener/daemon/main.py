@@ -95,13 +95,13 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
         return 0
     me, cluster, corrected = here
     owned = contextlib.ExitStack()
-    owned.enter_context(state_lock.owning(settings.paths.state))
+    owned.enter_context(state_lock.hold_directory_lock(settings.paths.state))
     log = Log(settings.log)
     history = History(settings, me, log)
     try:
         if corrected is not None:
             log.say("state-directory-mended", path=settings.paths.state, why=corrected)
-        for planted, why in directories.planted(settings.paths.state, settings.locks.directory):
+        for planted, why in directories.find_planted_files(settings.paths.state, settings.locks.directory):
             log.say("planted", path=planted, why=why)
         device = (
             watchdog if watchdog is not None else DeviceFile(settings.fencing.watchdog_device, settings.fencing.watchdog_module)
@@ -186,7 +186,7 @@ async def _run_daemon(
         if isinstance(outcome, Exception):
             raise outcome
     if not shell.kept and node.core.holds_nothing:
-        node.claim.drop()
+        node.claim.remove_file()
     node.claim.close()
     _remove_failure_file(settings)  # of a second daemon that was started by hand
     log.say("stopped", kept=shell.kept)
@@ -236,12 +236,12 @@ def _background_coroutines(
         "surveying": _survey_ring_links(node),
         "watching": conf_edits.watch_corosync_conf(node),
         "reminding": _remind_of_unusable_settings(node),
-        "keeping": node.keeper.watch(),
+        "keeping": node.keeper.supervise_forever(),
         "keeper-renewal": keeper_renewal.renew_if_outdated(lambda: node.core.may_keeper_restart(now()), node.log),
-        "probing": node.probes.run(),
-        "database": node.database.run(),
-        "echoing": node.addresses.uplinks.run(),
-        "linking": ring_links.watch(node.turned.wait_until),
+        "probing": node.probes.probe_forever(),
+        "database": node.database.report_forever(),
+        "echoing": node.addresses.uplinks.probe_forever(),
+        "linking": ring_links.poll_forever(node.turned.wait_until),
     }
 
 
@@ -272,7 +272,7 @@ async def _survey_ring_links(node: Node) -> None:
     survey = Survey(
         node.config.me, lambda: node.core.surveys_links, lambda: stale_config.ask_peers_for_config(node), node.post_event
     )
-    await survey.watch(node.turned.wait_until)
+    await survey.poll_forever(node.turned.wait_until)
 
 
 async def _remind_of_unusable_settings(node: Node) -> None:
@@ -338,13 +338,13 @@ def _create_pull_server(settings: Settings, node: Node) -> PullServer | None:
     read = Versions(settings.cluster.corosync_conf).read
     own: Callable[[], bytes] = Path(settings.path).read_bytes if settings.path else bytes
     place = settings.events()
-    events = partial(sharing.answer, place.local) if place is not None else lambda wanted: b""
+    events = partial(sharing.answer_remote_query, place.local) if place is not None else lambda wanted: b""
     server = PullServer(node.config.me, keyring.keys, read, own, RecentLinks(), events, keyring)
-    server.keep_tokens(Path(settings.paths.run, join_tokens.FILE), boot_id())
+    server.persist_tokens(Path(settings.paths.run, join_tokens.FILE), boot_id())
     server.restart = partial(restart_if_harmless, node)
     server.shared = node.shared.store.find
     if node.vms.belongings is not None:
-        server.copy = node.vms.belongings.store.read
+        server.copy = node.vms.belongings.store.read_copy
     return server
 
 

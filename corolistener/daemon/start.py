@@ -71,9 +71,9 @@ def wait_for_prerequisites(settings: Settings, ended: Callable[[], bool]) -> Her
 
 
 def _prepare_and_find_node(settings: Settings) -> Here:
-    corrected = directories.prepare_state(settings.paths.state)
-    state_format.require(settings.paths.state)
-    directories.require_run(settings.paths.run)
+    corrected = directories.prepare_state_directory(settings.paths.state)
+    state_format.check_and_record_format(settings.paths.state)
+    directories.require_safe_run_directory(settings.paths.run)
     return Here(*find_local_node(settings), corrected)
 
 

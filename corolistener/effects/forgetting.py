@@ -8,12 +8,12 @@ FORGOTTEN = "forgotten"
 FORGET_S = 7 * 86_400
 
 
-def remember(folder: Path) -> None:
+def mark_in_use(folder: Path) -> None:
     """Record that the folder is in use."""
     (folder / FORGOTTEN).unlink(missing_ok=True)
 
 
-def forget(folder: Path) -> None:
+def mark_unused_or_remove(folder: Path) -> None:
     """Record that the folder is not in use, and remove it if that has lasted for FORGET_S."""
     mark = folder / FORGOTTEN
     if not mark.exists():

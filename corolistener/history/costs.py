@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from corolistener.effects.store.reader import Row
-from corolistener.effects.store.record import INCIDENT_VM, MANAGER, epoch_of
+from corolistener.effects.store.record import INCIDENT_VM, MANAGER, parse_epoch
 from corolistener.history.incidents import Incident, Step, key_of
 
 DISCARDED, FOLLOWS = "database-discarded", "database-follows"
@@ -171,5 +171,5 @@ def _follows(row: Row, incident: Incident) -> bool:
     own = [each for each in incident.marks if each.by == row["node"]]
     if not own and row["node"] not in incident.lost:
         return False
-    ring, began = int(row["ring"].rpartition(".")[2]) if row["ring"] else None, epoch_of(incident.id)[0]
+    ring, began = int(row["ring"].rpartition(".")[2]) if row["ring"] else None, parse_epoch(incident.id)[0]
     return ring > began if ring not in (None, began) else row["time"] >= (own or incident.marks)[0].began

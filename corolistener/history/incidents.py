@@ -15,7 +15,16 @@ from statistics import median_low
 from typing import NamedTuple
 
 from corolistener.effects.store.reader import Row
-from corolistener.effects.store.record import FAILURE, INCIDENT_VM, LAST_WORDS, LOSS, MANAGER, OVER, epoch_of, order_of
+from corolistener.effects.store.record import (
+    FAILURE,
+    INCIDENT_VM,
+    LAST_WORDS,
+    LOSS,
+    MANAGER,
+    OVER,
+    incident_sort_key,
+    parse_epoch,
+)
 
 ID = r"[0-9]+(\.[0-9]+){1,2}"
 """The pattern of an incident's id."""
@@ -191,7 +200,7 @@ def incidents(rows: Sequence[Row]) -> list[Incident]:
         else:
             about[row["code"], row["fields"]["incident"]].append(row)
     found, owners = list[Incident](), dict[str, Incident]()
-    for part in sorted(marks, key=order_of):
+    for part in sorted(marks, key=incident_sort_key):
         own = sorted(marks[part], key=_preference)
         incident = next((owners[each.first] for each in own if each.first in owners), None)
         if incident is None:
@@ -220,7 +229,7 @@ def _ends(ends: list[Row], marks: list[Mark]) -> list[Row]:
     certain = [each for each in ends if each["fields"].get("certain") == "True"]
     if not ends:
         return []
-    first = min(certain or ends, key=lambda each: epoch_of(each["fields"]["epoch"]))["fields"]
+    first = min(certain or ends, key=lambda each: parse_epoch(each["fields"]["epoch"]))["fields"]
     if certain:
         return [each for each in certain if each["fields"]["epoch"] == first["epoch"]]
     master = int(first["master"])

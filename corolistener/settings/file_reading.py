@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from corolistener.effects.peer.settings_files import shared_of
+from corolistener.effects.peer.settings_files import shared_settings_path
 from corolistener.errors import ConfigError
 from corolistener.settings import shared
 from corolistener.settings.reader import Known, Reading
@@ -39,7 +39,7 @@ class FileReading(Reading):
 
     def read_shared(self, offered: bytes | None) -> Inherited:
         """Add the shared settings. A user who may not read them gets only the node's own file, which has the paths."""
-        path, text = str(shared_of(Path(self.path))), offered or b""
+        path, text = str(shared_settings_path(Path(self.path))), offered or b""
         try:
             text = shared.read(path) if offered is None and not self.problems else text
         except ConfigError as error:

@@ -9,7 +9,7 @@ import itertools
 from pathlib import Path
 
 from corolistener.core.model.config import ConfigId
-from corolistener.effects.peer.settings_files import put, shared_of
+from corolistener.effects.peer.settings_files import shared_settings_path, write_private_file
 from corolistener.host import files
 from corolistener.settings import shared
 from corolistener.settings.schema import PATH, Settings
@@ -22,7 +22,7 @@ class SharedStore:
     """The files of the node with these settings. The methods raise OSError, or ConfigError for an untrusted file."""
 
     def __init__(self, settings: Settings) -> None:
-        self.path, self.directory = shared_of(Path(settings.path or PATH)), Path(settings.paths.state, "settings")
+        self.path, self.directory = shared_settings_path(Path(settings.path or PATH)), Path(settings.paths.state, "settings")
 
     def installed(self) -> bytes:
         """Return the version in use; b"" if this node has no shared settings."""
@@ -49,7 +49,7 @@ class SharedStore:
         self.directory.mkdir(mode=0o700, exist_ok=True)
         files.sync_directory(self.directory.parent)
         found = shared.identity(text)
-        put(self.directory / f"{found.version}.{found.sha256}.offered", text)
+        write_private_file(self.directory / f"{found.version}.{found.sha256}.offered", text)
 
     def install(self, text: bytes) -> Path | None:
         """Put a version into use. If the present file was edited by hand, or differs under the same number, it is kept at the
@@ -61,10 +61,10 @@ class SharedStore:
             copy = self.directory / f"{old}.toml"
             if old in (0, new.version) or shared.read(str(copy)) not in (b"", before):
                 copy = aside = self.path.with_name(f"{self.path.name}.edited")
-            put(copy, before)
-        put(self.directory / f"{new.version}.toml", text)
+            write_private_file(copy, before)
+        write_private_file(self.directory / f"{new.version}.toml", text)
         self.path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        put(self.path, text)
+        write_private_file(self.path, text)
         self._prune(new)
         return aside
 

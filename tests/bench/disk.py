@@ -19,7 +19,7 @@ from bench.stamps import MS
 from bench.vm_scene import REST_S, VmWorld
 from bench.vms import ORDINARY
 from corolistener.core.model.disk import Cell
-from corolistener.effects.disk.layout import CELLS, SLOTS, Layout, encode
+from corolistener.effects.disk.layout import CELLS, SLOTS, Layout, encode_cell
 
 ROUNDS = 5
 GOAL_MS = 2000
@@ -162,6 +162,6 @@ def _beat(disk: lab_disk.SharedDisk, done: threading.Event) -> None:
     while not done.wait(1):
         sequence += 1
         for slot in range(1, SLOTS):
-            record = encode(CELLS, Cell(slot + 1, 1, sequence, "b" * 36, "i" * 16, running=10), time.time())
-            for index in Layout(SLOTS).record(slot):
+            record = encode_cell(CELLS, Cell(slot + 1, 1, sequence, "b" * 36, "i" * 16, running=10), time.time())
+            for index in Layout(SLOTS).record_cells(slot):
                 disk.put(index, record)

@@ -79,7 +79,7 @@ def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
     """Write RATE events a second. The loop has the priority that it has in the daemon."""
     store, late, total = recorder(path, intake), [], int(RATE * seconds)
     store.start()
-    store.add(Record(Moment(time.time(), 0), "INFO", "started", ()))
+    store.queue_event(Record(Moment(time.time(), 0), "INFO", "started", ()))
     reader = opened(path)
 
     async def feed() -> float:
@@ -90,7 +90,7 @@ def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
             await asyncio.sleep(due - loop.time())
             late.append((loop.time() - due) * 1000)
             for _ in range(given, min(total, int((loop.time() - begin) * RATE))):
-                store.add(
+                store.queue_event(
                     Record(
                         Moment(time.time(), given), "INFO", "vm-started", (("vm", f"web{given % 100}"), ("node", "2")), ("2",)
                     )
@@ -108,7 +108,7 @@ def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
         sys.setswitchinterval(normal)
     end = time.monotonic() + LIMIT_S
-    while reader.newest(Wanted(), 1)[0]["boot_ms"] < total - 1:
+    while reader.newest_events(Wanted(), 1)[0]["boot_ms"] < total - 1:
         assert time.monotonic() < end, "events are missing"
         time.sleep(0.01)
     took = time.monotonic() - begin
@@ -123,7 +123,7 @@ def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
 
 def asked(path: Path, count: int, events: int) -> Figure:
     """Ask for the events of one hour among many."""
-    Database(str(path), Limits(DAYS, events)).oldest(1)  # creates it
+    Database(str(path), Limits(DAYS, events)).oldest_events(1)  # creates it
     took = timed(path, count, events, DAYS, "events", "--since", "1h")
     return Figure(f"events --since 1h, of {events} events", "ms", took, median=300, note=EVENTS_NOTE)
 
@@ -135,7 +135,7 @@ def incident(path: Path, count: int, events: int) -> Figure:
     )
     cluster.play("kill n4 n5", "advance 20s")
     with contextlib.closing(Reader(str(path))) as reader:
-        loss = next(each for each in reader.arrived(Wanted(codes=("incident-loss",)), 0) if each["node"] == 1)
+        loss = next(each for each in reader.events_after_id(Wanted(codes=("incident-loss",)), 0) if each["node"] == 1)
     took = timed(path, count, events, 1, "incident", "show", loss["fields"]["incident"], boot=loss["boot"], ms=loss["boot_ms"])
     return Figure(f"incident show, a day with {events} events", "ms", took, median=500, note=INCIDENT_NOTE)
 

@@ -47,12 +47,12 @@ async def _measure(node: Node, xml: str, quick: bool) -> tuple[float, float]:
     answered = asyncio.Event()
     trials = Trials(hypervisor, (), text, answered.set)
     vms = [Vm(VmName(f"vm{number}"), 1, definition=str(number)) for number in range(VMS)]
-    trials.follow(vms)
+    trials.set_managed_vms(vms)
     pids = [os.getpid(), node.pid("libvirtd")]
     before = cost.spent_by(pids)
     await hypervisor.open()
     try:
-        hypervisor.tasks.spawn(trials.run())
+        hypervisor.tasks.spawn(trials.try_definitions_forever())
         await asyncio.wait_for(answered.wait(), 300)
         first_s = cost.spent_by(pids) - before
         assert (trials.tried, trials.refused) == (checksum_of_definitions(vms), ()), trials.refused

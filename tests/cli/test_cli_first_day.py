@@ -26,5 +26,5 @@ def test_before_init_they_name_init(typed: Type, root: Path, monkeypatch: pytest
 
 def test_a_node_that_lost_its_file_is_not_told_to_init(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     prepare(root, monkeypatch)
-    keys.keygen(root / "authkey")
+    keys.generate_key(root / "authkey")
     assert "systemctl start corolistener" in typed("status").err

@@ -16,7 +16,7 @@ from corolistener.effects.service import held
 def config(tmp_path: Path) -> str:
     """Return a settings file whose run directory has the claim of a daemon that systemd had started as `a`."""
     claim = held.Claim(str(tmp_path))
-    claim.write(held.Held("boot", 1, str(tmp_path), str(tmp_path), "/bin/false", None, "", 1000, invocation="a"))
+    claim.write_and_lock(held.Held("boot", 1, str(tmp_path), str(tmp_path), "/bin/false", None, "", 1000, invocation="a"))
     claim.close()
     path = tmp_path / "settings.toml"
     path.write_text(f'[paths]\nrun = "{tmp_path}"\n')

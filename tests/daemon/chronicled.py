@@ -82,7 +82,7 @@ class Scribe:
 
     def write(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
         texts = tuple((name, str(value)) for name, value in fields.items())
-        self.recorder.add(
+        self.recorder.queue_event(
             Record(Moment(self.wall(instant), instant, ring), logging.getLevelName(severity_of(code)), code, texts)
         )
 

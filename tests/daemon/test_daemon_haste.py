@@ -57,9 +57,9 @@ def test_checks_that_began_apart_wake_together(monkeypatch):
 def test_an_unchanged_probe_costs_no_pass(monkeypatch):
     results, told = [(), (), ("full",), ("full",), ()], []
     monkeypatch.setattr(probes, "EVERY_S", 0.001)
-    monkeypatch.setattr(probes, "problems", lambda needs: results.pop(0))
+    monkeypatch.setattr(probes, "find_unmet_needs", lambda needs: results.pop(0))
     with pytest.raises(IndexError):
-        asyncio.run(probes.Probes(probes.Needs(()), told.append).run())
+        asyncio.run(probes.Probes(probes.Needs(()), told.append).probe_forever())
     assert told == [Probed(()), Probed(("full",)), Probed(())]
 
 

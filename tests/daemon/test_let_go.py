@@ -13,7 +13,7 @@ from corolistener.core.model.config import Timing
 from corolistener.daemon import let_go
 from corolistener.daemon.process import restart_job
 from corolistener.effects.service import processes
-from corolistener.effects.service.held import NAME, Claim, Held, left
+from corolistener.effects.service.held import NAME, Claim, Held, read_if_abandoned
 from corolistener.errors import ConfigError
 from corolistener.settings import last_good, schema
 
@@ -32,7 +32,7 @@ esac
 @pytest.fixture
 def here(tmp_path: Path) -> Iterator[Path]:
     yield tmp_path
-    processes.kill(str(tmp_path), 5)
+    processes.kill_marked(str(tmp_path), 5)
 
 
 def held(here: Path, stop: str = "exit 1", **more: object) -> Held:
@@ -56,7 +56,7 @@ def held(here: Path, stop: str = "exit 1", **more: object) -> Held:
 def claimed(here: Path, what: Held) -> None:
     """Write the claim file as a killed daemon leaves it."""
     claim = Claim(str(here))
-    claim.write(what)
+    claim.write_and_lock(what)
     claim.close()
 
 
@@ -84,7 +84,7 @@ def test_everything_goes_without_any_settings(here: Path, stop: str) -> None:
     assert let_go.release_recorded_duties(str(here))
     assert not any(each.exists() for each in locks)
     assert not (here / NAME).exists()
-    assert pid not in processes.belonging(str(here))
+    assert pid not in processes.find_marked(str(here))
 
 
 @pytest.mark.parametrize("serves", [True, False])
@@ -94,23 +94,23 @@ def test_a_stop_in_order_is_believed(here: Path, capsys: pytest.CaptureFixture[s
     assert let_go.release_recorded_duties(str(here))
     assert ("service: let go" in capsys.readouterr().err) == serves
     end = time.monotonic() + 60
-    while pid in processes.belonging(str(here)):  # a killed process needs a moment to exit on a busy machine
+    while pid in processes.find_marked(str(here)):  # a killed process needs a moment to exit on a busy machine
         assert time.monotonic() < end
         time.sleep(0.01)
 
 
 def test_a_daemon_that_lives_keeps_everything(here: Path) -> None:
     claim = Claim(str(here))
-    claim.write(held(here))
+    claim.write_and_lock(held(here))
     pid, kept = started(here), lock(here, "service")
     try:
-        assert left(str(here)) is None
+        assert read_if_abandoned(str(here)) is None
         assert let_go.release_recorded_duties(str(here))
         assert kept.exists()
-        assert pid in processes.belonging(str(here))
+        assert pid in processes.find_marked(str(here))
     finally:
         claim.close()
-    assert left(str(here)) is not None
+    assert read_if_abandoned(str(here)) is not None
 
 
 def test_of_an_earlier_boot_nothing_is_left(here: Path) -> None:
@@ -125,13 +125,13 @@ def test_a_file_of_a_newer_version_is_understood_as_far_as_it_goes(here: Path) -
     claimed(here, held(here))
     path = here / NAME
     path.write_text(path.read_text().replace("{", '{"news": 1, ', 1))
-    assert left(str(here)) == held(here)
+    assert read_if_abandoned(str(here)) == held(here)
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"boot": 1}'])
 def test_a_file_that_cannot_be_read_names_nothing(here: Path, text: str) -> None:
     (here / NAME).write_text(text)
-    assert left(str(here)) is None
+    assert read_if_abandoned(str(here)) is None
 
 
 CRASHED = {"SERVICE_RESULT": "signal", "EXIT_CODE": "killed", "EXIT_STATUS": "SEGV", "INVOCATION_ID": "a"}
@@ -179,7 +179,7 @@ def test_the_program_lets_go_though_the_settings_are_broken(here: Path) -> None:
     done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     assert not gone.exists()
-    assert pid not in processes.belonging(str(here))
+    assert pid not in processes.find_marked(str(here))
 
 
 def written(here: Path, text: str = "") -> str:
@@ -245,10 +245,10 @@ def test_the_bound_of_a_stop_is_written_down() -> None:
 
 def test_a_claim_that_could_not_lock_the_file_locks_it_at_the_next_write(here: Path) -> None:
     first, second = Claim(str(here)), Claim(str(here))
-    first.write(held(here))
+    first.write_and_lock(held(here))
     with pytest.raises(BlockingIOError):
-        second.write(held(here))
+        second.write_and_lock(held(here))
     first.close()
-    second.write(held(here))
-    assert left(str(here)) is None, "otherwise `let-go` would take the duties from a running daemon"
+    second.write_and_lock(held(here))
+    assert read_if_abandoned(str(here)) is None, "otherwise `let-go` would take the duties from a running daemon"
     second.close()

@@ -37,14 +37,14 @@ class Corosync:
     names: list[str] = field(default_factory=list)
     renumbered: list[tuple[int, int]] = field(default_factory=list)
 
-    async def reload(self, version: int, names: Sequence[str]) -> None:
+    async def reload_on_all_nodes(self, version: int, names: Sequence[str]) -> None:
         self.names = list(names)
         await self.reloads(version)
 
-    async def renumber(self, old: int, new: int) -> None:
+    async def renumber_config(self, old: int, new: int) -> None:
         self.renumbered.append((old, new))
 
-    async def load_again(self, restart: bool) -> None:
+    async def reread_local_config(self, restart: bool) -> None:
         raise AssertionError("only MendConfig asks for this, and it needs other nodes")
 
 

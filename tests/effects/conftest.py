@@ -23,7 +23,7 @@ from corolistener.core.protocol.actions import AnnounceAddress, DropAddress, Hol
 from corolistener.core.protocol.events import Event
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.addresses.cloud import Addresses
-from corolistener.effects.addresses.frames import announcement
+from corolistener.effects.addresses.frames import announcement_frame
 from corolistener.ids import Instant, NodeId, Ticket
 
 T = TypeVar("T")
@@ -239,7 +239,7 @@ async def opened(cloud: CloudAddress | None, **options: Any) -> AsyncIterator[tu
 
 def ghostly(cloud: CloudAddress) -> bytes:
     """Return a frame that announces `cloud` from the MAC address of a nonexistent machine."""
-    return announcement(ip_address(cloud.ip), bytes.fromhex(GHOST.replace(":", "")))
+    return announcement_frame(ip_address(cloud.ip), bytes.fromhex(GHOST.replace(":", "")))
 
 
 def speak(segment: Segment, *frames: bytes) -> None:

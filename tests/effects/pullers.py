@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from corolistener.effects.peer.pull import Pull, PullResult, pull, receive
+from corolistener.effects.peer.pull import Pull, PullResult, pull_and_install, receive_frame
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
@@ -89,7 +89,7 @@ class Asking:
         """Run `config pull`. The timeout is never reached unless the test sets a short one."""
         paths = (self.key, self.authkey)
         wanted = Pull(self.conf, paths, self.port, source, token, force, timeout_s)
-        return await detached(lambda: pull(wanted))
+        return await detached(lambda: pull_and_install(wanted))
 
     def run(self, scene: Callable[["Asking"], Awaitable[None]]) -> None:
         """Run the test coroutine, then stop all servers."""
@@ -109,7 +109,7 @@ async def connect(asking: Asking, node: int) -> tuple[asyncio.StreamReader, asyn
 
 
 async def greeted(reader: asyncio.StreamReader) -> wire.Greeting:
-    return wire.read_greeting(await receive(reader, wire.GREETING_MOST))
+    return wire.read_greeting(await receive_frame(reader, wire.GREETING_MOST))
 
 
 def request(secret: bytes, greeting: wire.Greeting, cluster: bytes = b"", token_id: bytes = b"") -> bytes:
@@ -118,4 +118,4 @@ def request(secret: bytes, greeting: wire.Greeting, cluster: bytes = b"", token_
 
 
 async def replied(reader: asyncio.StreamReader) -> wire.SealedReply | wire.Refusal:
-    return msgspec.msgpack.decode(await receive(reader, wire.ANSWER_MOST), type=wire.SealedReply | wire.Refusal)
+    return msgspec.msgpack.decode(await receive_frame(reader, wire.ANSWER_MOST), type=wire.SealedReply | wire.Refusal)

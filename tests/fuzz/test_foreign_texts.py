@@ -10,8 +10,8 @@ from corolistener.cli.common import run_directory, session
 from corolistener.core.protocol.actions import Answer
 from corolistener.daemon.process.sdnotify import Notifier
 from corolistener.daemon.requests.operators import Operators
-from corolistener.effects.ledger.rollback import decode
-from corolistener.effects.service.lockfiles import LONGEST, _owner
+from corolistener.effects.ledger.rollback import decode_marks
+from corolistener.effects.service.lockfiles import LONGEST, _read_lock_owner
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import schema, types
 from corolistener.settings.types import Kind
@@ -83,14 +83,14 @@ def test_a_row_of_the_ledger_is_refused(text: str) -> None:
     with pytest.raises(ValueError):
         rows.decode("version", "", text)
     with suppress(ValueError, TypeError):
-        decode(text)
+        decode_marks(text)
 
 
 @pytest.mark.parametrize("content", [DIGITS[:LONGEST], "[" * LONGEST, '{"node": ' + "9" * 400 + "}", "\ud800", "{}"])
 def test_a_lock_file_with_anything_in_it_is_nobodys(tmp_path: Path, content: str) -> None:
     path = tmp_path / "lock"
     path.write_bytes(content.encode("utf-8", "surrogatepass"))
-    assert _owner(str(path)) is None
+    assert _read_lock_owner(str(path)) is None
 
 
 @pytest.mark.parametrize("number", ["²", "١٢", DIGITS])

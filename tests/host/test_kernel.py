@@ -94,11 +94,11 @@ def test_a_memory_file_has_no_path_and_is_not_inherited(on_host):
 
 def test_the_end_of_a_process_is_noticed_before_it_is_reaped(on_host):
     async def story():
-        assert not await checks._ends(cat.pid, 0.01)
+        assert not await checks._wait_for_exit(cat.pid, 0.01)
         asyncio.get_running_loop().call_later(0.01, cat.kill)
-        assert await checks._ends(cat.pid, 60)
+        assert await checks._wait_for_exit(cat.pid, 60)
         assert cat.wait() == -signal.SIGKILL
-        assert not await checks._ends(0, 0)
+        assert not await checks._wait_for_exit(0, 0)
 
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as cat:
         on_host(lambda: asyncio.run(story()))
@@ -108,14 +108,14 @@ def test_the_service_is_killed(on_host, tmp_path):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={processes.MARK: str(tmp_path)}) as cat:
         os.write(cat.stdin.fileno(), b"x")
         cat.stdout.read(1)
-        assert on_host(lambda: processes.kill(str(tmp_path), 60)) == ()
+        assert on_host(lambda: processes.kill_marked(str(tmp_path), 60)) == ()
     assert cat.returncode == -signal.SIGKILL
 
 
 def test_a_process_has_not_ended_while_a_thread_of_it_runs(on_host):
     def story():
         with kernel.Process(child.pid) as process:
-            while child.pid in processes.belonging("lingering"):  # until it is shown as a zombie
+            while child.pid in processes.find_marked("lingering"):  # until it is shown as a zombie
                 assert not process.wait(0.01)
             assert not process.wait(0.01)
             process.signal(signal.SIGKILL)
@@ -141,19 +141,19 @@ def test_calls_for_which_an_old_c_library_has_no_function(on_host, tmp_path):
     one.touch()
     other.touch()
     inode = one.stat().st_ino
-    assert on_host(lambda: lockfiles._exchange(str(one), str(other))) == 0
-    assert on_host(lambda: probe.identity(str(other))).inode == inode
-    assert on_host(lambda: lockfiles._exchange(str(one), str(tmp_path / "missing"))) == errno.ENOENT
+    assert on_host(lambda: lockfiles._exchange_paths(str(one), str(other))) == 0
+    assert on_host(lambda: probe.file_identity(str(other))).inode == inode
+    assert on_host(lambda: lockfiles._exchange_paths(str(one), str(tmp_path / "missing"))) == errno.ENOENT
 
 
 def test_an_open_file_that_cannot_be_borrowed_is_not_called_dead(on_host, tmp_path):
     image = tmp_path / "image"
     with image.open("w+b") as file, subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[file.fileno()]) as cat:
         examination = probe.Examination(cat.pid, {"vda": str(image)}, [], {}, True)
-        assert on_host(lambda: examination.run(lambda _: None)) == {}
+        assert on_host(lambda: examination.examine_process(lambda _: None)) == {}
         image.unlink()
         image.write_bytes(bytes(4096))
-        assert on_host(lambda: examination.run(lambda _: None))["vda"][0] == probe.Verdict.DOUBTFUL
+        assert on_host(lambda: examination.examine_process(lambda _: None))["vda"][0] == probe.Verdict.DOUBTFUL
 
 
 def test_check_says_if_open_files_cannot_be_borrowed(on_host, request):

@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.model import addresses
 from corolistener.core.model.vm import Vm
-from corolistener.effects.vm.guest_addresses import of_agent
+from corolistener.effects.vm.guest_addresses import addresses_on_network_cards
 from corolistener.host.vm_addresses import HOST_NAME, usable
 from corolistener.wire.later import OF_VM
 
@@ -30,7 +30,7 @@ def test_the_guest_agent_counts_only_for_the_vms_own_cards() -> None:
         "docker0": {"hwaddr": "02:42:00:00:00:01", "addrs": [{"addr": "172.17.0.1"}]},
         "tun0": {"hwaddr": None, "addrs": [{"addr": "10.8.0.1"}]},
     }
-    assert of_agent(top, told) == ("192.0.2.7",)
+    assert addresses_on_network_cards(top, told) == ("192.0.2.7",)
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[1, null]", pytest.param("[" * 100_000, id="deep")])

@@ -75,7 +75,7 @@ class DogLine:
         self._path = path
         self._socket: socket.socket | None = None
 
-    def take(self, kept: int | None, timeout_ms: int) -> Taken:
+    def arm_or_adopt(self, kept: int | None, timeout_ms: int) -> Taken:
         """Arm the watchdog, or adopt it if it is already running."""
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET, fileno=kept)
         self._socket.settimeout(ANSWER_S)
@@ -90,10 +90,10 @@ class DogLine:
     def feed(self) -> None:
         self._ask("feed")
 
-    def shorten(self, timeout_ms: int) -> int:
+    def shorten_timeout(self, timeout_ms: int) -> int:
         return self._ask("shorten", timeout_ms=timeout_ms)["timeout_ms"]
 
-    def retime(self, timeout_ms: int) -> int:
+    def set_timeout_at_most(self, timeout_ms: int) -> int:
         return self._ask("retime", timeout_ms=timeout_ms)["timeout_ms"]
 
     def stop(self) -> None:
@@ -103,6 +103,11 @@ class DogLine:
         if self._socket is not None:
             self._socket.close()
             self._socket = None
+
+    # Daemons of releases up to 0.7.0 call these names.
+    take = arm_or_adopt
+    shorten = shorten_timeout
+    retime = set_timeout_at_most
 
     def _ask(self, verb: str, **more: int) -> Any:
         if self._socket is None:

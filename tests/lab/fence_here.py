@@ -25,11 +25,13 @@ async def main(order: str, node: NodeId) -> None:
     me, cluster = find_local_node(given)
     told: list[tuple[str, dict[str, str]]] = []
     names = {entry.id: entry.name for entry in cluster.nodes}
-    effect = FenceAgents(given.agents, names, me, Hearing().hears, lambda code, fields: told.append((code, dict(fields))))
+    effect = FenceAgents(
+        given.agents, names, me, Hearing().is_node_heard, lambda code, fields: told.append((code, dict(fields)))
+    )
     came: object
     try:
         if order == "test":
-            came = await effect.test(node)
+            came = await effect.query_power_states(node)
         else:
             outcome = await effect.perform(Fence(Ticket(1), node, "", Until(RingId(1, me), Instant(1 << 40))))
             came = [outcome.result.value, outcome.why]

@@ -89,7 +89,7 @@ async def uplinks(effect: Addresses, seen: list[Event]) -> None:
 
     ip("link add vnet0 type veth peer name guest0", "link set vnet0 master vmbr8 up", "link set guest0 up")
     effect.uplinks.configure("bond1.7", "")
-    effect.uplinks.look()
+    effect.uplinks.report_changed_faults()
     ip("link set port0 down", neighbour=True)
     await happens("uplink: one cable is enough", lambda: "NO-CARRIER" in ip("link show eth0") and not lost())
     ip("link set port1 down", neighbour=True)

@@ -18,7 +18,7 @@ from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, Swi
 from corolistener.daemon.process.holder import Holder
 from corolistener.effects.fencing import watchdog_bmc
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
-from corolistener.effects.fencing.watchdog_device import DeviceFile, objection
+from corolistener.effects.fencing.watchdog_device import DeviceFile, why_device_is_unusable
 from corolistener.effects.keeper import hold_files
 from corolistener.effects.keeper.feeder import Feeder
 from corolistener.errors import EffectError
@@ -167,7 +167,7 @@ async def adopted() -> None:
     """A process dies after it stopped the device and before it released it. The next process arms the device again. Then
     daemons crash again and again, and each gets the descriptor: this alone does not feed the device."""
     device = DeviceFile()
-    taken = device.take(None, 3000)
+    taken = device.arm_or_adopt(None, 3000)
     assert taken.descriptor is not None
     kept = os.dup(taken.descriptor)
     device.stop()
@@ -205,7 +205,7 @@ async def rearmed() -> None:
         tell(timeout_ms=await watchdog(3000).open())
         os.kill(os.getpid(), signal.SIGKILL)
 
-    tell(objection=objection("/dev/watchdog"))
+    tell(objection=why_device_is_unusable("/dev/watchdog"))
     tell(ended=child(first))
     tell(ended=child(second), state=state())
     await asyncio.sleep(LONG_S)
@@ -231,11 +231,11 @@ async def ipmi() -> None:
     """IPMI's driver, loaded with a pretimeout that would end the machine after one second. Then as `adopted` and `rearmed`."""
     parameters = Path("/sys/module/ipmi_watchdog/parameters")
     write(parameters / "action", "none")
-    tell(objection=objection("/dev/watchdog"))
+    tell(objection=why_device_is_unusable("/dev/watchdog"))
     harmless = watchdog(4000, Mode.AUTOMATIC)
     tell(timeout_ms=await harmless.open(), unused=dict(harmless.found)["unused"])
     write(parameters / "action", "reset")
-    tell(objection=objection("/dev/watchdog"))
+    tell(objection=why_device_is_unusable("/dev/watchdog"))
     dog = watchdog(4000)
     tell(opened=await dog.open(), **dict(dog.found))
     tell(pretimeout=read(parameters / "pretimeout"))
@@ -243,7 +243,7 @@ async def ipmi() -> None:
     await disarm(dog)
     await asyncio.sleep(5)
     tell(alive=True)
-    kept = DeviceFile().take(None, 3000).descriptor
+    kept = DeviceFile().arm_or_adopt(None, 3000).descriptor
     assert kept is not None
     for _ in range(int(LONG_S / EVERY_S)):
         again = watchdog(60_000, kept=os.dup(kept))
@@ -261,44 +261,49 @@ async def busy_bmc() -> None:
             announced = work()
         except EffectError:
             announced = "refused"
-        timer = watchdog_bmc.ask()
+        timer = watchdog_bmc.query_timer()
         tell(**{name: announced}, bmc=timer and (timer.timeout_ms if timer.resets else "stopped"))
 
-    taken = device.take(None, 120_000)
+    taken = device.arm_or_adopt(None, 120_000)
     step("armed", lambda: taken.timeout_ms)
     for timeout_ms in (10_000, 60_000, 13_000):
-        step("retimed", partial(device.retime, timeout_ms))
-    step("shortened", partial(device.shorten, 13_000))
-    step("adopted", lambda: DeviceFile().take(taken.descriptor, 120_000).timeout_ms)
-    step("retimed", partial(device.retime, 17_000))
+        step("retimed", partial(device.set_timeout_at_most, timeout_ms))
+    step("shortened", partial(device.shorten_timeout, 13_000))
+    step("adopted", lambda: DeviceFile().arm_or_adopt(taken.descriptor, 120_000).timeout_ms)
+    step("retimed", partial(device.set_timeout_at_most, 17_000))
     step("stopped", device.stop)
     device.feed()
     step("fed", device.feed)
     step("stopped", device.stop)
-    step("adopted", lambda: DeviceFile().take(taken.descriptor, 120_000).timeout_ms)
+    step("adopted", lambda: DeviceFile().arm_or_adopt(taken.descriptor, 120_000).timeout_ms)
     device.stop()
     device.release()
     for timeout_ms in (13_000, 17_000):
-        step("armed", partial(DeviceFile().take, None, timeout_ms))
+        step("armed", partial(DeviceFile().arm_or_adopt, None, timeout_ms))
 
 
 async def changed_bmc() -> None:
     """ipmitool and sysfs change the armed timer. Tell what the BMC has before and after the feeds of daemon or keeper."""
     device = DeviceFile()
-    taken = device.take(None, 120_000)
+    taken = device.arm_or_adopt(None, 120_000)
     holder = Holder("/run/changed")
     holder.hold_descriptor(taken.descriptor)
     hold_files.make_folder("/run/changed")
     keeper = Feeder("/run/changed")
-    keeper.request(lambda: True)
+    keeper.request_feed(lambda: True)
     off = "ipmitool mc watchdog off"
     longer = "echo 500 >/sys/module/ipmi_watchdog/parameters/timeout"
-    for change, feed in ((off, device.feed), (longer, device.feed), (off, keeper.serve), (off, keeper.serve)):
+    for change, feed in (
+        (off, device.feed),
+        (longer, device.feed),
+        (off, keeper.serve_last_request),
+        (off, keeper.serve_last_request),
+    ):
         await asyncio.to_thread(subprocess.check_output, change, shell=True)
-        before = watchdog_bmc.ask()
+        before = watchdog_bmc.query_timer()
         for _ in range(21):
             feed()
-        tell(changed=before != (True, 120_000), restored=watchdog_bmc.ask() == (True, 120_000))
+        tell(changed=before != (True, 120_000), restored=watchdog_bmc.query_timer() == (True, 120_000))
     holder.stop()
     device.stop()
     device.release()

@@ -45,7 +45,7 @@ def step(what: str, on: tuple[str, ...] = (), off: tuple[str, ...] = ()) -> None
     """Print what the hook reports, and which devices really exist."""
     hook = StorageHook(str(CHECKOUT / "vmmgr_hooks/storage"), [GROUP], lambda: None)
     facts = asyncio.run(hook.perform(SetVolumes(Ticket(1), on, off))).facts
-    capacity = hook.completed(Capacity(NodeId(1), 1, 1), [f"volume {each}" for each in (WEB, DB, GONE)])
+    capacity = hook.capacity_with_volumes(Capacity(NodeId(1), 1, 1), [f"volume {each}" for each in (WEB, DB, GONE)])
     active = sorted(value for key, value in facts if key == ACTIVE)
     assert active == [each for each in (DB, WEB, ZERO) if os.path.exists(each)], facts
     print(f"story: {what}: active={active} reached={sorted(capacity.storages)} lacks={sorted(capacity.lacks)}".replace("'", ""))
@@ -61,7 +61,7 @@ def reports() -> None:
     for form in ('report { output_format="json" }', "report { prefixes=1 columns_as_rows=1 } log { report_command_log=1 }"):
         Path("/run/lvm/lvm.conf").write_text(f"{usual}{form}\n")
         group = Group("vg-0", Tools(), lambda: None)
-        asyncio.run(group.look())
+        asyncio.run(group.refresh())
         print("story: reports:", *volume_groups.usable(), *sorted(group.volumes), group.volumes["db"].id, group.free >> 20)
     Path("/run/lvm/lvm.conf").write_text(usual)
 

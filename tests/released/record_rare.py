@@ -19,9 +19,12 @@ def written(directory):
     from corolistener.effects.store.record import Moment, Record
 
     event = Record(Moment(1.5, 2, RingId(8, 3)), "INFO", "master", (("node", "3"),), ("3",))
-    Intake(directory / "events").put(Queued(4, "process", 5, event))
+    intake = Intake(directory / "events")
+    append_event = intake.append_event if hasattr(intake, "append_event") else intake.put  # up to 0.7.0
+    append_event(Queued(4, "process", 5, event))
     words = WordsFile(str(directory), print)
-    words.put({"boot": "b", "why": "the lease has ended"})
+    write_words = words.write_in_background if hasattr(words, "write_in_background") else words.put  # up to 0.7.0
+    write_words({"boot": "b", "why": "the lease has ended"})
     words.close(60)
     for name in ("corosync.conf", "corosync.conf.6"):
         (directory / name).touch()

@@ -22,8 +22,8 @@ from corolistener.core.placement import holds
 from corolistener.core.placement.planner import plan_placements
 from corolistener.core.protocol.messages import Append
 from corolistener.core.recovery import homes
-from corolistener.effects.vm.domain_xml import content
-from corolistener.effects.vm.inspection import Rules, judge
+from corolistener.effects.vm.domain_xml import parse_content
+from corolistener.effects.vm.inspection import Rules, build_vm_and_why_unmanaged
 from corolistener.effects.vm.settings import Manage, VmSettings
 from corolistener.wire import ring, rows, values
 
@@ -84,9 +84,9 @@ ATTACHED = "<disk type='file' device='disk'><source file='/srv/{}'/><target dev=
 
 def judged(nvram, attached):
     rules = Rules(VmSettings("qemu:///system", Manage.SHARED, ("/srv",)), 1, {})
-    written = content(XML.format(nvram, DEVICES))
-    live = content(XML.format(nvram, DEVICES + ATTACHED.format(attached)))
-    return judge("web", written, live, rules, DEFINITION)[0]
+    written = parse_content(XML.format(nvram, DEVICES))
+    live = parse_content(XML.format(nvram, DEVICES + ATTACHED.format(attached)))
+    return build_vm_and_why_unmanaged("web", written, live, rules, DEFINITION)[0]
 
 
 def test_what_a_hypervisor_reports():

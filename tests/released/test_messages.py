@@ -76,6 +76,6 @@ def test_config_pull(recorded):
 def test_ports_and_queries_of_events(recorded):
     found = frames(recorded)
     again = {"ports": ports.encode(ports.decode(found["ports"]))}
-    again |= {name: sharing.encoded(unpacked(found[name], type=sharing.Question)) for name in ("newest", "during", "at")}
-    again["sent"], found["sent"] = msgspec.msgpack.encode(sharing.received(found["sent"])), zlib.decompress(found["sent"])
+    again |= {name: sharing.encode_query(unpacked(found[name], type=sharing.Question)) for name in ("newest", "during", "at")}
+    again["sent"], found["sent"] = msgspec.msgpack.encode(sharing.decode_answer(found["sent"])), zlib.decompress(found["sent"])
     assert [place for name, data in again.items() for place in lost(unpacked(found[name]), unpacked(data), name)] == []

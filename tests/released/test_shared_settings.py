@@ -6,7 +6,7 @@ import sys
 import pytest
 from released import trees
 
-from corolistener.effects.peer.settings_files import shared_of
+from corolistener.effects.peer.settings_files import shared_settings_path
 from corolistener.settings import schema, shared
 
 TEXT = "[fencing]\nwatchdog_timeout_ms = 120000\nisolation_watchdog_ms = 10000\n[vms]\nshutdown_timeout_s = 300\n"
@@ -26,8 +26,8 @@ def test_the_previous_release_reads_and_changes_them(tmp_path):
         pytest.skip("this checkout lacks the release")
     own = tmp_path / "corolistener.toml"
     own.touch()
-    shared_of(own).write_bytes(shared.stamped(TEXT, 1, "init"))
-    shared_of(own).write_bytes(subprocess.check_output([sys.executable, "-c", EDIT, own], cwd=tree))
+    shared_settings_path(own).write_bytes(shared.stamped(TEXT, 1, "init"))
+    shared_settings_path(own).write_bytes(subprocess.check_output([sys.executable, "-c", EDIT, own], cwd=tree))
     settings = schema.load(str(own))
     assert (settings.vms.tolerate, settings.fencing.isolation_watchdog_ms) == (1, 10_000)
     assert settings.vms.shutdown_timeout_s == 300

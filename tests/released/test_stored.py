@@ -46,7 +46,7 @@ def copy(recorded, tmp_path):
 
 def recalled(directory):
     with closing(LedgerFile(directory)) as file:
-        found = file.recall()
+        found = file.load_ledger()
     assert file.aside == []
     return found
 
@@ -58,7 +58,7 @@ def table(directory):
 
 @releases_with("node/state")
 def test_the_ledger_opens_whole(copy):
-    state_format.require(str(copy))
+    state_format.check_and_record_format(str(copy))
     found = recalled(copy)
     assert str(found.version) == "17.2.1"
     assert [(row.vm.name, row.node, row.generation) for row in found.rows.placed] == [("db", 1, 2), ("web", 1, 1)]
@@ -77,7 +77,7 @@ def test_the_ledger_is_written_with_the_same_names(copy):
     before = json.dumps(table(copy)).replace('"chapter"', '"term"').replace('"excused ', '"maintenance ')
     found = recalled(copy)
     with closing(LedgerFile(copy)) as file:
-        file.write(Record(1, found.version, found.rows, True, found.heard))
+        file.write_ledger(Record(1, found.version, found.rows, True, found.heard))
     assert list(lost(json.loads(before), table(copy))) == []
     assert recalled(copy).heard == found.heard
 
@@ -86,8 +86,8 @@ def test_the_ledger_is_written_with_the_same_names(copy):
 @pytest.mark.parametrize("ended", [(), (2,)])
 def test_a_change_applies_to_the_rows_of_a_release(copy, ended):
     with closing(LedgerFile(copy)) as file:
-        file.recall()
-        file.write(Record(1, Version(18), Rows(recalled=ended), False))
+        file.load_ledger()
+        file.write_ledger(Record(1, Version(18), Rows(recalled=ended), False))
     assert [row.node for row in recalled(copy).rows.maintenance] == ([] if ended else [2])
 
 
@@ -95,8 +95,8 @@ def test_a_change_applies_to_the_rows_of_a_release(copy, ended):
 def test_every_placed_vm_has_its_definition(copy):
     store = Definitions(copy / "definitions")
     placed = [(row.vm.name, row.vm.definition) for row in recalled(copy).rows.placed]
-    assert sorted(asyncio.run(store.recall()).definitions) == placed
-    assert all(f"<name>{name}</name>".encode() in store.text(name, definition) for name, definition in placed)
+    assert sorted(asyncio.run(store.list_intact()).definitions) == placed
+    assert all(f"<name>{name}</name>".encode() in store.read_definition(name, definition) for name, definition in placed)
 
 
 @releases_with("node/state")
@@ -114,8 +114,8 @@ def test_a_journal_is_shown(copy, capsys):
 def test_the_events_can_be_read(copy):
     upgrade_file(copy)
     with closing(Reader(str(copy))) as reader:
-        events = reader.newest(Wanted(details=True), 10_000)
-        (past,) = reader.pasts(events[-1]["time"], "db")
+        events = reader.newest_events(Wanted(details=True), 10_000)
+        (past,) = reader.cluster_states_at(events[-1]["time"], "db")
     assert {"started", "master", "proven", "vm-placed"} <= {each["code"] for each in events}
     assert (past.cluster["master"], past.vm["node"]) == (1, 1)
 
@@ -145,7 +145,7 @@ def test_the_last_good_settings(copy, tmp_path):
 @releases_with("node/run/held.json")
 def test_what_a_dead_daemon_held(copy):
     before, claim = json.loads(copy.read_text()), held.Claim(str(copy.parent))
-    claim.write(held.left(str(copy.parent)))
+    claim.write_and_lock(held.read_if_abandoned(str(copy.parent)))
     claim.close()
     assert list(lost(before, json.loads(copy.read_text()))) == []
 
@@ -164,12 +164,12 @@ def test_the_files_after_a_crash_a_reset_or_a_rollback():
     with tempfile.TemporaryDirectory(dir="/dev/shm") as work:
         for name, text in rare.items():
             Path(work, name).write_text(text)
-        assert last_words.read(work) == {"boot": "b", "why": "the lease has ended"}
+        assert last_words.read_last_words(work) == {"boot": "b", "why": "the lease has ended"}
         versions = Versions(Path(work, "corosync.conf"))
         assert versions.undone() == [Undone(version=6, to=5, lost=(2,), at=1.5)]
         versions.record(versions.undone()[0])
         name = "corosync.conf.6.undone"
         assert list(lost(json.loads(rare[name]), json.loads(Path(work, name).read_text()))) == []
         ((event, _),) = Intake(Path(work, "events")).left
-        Intake(Path(work, "again")).put(event)
+        Intake(Path(work, "again")).append_event(event)
         assert list(lost(json.loads(rare["events"]), json.loads(Path(work, "again").read_text().rstrip("\0")))) == []

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.cli.checks.findings import WARNING, Finding, Found
 from corolistener.cli.common import libvirt_defaults
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.host.hypervisor import libvirt_conf
 
 SETTINGS = ("auto_shutdown_try_save", "auto_shutdown_try_shutdown", "auto_shutdown_poweroff")
@@ -13,7 +13,7 @@ SETTINGS = ("auto_shutdown_try_save", "auto_shutdown_try_shutdown", "auto_shutdo
 
 def check_settings(found: Found) -> Iterator[Finding]:
     """Warn of each such setting that is on. A managed VM can be persistent or transient, so every scope counts."""
-    if kind_of(found.settings.vms.uri) is not QEMU:
+    if hypervisor_kind_of(found.settings.vms.uri) is not QEMU:
         return
     for name in SETTINGS:
         scope = libvirt_conf.string(libvirt_defaults.QEMU_CONF, name)

@@ -49,10 +49,10 @@ from corolistener.coroconf.tree import Document, parse
 from corolistener.coroconf.validate import problems
 from corolistener.corosync.errors import CsError, LibraryUnavailable
 from corolistener.diagnosis.problems import fetch_diagnosis
-from corolistener.effects.config.corosync_check import objection
+from corolistener.effects.config.corosync_check import why_config_is_rejected
 from corolistener.effects.keys.keys import AUTHKEY, load_keys
-from corolistener.effects.service.probes import Needs, directories, exists
-from corolistener.effects.service.probes import problems as problems_here
+from corolistener.effects.service.probes import Needs, network_device_exists, required_directories
+from corolistener.effects.service.probes import find_unmet_needs as problems_here
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import node_here
@@ -263,7 +263,7 @@ def _check_corosync_accepts_file(found: Found) -> Iterator[Finding]:
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
         return  # other checks report an invalid file, or a machine that is not in the nodelist
     # A longer wait is for a dead name server, about which another check warns.
-    if why := objection(found.document.to_bytes(), remote_timeout_s()):
+    if why := why_config_is_rejected(found.document.to_bytes(), remote_timeout_s()):
         yield Finding(ERROR, "corosync.conf", f"corosync would not start with this file: {why}", found.document.path)
 
 
@@ -273,7 +273,7 @@ def _check_cloud_ip_device(found: Found) -> Iterator[Finding]:
     if address is None:
         return
     where = f"{address.ip}/{address.prefix} on {address.device}"
-    if exists(address.device):
+    if network_device_exists(address.device):
         yield Finding(OK, "cloud IP", where)
     else:
         yield Finding(ERROR, "cloud IP", f"{where}: there is no such device on this node")
@@ -374,7 +374,7 @@ def _check_file_times(found: Found) -> Iterator[Finding]:
 def _check_writable_directories(found: Found) -> Iterator[Finding]:
     """Check that this node can create files in the directories that a master writes to. This check runs only as root."""
     if os.geteuid() == 0:
-        for why in problems_here(Needs(directories(found.settings.locks.directory, found.settings.paths.state))):
+        for why in problems_here(Needs(required_directories(found.settings.locks.directory, found.settings.paths.state))):
             yield Finding(ERROR, "places", f"this node cannot be master: {why}")
 
 

@@ -33,8 +33,8 @@ def check_slots(found: Found) -> Iterator[Finding]:
     if why := unstable_name_warning(path):
         yield Finding(WARNING, TOPIC, why)
     try:
-        with survey.opened(path, found.settings.paths.run, found.settings.disk.stale_ms / 1000) as device:
-            layout, table, slots = survey.survey(device)
+        with survey.open_for_reading(path, found.settings.paths.run, found.settings.disk.stale_ms / 1000) as device:
+            layout, table, slots = survey.read_slots(device)
         if why := why_foreign(found.settings, table):
             raise EffectError(path, why)
     except EffectError as error:
@@ -104,4 +104,4 @@ def why_foreign(settings: Settings, table: "Table") -> str:
             owner = daemon.status()["ledger"].get("owner") or ""
     except ClientError:
         owner = ""
-    return slots.foreign(table, cluster, owner)
+    return slots.why_disk_is_foreign(table, cluster, owner)

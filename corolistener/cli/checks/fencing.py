@@ -13,7 +13,7 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agent_facts, holder_program, trial
 from corolistener.effects.fencing import agents as fence
-from corolistener.effects.fencing.watchdog_device import objection, preferred
+from corolistener.effects.fencing.watchdog_device import preferred_device_path, why_device_is_unusable
 from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
@@ -54,11 +54,15 @@ def _nodes_with_and_without_agent(rows: Sequence[Node], node: int) -> tuple[list
 def check_agent_levels(found: Found) -> Iterator[Finding]:
     """Check that the success of each agent or group in this node's settings would prove something."""
     settings, nodes = found.settings, found.facts.nodes if found.facts is not None else ()
-    flaws = (fence.flaw(level) for node in nodes for level in fence.levels(settings.agents, node.nodeid, node.name))
+    flaws = (
+        fence.why_level_is_no_proof(level)
+        for node in nodes
+        for level in fence.agent_levels(settings.agents, node.nodeid, node.name)
+    )
     for why in dict.fromkeys(filter(None, flaws)):
         yield Finding(ERROR, TOPIC, f"not used: {why}", settings.path)
     for agent in settings.agents:
-        if agent_facts.trusts_missing(agent.options):
+        if agent_facts.treats_missing_as_off(agent.options):
             text = f"{agent.program}: with missing_as_off, a wrong plug name counts as proof that a node is off"
             yield Finding(WARNING, TOPIC, f"{text}: remove the option", settings.path)
 
@@ -73,7 +77,7 @@ def check_agent_coverage(found: Found) -> Iterator[Finding]:
         for node in found.facts.nodes:
             if _needs_no_agent(found, rows, node.nodeid):
                 continue
-            own = node.nodeid == me and bool(fence.levels(agents, node.nodeid, node.name))
+            own = node.nodeid == me and bool(fence.agent_levels(agents, node.nodeid, node.name))
             yield from _coverage_findings(rows, node.nodeid, names, node.nodeid == me, own)
 
 
@@ -123,13 +127,13 @@ def _check_power_states(found: Found) -> Iterator[Finding]:
     names = {each["id"]: each["name"] for each in status["nodes"] if each["member"] and each["id"] != status["node"]["id"]}
     nodes = []
     for node, name in names.items():
-        programs = [agent.program for level in fence.levels(agents, node, name) for agent in level]
+        programs = [agent.program for level in fence.agent_levels(agents, node, name) for agent in level]
         if script := next(filter(agent_facts.ignores_action, programs), ""):
             why = f"{script} does not name `action`, so a question might switch the node off"
             yield Finding(NOTE, TOPIC, f"the power of {found.node_name(node)} is not read: {why}")
         elif programs:
             nodes.append(node)
-    for node, answers in asyncio.run(trial.power_states(agents, names, nodes)).items():
+    for node, answers in asyncio.run(trial.query_power_states(agents, names, nodes)).items():
         yield from (_power_state_finding(each, node, found.node_name(node)) for each in answers)
 
 
@@ -158,7 +162,7 @@ def fence_test_findings(rows: Sequence[Node], node: int, here: bool, off: bool) 
 def check_watchdog(found: Found) -> Iterator[Finding]:
     """Check this node's watchdog. With a watchdog, the VMs of a lost node can be restarted elsewhere without an operator."""
     fencing = found.settings.fencing
-    device = preferred(fencing.watchdog_device, fencing.watchdog_module)
+    device = preferred_device_path(fencing.watchdog_device, fencing.watchdog_module)
     required = fencing.watchdog == "required"
     if fencing.watchdog == "off":
         return
@@ -166,7 +170,7 @@ def check_watchdog(found: Found) -> Iterator[Finding]:
     if not os.path.exists(device):
         text = "a watchdog is required but missing, so this node gets no VMs" if required else f"no watchdog: {unproven}"
         yield Finding(ERROR if required else WARNING, "vms", text, device)
-    elif why := objection(device) or _why_watchdog_unused(found):
+    elif why := why_device_is_unusable(device) or _why_watchdog_unused(found):
         text = f"the watchdog is not used: {why}; {'this node gets no VMs' if required else unproven}"
         yield Finding(ERROR if required else WARNING, "vms", text, device)
     else:
@@ -183,7 +187,7 @@ def _check_watchdog_holder(found: Found) -> Iterator[Finding]:
     """Warn if the watchdog's holder has died. The daemon removes the holder's socket when it disarms. So a socket that is left
     shows a holder that has died."""
     path = os.path.join(found.settings.paths.run, holder_program.NAME)
-    if not holder_program.listens(path) and os.path.exists(path):
+    if not holder_program.may_have_listener(path) and os.path.exists(path):
         text = f"{holder_program.NAME} has ended, so stopping a daemon that does not work could let a VM run twice"
         yield Finding(WARNING, "vms", f"{text}: run `systemctl restart corolistener`")
 

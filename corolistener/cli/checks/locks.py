@@ -9,7 +9,7 @@ from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
-from corolistener.effects.vm.storages import LOCAL_LOCKS, lasting
+from corolistener.effects.vm.storages import LOCAL_LOCKS, lock_lifetimes_ms
 from corolistener.host.storage_probe import mount_of
 from corolistener.text.failover_time import seconds
 
@@ -36,7 +36,7 @@ def check_nfs_mount(kind: Kind, path: str) -> Iterator[Finding]:
     if soft := SOFT.intersection(mount.options):
         text = f"with the option {min(soft)}, an outage of the server gives the guests write errors: mount it with hard"
         yield Finding(WARNING, TOPIC, text, path)
-    lock_ms = dict(lasting(kind, [path], {})).get(path)
+    lock_ms = dict(lock_lifetimes_ms(kind, [path], {})).get(path)
     if local := LOCAL_LOCKS.intersection(mount.options):
         text = f"with the option {max(local)}, {SECOND}: mount it with vers=4.1, and without that"
         yield Finding(WARNING, TOPIC, text, path, code=codes.LOCKS)

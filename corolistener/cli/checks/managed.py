@@ -16,8 +16,8 @@ from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
 from corolistener.core.model import mirrors
 from corolistener.effects.ledger.definitions import Definitions
-from corolistener.effects.vm.settings import has_libvirt, kind_of
-from corolistener.effects.vm.storages import POOL, Disk, storage_of, written_disks
+from corolistener.effects.vm.settings import has_libvirt, hypervisor_kind_of
+from corolistener.effects.vm.storages import POOL, Disk, exclusively_written_images, find_shared_storage
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.local_node import node_here
 from corolistener.host.programs import ENVIRONMENT
@@ -37,9 +37,10 @@ def build_checks(found: Found) -> list[Check]:
     vms = found.settings.vms
     return [
         *[Check("vms", _check_definitions, "libvirt or the shared storage")] * (vms.uri is not None),
-        *[Check("vms", _check_disk_access, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
+        *[Check("vms", _check_disk_access, "libvirt or a disk of a VM")]
+        * (vms.uri is not None and hypervisor_kind_of(vms.uri).own_files),
         *[Check("locks", _check_image_locks, "libvirt or the shared storage")]
-        * (vms.uri is not None and kind_of(vms.uri).own_files),
+        * (vms.uri is not None and hypervisor_kind_of(vms.uri).own_files),
         Check("vms", _check_storages_for_drbd, "libvirt"),
         Check("networks", _check_local_networks, "the daemon"),
         *[Check("volumes", _check_volumes, "the daemon")] * bool(vms.volume_groups()),
@@ -64,14 +65,14 @@ def _check_definitions(found: Found) -> Iterator[Finding]:
     """Compare this node with the stored definitions, which only root can read. The daemon checks bridges, networks and CPUs."""
     if not has_libvirt() or (told := _fetch_vms(found)) is None:
         return
-    from corolistener.effects.vm.audit import audited
+    from corolistener.effects.vm.audit import audit_vms
     from corolistener.effects.vm.connections import Fault
 
     settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
     vms, texts = {vm["name"]: vm for vm in told["vms"]}, _read_definitions(found, told["vms"])
     try:
         mirrored = [mirrors.DIRECTORY] if settings.vms.has_mirrors() else []
-        audits = audited(str(settings.vms.uri), texts, [*settings.vms.volume_groups(), *mirrored]) if texts else {}
+        audits = audit_vms(str(settings.vms.uri), texts, [*settings.vms.volume_groups(), *mirrored]) if texts else {}
     except Fault:  # another check reports that libvirt does not answer
         return
     for name, audit in audits.items():
@@ -105,7 +106,7 @@ def _read_definitions(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
     stored, texts = Definitions(Path(found.settings.paths.state, "definitions")), {}
     for vm in vms:
         with contextlib.suppress(EffectError):
-            texts[vm["name"]] = stored.text(VmName(vm["name"]), vm["definition"])
+            texts[vm["name"]] = stored.read_definition(VmName(vm["name"]), vm["definition"])
     return texts
 
 
@@ -114,14 +115,14 @@ def _check_disk_access(found: Found) -> Iterator[Finding]:
     earlier releases have set it up, that includes unmanaged VMs."""
     if not has_libvirt() or os.geteuid() != 0:
         return
-    from corolistener.effects.vm.audit import uses
+    from corolistener.effects.vm.audit import list_disk_uses
     from corolistener.effects.vm.connections import Fault
 
     told, me = _fetch_vms(found), node_here(found.facts.nodes) if found.facts is not None else None
     coming = [vm for vm in told["vms"] if vm["nodes"] is None or me in vm["nodes"]] if told else []
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
         texts = _read_definitions(found, coming)
-        disks = uses(str(found.settings.vms.uri), texts.values())
+        disks = list_disk_uses(str(found.settings.vms.uri), texts.values())
         yield from ownership.check_disk_access(
             disks if ownership.is_dynamic_ownership_off() else [each for each in disks if each.vm in texts]
         )
@@ -141,7 +142,7 @@ def _check_image_locks(found: Found) -> Iterator[Finding]:
         tried = list(_probe_image_locks(found, _running_elsewhere(told, me), pools))
     yield from tried
     for path in pools.values():  # cli/checks/vms has the directories
-        yield from locks.check_nfs_mount(kind_of(settings.uri), path)
+        yield from locks.check_nfs_mount(hypervisor_kind_of(settings.uri), path)
 
 
 def _running_elsewhere(told: Vms, me: int | None) -> dict[str, Vm]:
@@ -151,8 +152,8 @@ def _running_elsewhere(told: Vms, me: int | None) -> dict[str, Vm]:
 def _probe_image_locks(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[Finding]:
     done: set[str] = set()
     for name, text in _read_definitions(found, list(vms.values())).items():
-        for image in written_disks(text, pools):
-            storage = storage_of(Disk("", "file", image), found.settings.vms.shared_storage, pools)
+        for image in exclusively_written_images(text, pools):
+            storage = find_shared_storage(Disk("", "file", image), found.settings.vms.shared_storage, pools)
             if storage is not None and storage not in done and os.path.isfile(image):
                 done.add(storage)
                 yield locks.probe_image_lock(storage, image, vms[name]["node_name"] or f"node {vms[name]['node']}")

@@ -11,7 +11,7 @@ from pathlib import Path
 from corolistener.cli.common import modules
 from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.effects.mirror import helper, names, resident, resource_file, run_files
-from corolistener.effects.vm.settings import XEN, kind_of
+from corolistener.effects.vm.settings import XEN, hypervisor_kind_of
 from corolistener.errors import EffectError
 from corolistener.host import lvm_filter, volume_groups
 from corolistener.host.local_node import own_addresses
@@ -25,7 +25,7 @@ ONLY_IN_DRBD_9 = b"/drbd_transport_tcp.ko"
 
 def unmet_requirements(uri: str | None, group: str, network: str | None) -> Iterator[str]:
     """Yield each reason for which this machine can hold no mirrors, with its remedy. Raises EffectError."""
-    if kind_of(uri) is XEN:
+    if hypervisor_kind_of(uri) is XEN:
         yield "mirrors work only with QEMU: give Xen a shared storage"
     if network and not any(each in ipaddress.ip_network(network) for each in own_addresses()):
         yield f"this machine has no address in {network}, the network for mirrors: give it one"
@@ -33,7 +33,7 @@ def unmet_requirements(uri: str | None, group: str, network: str | None) -> Iter
         yield f"mirrors need {' and '.join(missing)}: `{modules.install_command(' '.join(missing))}`"
     if not _has_drbd_module():
         yield f"Linux {os.uname().release} has no module drbd, which mirrors need: boot a kernel that has it"
-    elif why := helper.present_objection() or _module_options_objection():
+    elif why := helper.why_loaded_helper_is_unusable() or _module_options_objection():
         yield why
     if is_installed("lvm") and os.geteuid() == 0:
         yield from _unmet_lvm_requirements(group)
@@ -97,7 +97,7 @@ def _read_attached_options() -> dict[str, str]:
     shown = re.findall(
         r'^resource "?([^\s"]+)"? \{(.*?)^\}', _run_program("drbdsetup", "show").stdout, re.MULTILINE | re.DOTALL
     )
-    ours = {names.resource(name): name for name in run_files.records()}
+    ours = {names.drbd_resource(name): name for name in run_files.read_records()}
     return {ours[resource]: options for resource, options in shown if resource in ours and "meta-disk" in options}
 
 
@@ -116,7 +116,7 @@ def _module_options_objection() -> str:
     """Judge the helper that the module gets when it is loaded next."""
     options = _run_program("modprobe", "--show-depends", "drbd").stdout if is_installed("modprobe") else ""
     named = re.findall(r'usermode[_-]helper="?([^\s"]*)', options)
-    return helper.objection(named[-1]) if named else ""
+    return helper.why_helper_is_unusable(named[-1]) if named else ""
 
 
 def _run_program(*words: str) -> subprocess.CompletedProcess[str]:

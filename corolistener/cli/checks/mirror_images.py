@@ -49,7 +49,7 @@ def check_disk_formats(found: Found) -> Iterator[Finding]:
     from corolistener.effects.vm import disk_users
 
     with contextlib.suppress(EffectError):  # another check reports that libvirt does not answer
-        for vm, path, harm in disk_users.harmful_users(uri, paths):
+        for vm, path, harm in disk_users.vms_that_would_harm_qcow2(uri, paths):
             text = f"{vm} does not start again, because this holds a qcow2 image, {harm}"
             on_ide = "on IDE, also set the target's bus='virtio' and a dev such as vda, and delete the disk's <address>"
             mend = f"stop {vm}, and set the driver's type='qcow2' in `virsh edit`; {on_ide}"

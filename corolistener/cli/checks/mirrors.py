@@ -109,9 +109,9 @@ def _check_mirror_bypasses(found: Found) -> Iterator[Finding]:
     mirrors = found.status.get("mirrors") if found.status is not None else None
     if not mirrors or vms.uri is None or vms.mirror_group is None or not has_libvirt() or os.geteuid() != 0:
         return
-    from corolistener.effects.vm.audit import uses
+    from corolistener.effects.vm.audit import list_disk_uses
     from corolistener.effects.vm.connections import Fault
 
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
-        disks = [(each.vm, each.path) for each in uses(vms.uri, ())]
+        disks = [(each.vm, each.path) for each in list_disk_uses(vms.uri, ())]
         yield from drbd.check_mirror_bypasses(disks, mirrors, vms.mirror_group)

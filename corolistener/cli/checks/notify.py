@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator
 
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.effects.store.last_words import load
+from corolistener.effects.store.last_words import read_words_file
 from corolistener.history import outbox
 from corolistener.ids import NodeId
 
@@ -14,7 +14,7 @@ TOPIC = "notify"
 def check_channels(found: Found) -> Iterator[Finding]:
     """Report on each channel that has a receiver."""
     settings, notify = found.settings, found.settings.notify
-    failures = outbox.recalled(load(settings.paths.state, outbox.MEMORY)[0], 0).failures if notify.channels() else {}
+    failures = outbox.recalled(read_words_file(settings.paths.state, outbox.MEMORY)[0], 0).failures if notify.channels() else {}
     for channel in notify.channels():
         if (failure := failures.get(channel)) is None:
             yield Finding(OK, TOPIC, f"{channel} is set, and no failure is recorded: `corolistener notify test` tries it")

@@ -7,8 +7,8 @@ from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
 from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
-from corolistener.effects.vm.settings import QEMU, kind_of
-from corolistener.effects.vm.storages import POOL, lasting, unlocked
+from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
+from corolistener.effects.vm.storages import POOL, lock_lifetimes_ms, storages_without_locks
 from corolistener.host.nfs.mounts import on_one_server, suits
 from corolistener.settings.schema import Settings, Vms
 from corolistener.text.failover_time import restarted, seconds
@@ -76,7 +76,7 @@ def effective_watchdog_ms(found: Found) -> int:
 
 def could_isolate(vms: Vms) -> bool:
     """Return whether the hypervisor and one of the storages suit an isolation. The server is not asked."""
-    return bool(vms.uri) and kind_of(vms.uri) is QEMU and any(_isolation_suitability(vms))
+    return bool(vms.uri) and hypervisor_kind_of(vms.uri) is QEMU and any(_isolation_suitability(vms))
 
 
 def _isolation_suitability(vms: Vms) -> Iterator[bool]:
@@ -98,7 +98,7 @@ def predict_endurance(
     fast = isolates and settings.disk.device is not None and not qnetd
     if fast:
         watchdog_ms = min(watchdog_ms, short_ms)
-    without_locks = unlocked(kind_of(settings.vms.uri), storages, {}, settings.vms.has_mirrors())
+    without_locks = storages_without_locks(hypervisor_kind_of(settings.vms.uri), storages, {}, settings.vms.has_mirrors())
     means = endurance.Means(
         timing,
         Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=offers.build_offer_fields(isolates, ())),
@@ -108,7 +108,7 @@ def predict_endurance(
         locks=not storages or not without_locks.issuperset(storages),
         heartbeat=settings.disk.device is not None,
     )
-    lock_ms = max((ms for _, ms in lasting(kind_of(settings.vms.uri), storages, {})), default=0)
+    lock_ms = max((ms for _, ms in lock_lifetimes_ms(hypervisor_kind_of(settings.vms.uri), storages, {})), default=0)
     reports = fast and on_one_server([settings.disk.device or "", *storages])
     return endurance.cluster_endurance([means], lock_ms, settings.vms.release_locks, reports)
 
@@ -134,7 +134,7 @@ def _shortest_nfs_lease_ms(figures: Endurance, settings: Settings) -> int:
     """Return the shortest lease of the NFSv4 servers; 0 without one. Only the daemon knows the paths of pools."""
     storages = settings.vms.shared_storage
     paths = [each for each in storages if each.startswith("/")]
-    leases = [ms for _, ms in lasting(kind_of(settings.vms.uri), paths, {}) if ms != UNTIL_BOOT]
+    leases = [ms for _, ms in lock_lifetimes_ms(hypervisor_kind_of(settings.vms.uri), paths, {}) if ms != UNTIL_BOOT]
     if figures["lock_ms"] and any(each.startswith(POOL) for each in storages):
         leases.append(figures["lock_ms"])
     return min(leases, default=0)

@@ -12,7 +12,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, 
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
-from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
+from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, hypervisor_kind_of
 from corolistener.host.hypervisor import libvirt_conf
 from corolistener.integrations.libvirt_hook.sources import ids_of
 from corolistener.settings.schema import Settings
@@ -27,7 +27,7 @@ OPENS = 'while [ $# -gt 0 ]; do test "$1" "$2" && { test "$1" != -w || test -r "
 def uses_shared_files(settings: Settings) -> bool:
     """Return whether QEMU may use files on shared storage. Network disks (RBD, iSCSI) have no owner."""
     shared = any(each.startswith(("/", "pool:")) for each in settings.vms.shared_storage)
-    return shared and settings.vms.uri is not None and kind_of(settings.vms.uri).own_files
+    return shared and settings.vms.uri is not None and hypervisor_kind_of(settings.vms.uri).own_files
 
 
 def is_dynamic_ownership_off() -> bool:

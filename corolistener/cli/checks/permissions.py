@@ -14,7 +14,7 @@ from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.state import directories
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError
 from corolistener.host import trust
 from corolistener.host.hypervisor import libvirt_conf
@@ -68,12 +68,12 @@ def _daemon_path_problems(settings: Settings) -> Iterator[tuple[str, str, str]]:
                 f"other users can read this directory (mode {mode:04o}); restart the daemon, or run: {mend}",
             )
     try:
-        directories.require_run(run)
+        directories.require_safe_run_directory(run)
     except ConfigError as error:
         yield ERROR, run, error.why
-    if (why := directories.stranger(Path(settings.log))) is not None and settings.log != os.devnull:
+    if (why := directories.why_file_may_be_planted(Path(settings.log))) is not None and settings.log != os.devnull:
         yield ERROR, settings.log, why
-    for path, why in directories.planted(state, settings.locks.directory):
+    for path, why in directories.find_planted_files(state, settings.locks.directory):
         if path != settings.locks.directory:
             yield ERROR, path, why
 
@@ -103,8 +103,8 @@ def _check_migration_encryption(settings: Settings) -> Iterator[Said]:
     if not settings.vms.migrate_tls:
         yield WARNING, "migration", "migrate_tls is off: the memory of VMs crosses the network unencrypted", settings.path
         return
-    kind = kind_of(settings.vms.uri)
-    if why := kind.exposes(settings.vms.migrate_uri):
+    kind = hypervisor_kind_of(settings.vms.uri)
+    if why := kind.why_cannot_encrypt(settings.vms.migrate_uri):
         yield WARNING, "migration", f"live migrations will be refused: {why}", settings.path
     if not kind.own_files:
         return

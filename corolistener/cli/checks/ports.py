@@ -15,7 +15,7 @@ from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
 from corolistener.effects.keys import certificates
 from corolistener.effects.mirror import names
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.hypervisor import libvirt_conf
 from corolistener.host.local_node import node_here
@@ -74,10 +74,10 @@ def migration_ports(settings: Settings) -> list[Port]:
     """Return the ports for live migration, or [] if no hypervisor is configured."""
     if settings.vms.uri is None:
         return []
-    parts = urlsplit(kind_of(settings.vms.uri).peer(settings.vms.migrate_uri))
+    parts = urlsplit(hypervisor_kind_of(settings.vms.uri).effective_migrate_uri(settings.vms.migrate_uri))
     port = parts.port or LIBVIRT.get(parts.scheme.partition("+")[2], LIBVIRT["tls"])
     idle = f"libvirt does not listen there for {parts.scheme}, so no VM can be migrated to this node"
-    conf = kind_of(settings.vms.uri).conf
+    conf = hypervisor_kind_of(settings.vms.uri).conf
     first = libvirt_conf.number(conf, "migration_port_min", MEMORY_MIN)
     last = libvirt_conf.number(conf, "migration_port_max", MEMORY_MAX)
     return [
@@ -90,7 +90,7 @@ def mirror_ports(settings: Settings) -> list[Port]:
     """Return DRBD's ports. They are never probed, because DRBD would take the connection for its peer's."""
     if not settings.vms.has_mirrors():
         return []
-    return [Port("TCP", names.port(0), names.port(MIRRORS_MOST - 1), "mirrors")]
+    return [Port("TCP", names.tcp_port(0), names.tcp_port(MIRRORS_MOST - 1), "mirrors")]
 
 
 def required_ports(settings: Settings, document: Document) -> list[Port]:
@@ -158,7 +158,7 @@ def _node_name(node: NodeFacts) -> str:
 
 def _probe_tls_handshake(node: NodeFacts, port: Port) -> str:
     """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
-    why = certificates.objection(node.addresses[0], port.first, remote_timeout_s())
+    why = certificates.why_handshake_fails(node.addresses[0], port.first, remote_timeout_s())
     mend = "`corolistener config keygen --tls` on both nodes creates matching certificates"
     return why and f"no VM can be migrated to {port.describe_on_node(node.addresses[0], node)}: {why}; {mend}"
 

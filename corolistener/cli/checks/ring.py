@@ -18,7 +18,7 @@ from corolistener.corosync.errors import CsError
 from corolistener.corosync.votequorum import Flag, VoteQuorum
 from corolistener.effects.config import corosync_check
 from corolistener.effects.keys.keys import AUTHKEY
-from corolistener.effects.peer.pull import TOO_OLD, Pull, PullResult, compare
+from corolistener.effects.peer.pull import TOO_OLD, Pull, PullResult, query_other_nodes
 from corolistener.errors import ConfigError
 from corolistener.host.resolver import address_of, unresolved
 from corolistener.text import render
@@ -107,7 +107,7 @@ def check_other_nodes(found: Found) -> Iterator[Finding]:
     cluster = found.settings.cluster
     keys = (Path(cluster.key_file), AUTHKEY)
     try:
-        asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=remote_timeout_s()))
+        asked = query_other_nodes(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=remote_timeout_s()))
     except ConfigError:  # other checks report problems with corosync.conf and the shared key
         return
     names = ", ".join(found.node_name(answer.node) for answer in asked.answers)
@@ -193,11 +193,11 @@ def corosync_timers(found: Found) -> tuple[int, int, str]:
 
 def check_corosync_version(found: Found) -> Iterator[Finding]:
     """Check the installed corosync for known vulnerabilities through which a network packet can crash corosync."""
-    path = corosync_check.program()
+    path = corosync_check.find_corosync()
     if path is None:
         yield Finding(ERROR, "corosync version", "it is not installed here")
         return
-    version = corosync_check.version(local_timeout_s())
+    version = corosync_check.installed_version(local_timeout_s())
     if version is None:
         yield Finding(WARNING, "corosync version", "cannot determine the version", path)
         return

@@ -13,7 +13,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Fi
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
-from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
+from corolistener.effects.vm.settings import QEMU, has_libvirt, hypervisor_kind_of
 from corolistener.host import kernel, systemd
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
@@ -80,7 +80,7 @@ def _check_shared_storage(path: str, found: Found) -> Iterator[Finding]:
     that hangs could keep this command from exiting."""
     if os.path.exists(path):
         yield Finding(OK, "vms", f"the shared storage {'directory' if os.path.isdir(path) else 'device'} exists", path)
-        yield from locks.check_nfs_mount(kind_of(found.settings.vms.uri), reached(path))
+        yield from locks.check_nfs_mount(hypervisor_kind_of(found.settings.vms.uri), reached(path))
     else:
         yield Finding(WARNING, "vms", "no such directory or device: VMs that are stored in it cannot start on this node", path)
 
@@ -119,7 +119,7 @@ def _check_migration_to_peers(found: Found) -> Iterator[Finding]:
 
 def _check_dom0_memory(found: Found) -> Iterator[Finding]:
     """Check that Xen's own tool works, and that dom0 leaves memory for a failover."""
-    if not (words := kind_of(found.settings.vms.uri).boot_line):
+    if not (words := hypervisor_kind_of(found.settings.vms.uri).boot_line):
         return
     try:
         line = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=True).stdout
@@ -133,7 +133,7 @@ def _check_dom0_memory(found: Found) -> Iterator[Finding]:
 
 def _check_open_file_access(found: Found) -> Iterator[Finding]:
     """Check that the kernel lets the daemon read through the files that a QEMU has open."""
-    if kind_of(found.settings.vms.uri) is not QEMU:
+    if hypervisor_kind_of(found.settings.vms.uri) is not QEMU:
         return
     try:
         with kernel.Process(os.getpid()) as process, open(os.devnull, "rb") as file:
@@ -145,7 +145,7 @@ def _check_open_file_access(found: Found) -> Iterator[Finding]:
 
 def libvirt_hook_path(settings: Settings) -> str:
     """Return the path of our hook for this node's hypervisor."""
-    return f"{HOOKS}/{kind_of(settings.vms.uri).hook}"
+    return f"{HOOKS}/{hypervisor_kind_of(settings.vms.uri).hook}"
 
 
 def _check_libvirt_hook(found: Found) -> Iterator[Finding]:
@@ -153,7 +153,7 @@ def _check_libvirt_hook(found: Found) -> Iterator[Finding]:
 
     libvirt looks for hooks only at startup.
     """
-    hook, kind = libvirt_hook_path(found.settings), kind_of(found.settings.vms.uri)
+    hook, kind = libvirt_hook_path(found.settings), hypervisor_kind_of(found.settings.vms.uri)
     if not os.access(hook, os.X_OK):
         harm = "users can start VMs on the wrong node, and libvirt may take an image from a VM that runs elsewhere"
         text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"

@@ -25,7 +25,7 @@ def check_config_files(found: Found) -> Iterator[Finding]:
         yield Finding(NOTE, TOPIC, "there is no such file yet: `xe pool-ha-enable` writes it", xapi.config)
         return
     try:
-        pool = xhad_conf.pool_of(xapi.config, found.settings.cluster.corosync_conf)
+        pool = xhad_conf.load_pool(xapi.config, found.settings.cluster.corosync_conf)
     except xhad_conf.XapiError as error:
         yield Finding(ERROR, TOPIC, str(error))
     else:

@@ -14,7 +14,7 @@ def status_lines(config: str | None) -> Iterator[str]:
     """Yield what happens to this host, and whether it was reset. Only root can read the files."""
     run, state = _run_and_state_directories(config)
     yield from _hold_lines(run)
-    if reset := resets.noted(state) or hold_files.read_last_reset(run):
+    if reset := resets.read_earlier_boot_note(state) or hold_files.read_last_reset(run):
         yield f"last reset: {hold_text.reset(reset.at, reset.why)}"
 
 
@@ -31,7 +31,7 @@ def _run_and_state_directories(config: str | None) -> tuple[str, str]:
 def _hold_lines(run: str) -> Iterator[str]:
     permit = hold_files.read_permit(run)
     report = hold_files.read_report(run)
-    now = files.now()
+    now = files.now_ms()
     if permit is not None and permit.granted and now < report.until:
         yield "the VMs on this host are held: they run on while the daemon does not work"
         if permit.most_ms is not None:
@@ -46,7 +46,7 @@ def _hold_lines(run: str) -> Iterator[str]:
 def _describe_watchdog(run: str, feeding: hold_files.Feeding) -> str:
     if not feeding.timeout_ms:
         return "no watchdog is armed"
-    left_ms = feeding.timeout_ms - resets.unfed_ms(run, feeding)
+    left_ms = feeding.timeout_ms - resets.ms_since_last_feed(run, feeding)
     if left_ms < -resets.LATE_MS:
         return "the watchdog should have reset this host by now, and other nodes may run its VMs"
     return f"the watchdog resets this host in {_format_seconds_left(left_ms)} at the latest, unless a daemon feeds it"

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from corolistener.answers.status import Status
-from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of, target
+from corolistener.effects.vm.settings import QEMU, has_libvirt, hypervisor_kind_of, migration_target
 from corolistener.host.threads import started
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
@@ -36,7 +36,7 @@ class Objection(NamedTuple):
 def can_probe(settings: Settings) -> bool:
     """Return whether this process has a hypervisor that migrates, and may read its keys."""
     uri = settings.vms.uri
-    return uri is not None and bool(kind_of(uri).migrate_uri) and os.geteuid() == 0 and has_libvirt()
+    return uri is not None and bool(hypervisor_kind_of(uri).migrate_uri) and os.geteuid() == 0 and has_libvirt()
 
 
 def find_objections(settings: Settings, status: Status, pairs: set[Pair], wait_s: float) -> dict[Pair, Objection]:
@@ -45,23 +45,23 @@ def find_objections(settings: Settings, status: Status, pairs: set[Pair], wait_s
 
     me = status["node"]["id"]
     local = {me: str(settings.vms.uri)}
-    here = _ask_in_parallel(peers.host, local, wait_s)
+    here = _ask_in_parallel(peers.query_host_facts, local, wait_s)
     if here[me].error:
         return dict.fromkeys(pairs, Objection(here[me].error, certain=False))
     try:
         uris = _peer_uris(settings, status, pairs)
     except ValueError as error:
         return dict.fromkeys(pairs, Objection(str(error)))
-    remote = _ask_in_parallel(peers.host, uris, wait_s)
+    remote = _ask_in_parallel(peers.query_host_facts, uris, wait_s)
     hosts = remote | here
     answered = {(source, to) for source, to in pairs if not hosts[source].error and not hosts[to].error}
     differing = {source: (uris | local)[source] for source, to in answered if hosts[source].drivers - hosts[to].drivers}
-    labels = _ask_in_parallel(peers.labels, differing, wait_s)
+    labels = _ask_in_parallel(peers.query_vm_security_labels, differing, wait_s)
     found = {}
     for pair in pairs:
         objection = _connection_objection(status, pair, hosts[pair[0]], remote[pair[1]])
         refused = objection is not None and objection.certain
-        if pair in answered and not refused and kind_of(settings.vms.uri) is QEMU:
+        if pair in answered and not refused and hypervisor_kind_of(settings.vms.uri) is QEMU:
             objection = find_host_mismatch(pair, hosts, labels, vm_text.names_of(status["nodes"])) or objection
         if objection is not None:
             found[pair] = objection
@@ -73,7 +73,10 @@ def _peer_uris(settings: Settings, status: Status, pairs: set[Pair]) -> dict[int
     vms = settings.vms
     wanted = {to for _, to in pairs} | {source for source, _ in pairs if source != status["node"]["id"]}
     nodes = (each for each in status["nodes"] if each["id"] in wanted)
-    return {each["id"]: target(vms.migrate_uri, kind_of(vms.uri), each["ip"], vms.migrate_tls).uri for each in nodes}
+    return {
+        each["id"]: migration_target(vms.migrate_uri, hypervisor_kind_of(vms.uri), each["ip"], vms.migrate_tls).uri
+        for each in nodes
+    }
 
 
 def _ask_in_parallel(question: Callable[[str], "Answer"], uris: Mapping[int, str], wait_s: float) -> dict[int, "Answer"]:

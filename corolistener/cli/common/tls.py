@@ -8,7 +8,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import certificates
 from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
 from corolistener.host.local_node import node_here
@@ -22,7 +22,7 @@ def needed_credentials(found: Settings) -> list[Credentials]:
     if vms.uri is None:
         return []
     transport = urlsplit(vms.migrate_uri).scheme.partition("+")[2]
-    uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and kind_of(vms.uri).own_files}
+    uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and hypervisor_kind_of(vms.uri).own_files}
     return [each for each in uses if uses[each]]
 
 
@@ -34,11 +34,11 @@ def set_up_certificates(found: Settings, key_paths: Sequence[Path], document: Do
     """
     made = []
     for each in needed_credentials(found):
-        if (foreign := each.foreign()) is not None:
+        if (foreign := each.first_foreign_file()) is not None:
             print(f"keeping the certificates of {each.program}, because corolistener did not create {foreign}")
             continue
         addresses = _own_ring_addresses(document)
-        certificates.write(each, key_paths, addresses)
+        certificates.write_tls_files(each, key_paths, addresses)
         print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
         made.append(each)
     if LIBVIRT not in made:
@@ -46,7 +46,7 @@ def set_up_certificates(found: Settings, key_paths: Sequence[Path], document: Do
     if not systemd.systemd():
         print("restart libvirtd with --listen, because systemd does not run here")
         return False
-    if unit := certificates.listen():
+    if unit := certificates.enable_libvirt_tls_port():
         print(f"enabled {unit}, and restarted libvirt; VMs keep running")
     return bool(unit)
 
@@ -59,11 +59,11 @@ def renew_for_new_addresses(key_paths: Sequence[Path], me: NodeId, before: bytes
     addresses = _node_addresses_in(after, me)
     if not addresses or addresses == _node_addresses_in(before, me):
         return
-    for each in certificates.ours():
-        certificates.write(each, key_paths, addresses)
+    for each in certificates.managed_credentials():
+        certificates.write_tls_files(each, key_paths, addresses)
         print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
         if each == LIBVIRT:
-            certificates.reload()
+            certificates.reload_in_libvirt()
 
 
 def _node_addresses_in(text: bytes, me: NodeId) -> tuple[str, ...]:

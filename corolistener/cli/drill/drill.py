@@ -90,7 +90,7 @@ def _run_drill(link: Link) -> Drilled:
     status = link.daemon.status()
     listed_name = next(each["name"] for each in status["nodes"] if each["id"] == link.node)
     usable = settings.agents if ProofKind.AGENT in settings.fencing.proofs else ()
-    levels = [each for each in agents.levels(usable, link.node, listed_name) if not agents.flaw(each)]
+    levels = [each for each in agents.agent_levels(usable, link.node, listed_name) if not agents.why_level_is_no_proof(each)]
     prospect = link.fetch_prospect()
     if why := _why_drill_is_refused(link, status, prospect, levels):
         raise RequestRefused("refused", f"{link.name} cannot be drilled: {why}")

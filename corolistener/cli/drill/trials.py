@@ -161,7 +161,7 @@ class Trials:
 
     def _switch_off_and_verify(self, level: Level) -> Trial:
         link = self._link
-        for asked in asyncio.run(agents.power_states(level, {link.node: self._listed_name}, [link.node]))[link.node]:
+        for asked in asyncio.run(agents.query_power_states(level, {link.node: self._listed_name}, [link.node]))[link.node]:
             if not asked.ok:
                 return _failed_trial(AGENT, asked.words)
             if asked.words != "on":
@@ -185,7 +185,7 @@ class Trials:
         return Trial(means=AGENT, passed=True, measured_ms=took_ms, promised_ms=None, text=text)
 
     def _switch_power(self, level: Level, on: bool) -> None:
-        asyncio.run(agents.switch(level, self._link.node, self._listed_name, Hearing().hears, on))
+        asyncio.run(agents.switch_power(level, self._link.node, self._listed_name, Hearing().is_node_heard, on))
 
     def _end_trial_and_power_on(self) -> None:
         """End the trial, also after an interruption. Switch on what an agent has switched off, whichever machine that is."""

@@ -92,22 +92,22 @@ def _read_events(reader: Reader, wanted: Wanted) -> Iterator[Row]:
 
     Each page is read in its own transaction, because a long transaction would stop SQLite from emptying its write-ahead log.
     """
-    page = reader.listed(wanted, None, PAGE)
+    page = reader.read_page(wanted, None, PAGE)
     while page:
         yield from page
-        page = reader.listed(wanted, page[-1], PAGE)
+        page = reader.read_page(wanted, page[-1], PAGE)
 
 
 def _follow_events(reader: Reader, wanted: Wanted) -> Iterator[Row]:
     """Yield past events sorted by time, then keep yielding new events as they arrive."""
-    last = reader.last()
-    shown = {each["id"] for each in reader.arrived(wanted, last - OVERLAP)}
-    for each in _read_events(reader, wanted) if wanted.since is not None else reader.newest(wanted, FIRST):
+    last = reader.last_event_id()
+    shown = {each["id"] for each in reader.events_after_id(wanted, last - OVERLAP)}
+    for each in _read_events(reader, wanted) if wanted.since is not None else reader.newest_events(wanted, FIRST):
         shown.add(each["id"])
         yield each
     while True:
-        before, last = last, reader.last()
-        for each in reader.arrived(wanted, before - OVERLAP):
+        before, last = last, reader.last_event_id()
+        for each in reader.events_after_id(wanted, before - OVERLAP):
             if each["id"] not in shown:
                 shown.add(each["id"])
                 yield each

@@ -12,7 +12,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.store.reader import Past, Row
-from corolistener.effects.store.sharing import Question, Sent, encoded, look_up, received
+from corolistener.effects.store.sharing import Question, Sent, decode_answer, encode_query, run_query
 from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.host import files
 from corolistener.settings.schema import Settings
@@ -101,7 +101,7 @@ class Stores:
         """
         found = found or Found()
         for place in filter(None, self.place):
-            found.query_and_merge("here", partial(look_up, place, question))
+            found.query_and_merge("here", partial(run_query, place, question))
         return found
 
     def query_all_nodes(self, question: Question, limit_s: float = LIMIT_S) -> Found:
@@ -109,13 +109,15 @@ class Stores:
 
         Later queries skip the nodes that did not answer, so a dead node causes only one timeout.
         """
-        from corolistener.effects.peer.pull import Pull, compare
+        from corolistener.effects.peer.pull import Pull, query_other_nodes
         from corolistener.host.threads import started
 
         found, keys, port = Found(), (Path(self._cluster.key_file), AUTHKEY), self._cluster.pull_port
-        pulls = [Pull(self._conf, keys, port, source, timeout_s=limit_s, events=encoded(question)) for source in self._sources]
+        pulls = [
+            Pull(self._conf, keys, port, source, timeout_s=limit_s, events=encode_query(question)) for source in self._sources
+        ]
         self._sources = []
-        for asking in [started(partial(compare, pull)) for pull in pulls]:
+        for asking in [started(partial(query_other_nodes, pull)) for pull in pulls]:
             try:
                 asked = asking.result()
             except ConfigError as error:
@@ -125,6 +127,6 @@ class Stores:
             for each in asked.answers:
                 self._sources.append(each.address)
                 found.ahead_s[each.node] = each.ahead_s
-                found.query_and_merge(vm_text.called(self.names, each.node), partial(received, each.events))
+                found.query_and_merge(vm_text.called(self.names, each.node), partial(decode_answer, each.events))
         found.missing += dict.fromkeys(self._silent)
         return self.query_local(question, found)

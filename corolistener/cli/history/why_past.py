@@ -7,7 +7,7 @@ from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
 from corolistener.cli.history.stores import QUICK_S, Stores
 from corolistener.effects.store.reader import Past, Row, Wanted
-from corolistener.effects.store.record import LAST_WORDS, epoch_of, storable
+from corolistener.effects.store.record import LAST_WORDS, escape_for_database, parse_epoch
 from corolistener.effects.store.sharing import At, Newest
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.text import render, vm_text, why_text
@@ -33,7 +33,7 @@ def fetch_state_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past
     If this node was down or had no quorum at that time, the other nodes are queried too. Raises RequestRefused if no node has a
     record.
     """
-    question = At(time, storable(vm)[:255] if vm is not None else None)
+    question = At(time, escape_for_database(vm)[:255] if vm is not None else None)
     found = stores.query_local(question)
     if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
         found = stores.query_all_nodes(question, QUICK_S)
@@ -51,7 +51,7 @@ def _reliability_key(past: Past) -> tuple[object, ...]:
 
     The recorded quorum is ignored, because a node may have died before it could record a loss of quorum.
     """
-    return epoch_of(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
+    return parse_epoch(past.cluster["epoch"] or "0.0"), past.alive is not False, bool(past.alive), past.last
 
 
 def _fetch_events(config: str | None, wanted: Wanted, everywhere: bool = True) -> tuple[list[Row], dict[int, str]] | None:

@@ -112,7 +112,7 @@ def run_hook(args: argparse.Namespace) -> int:
         raise RequestRefused("unsafe", why)
     facts = (settings.database.facts() if args.name == "database" else {}) | _collect_hook_facts(args, settings, verb)
     effect = service.Service(settings.service, settings.cluster.corosync_conf, facts=settings.facts())
-    variables, stdin = effect.inputs(verb, facts)
+    variables, stdin = effect.hook_environment_and_stdin(verb, facts)
     limit_s = _hook_timeout_s(settings, verb)
     if args.dry_run:
         print(f"would run, for at most {limit_s:g} s: {shlex.join((hook.program, verb))}")

@@ -14,7 +14,7 @@ from corolistener.cli.common import libvirt_defaults, session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager, vmmanager_link
 from corolistener.effects.vm.managed_list import NAME
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
 from corolistener.settings.schema import PATH, Settings, shipped_hook
@@ -56,13 +56,13 @@ def run(args: argparse.Namespace) -> int:
         return int(args.perform(args))
     directory, settings = Path(args.directory), session.load_settings(args.config)
     if args.action == "status":
-        wanted, place = render_libvirt_hook(settings), directory / kind_of(settings.vms.uri).hook
+        wanted, place = render_libvirt_hook(settings), directory / hypervisor_kind_of(settings.vms.uri).hook
         found = _read_installed_hook(place)
         print(f"{place}: {_describe_installed_hook(found, wanted)}")
         return int(found != wanted)
     vmmanager_link.create_if_needed()
     if install_libvirt_hook(settings, directory):
-        daemons = ("libvirtd", kind_of(settings.vms.uri).daemon)
+        daemons = ("libvirtd", hypervisor_kind_of(settings.vms.uri).daemon)
         units = " ".join(each for each in daemons if systemd.has_unit(f"{each}.service")) or "libvirtd"
         print(f"libvirt looks for hooks when it starts: `systemctl try-restart {units}`; VMs keep running")
     return 0
@@ -77,14 +77,14 @@ def _restore_libvirt(args: argparse.Namespace) -> int:
         print("restart libvirtd, because systemd does not run here; VMs keep running")
         return 0
     libvirt_defaults.restore_guests()
-    systemd.restart_running("libvirtd", kind_of(settings.vms.uri).daemon)
+    systemd.restart_running("libvirtd", hypervisor_kind_of(settings.vms.uri).daemon)
     print("restarted libvirt; VMs keep running")
     return 0
 
 
 def require_installable(uri: str | None, directory: Path) -> None:
     """Raise RequestRefused or ConfigError if the hook for this hypervisor cannot be installed."""
-    place = directory / kind_of(uri).hook
+    place = directory / hypervisor_kind_of(uri).hook
     found = _read_installed_hook(place)
     if found is not None and MARK not in found:
         raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
@@ -94,7 +94,7 @@ def require_installable(uri: str | None, directory: Path) -> None:
 
 def remove_libvirt_hook(uri: str | None) -> None:
     """Delete libvirt's hook, if it is ours. Raises ConfigError, OSError."""
-    place = Path(DIRECTORY, kind_of(uri).hook)
+    place = Path(DIRECTORY, hypervisor_kind_of(uri).hook)
     if MARK in (_read_installed_hook(place) or ""):
         place.unlink()
         print(f"deleted {place}")
@@ -106,7 +106,7 @@ def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     Return True if the hook did not exist before. libvirt must then be restarted, because libvirt looks for hooks only at
     startup.
     """
-    wanted, place = render_libvirt_hook(settings), directory / kind_of(settings.vms.uri).hook
+    wanted, place = render_libvirt_hook(settings), directory / hypervisor_kind_of(settings.vms.uri).hook
     found = _read_installed_hook(place)
     require_installable(settings.vms.uri, directory)
     if found == wanted:

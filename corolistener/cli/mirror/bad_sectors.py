@@ -34,7 +34,7 @@ def overwrite_with_zeros(args: argparse.Namespace, follower: Follower, mirror: M
     if copy_on(follower.require_same_mirror(mirror["id"]), follower.me)["unreadable"] != copy["unreadable"]:
         raise RequestRefused("refused", f"the state of {args.name} is different now, so {UNCHANGED}; {REPEAT}")
     try:
-        size = surface.overwrite(volume, mirror["sector"], sectors)
+        size = surface.zero_unreadable_sectors(volume, mirror["sector"], sectors)
     except OSError as error:
         why = f"the disk does not take the zeros either: {error.strerror}"
         raise RequestRefused("failed", f"{volume}: {why}; copy the rest to a new disk, such as with ddrescue") from None
@@ -63,6 +63,6 @@ def _scan_for_unreadable(volume: Path, mirror: MirroredDisk) -> Sectors:
     """Read the whole volume, and return its unreadable sectors. The daemon reads only an attached copy."""
     print(f"reading all of {volume}", flush=True)
     try:
-        return surface.unreadable(volume, mirror["sector"], Progress(), Event())
+        return surface.find_unreadable_sectors(volume, mirror["sector"], Progress(), Event())
     except OSError as error:
         raise RequestRefused("failed", f"{volume}: {error.strerror}; see `dmesg`") from None

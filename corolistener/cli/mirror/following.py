@@ -141,7 +141,7 @@ class Follower:
         apart = all(each["state"] != "missing" and not each["connected"] for each in mirror["copies"])
         if self.has_persisted("apart", apart, STALL_S):
             addresses = " and ".join(each["address"] for each in mirror["copies"])
-            remedy = f"allow TCP port {names.port(mirror['slot'])} between {addresses}"
+            remedy = f"allow TCP port {names.tcp_port(mirror['slot'])} between {addresses}"
             raise HostFails("failed", f"the copies of {self.name} do not connect: {remedy}")
 
     def check_pair(self, mirror: MirroredDisk) -> None:

@@ -19,8 +19,8 @@ from corolistener.cli.mirror.images import Unusable
 from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.mirror import names
-from corolistener.effects.vm.settings import has_libvirt, kind_of, target
-from corolistener.effects.vm.storages import POOL, Disk, storage_of
+from corolistener.effects.vm.settings import has_libvirt, hypervisor_kind_of, migration_target
+from corolistener.effects.vm.storages import POOL, Disk, find_shared_storage
 from corolistener.errors import EffectError
 from corolistener.host.threads import started
 from corolistener.ids import VmName
@@ -111,8 +111,8 @@ class _Search:
         if node != self._me:
             vms = self._settings.vms
             address = next((each["ip"] for each in self._status["nodes"] if each["id"] == node), "")
-            uri = target(vms.migrate_uri, kind_of(uri), address, vms.migrate_tls).uri
-        for vm, disk in disk_users.written(uri):
+            uri = migration_target(vms.migrate_uri, hypervisor_kind_of(uri), address, vms.migrate_tls).uri
+        for vm, disk in disk_users.writable_paths_of_instances(uri):
             self._refuse_if_image(vm, node, disk)
 
     def check_managed_vms(self, vms: Iterable[Vm]) -> None:
@@ -128,7 +128,9 @@ class _Search:
 
             stored = Definitions(Path(self._settings.paths.state, "definitions"))
             with contextlib.suppress(EffectError):
-                yield from disk_users.written_by(stored.text(VmName(vm["name"]), vm["definition"]), self._pools)
+                yield from disk_users.writable_paths_of_definition(
+                    stored.read_definition(VmName(vm["name"]), vm["definition"]), self._pools
+                )
 
     @cached_property
     def _pools(self) -> dict[str, str]:
@@ -136,7 +138,7 @@ class _Search:
             from corolistener.effects.vm import disk_users
 
             with contextlib.suppress(EffectError):
-                return disk_users.pools(self._uri)
+                return disk_users.read_pool_paths(self._uri)
         return {}
 
     def _refuse_if_image(self, vm: str, node: int, disk: str) -> None:
@@ -148,7 +150,7 @@ class _Search:
         """Elsewhere, the same path is another file on each host."""
         kind = "block" if disk.startswith("/dev/") else "file"
         pools = {POOL + name: place for name, place in self._pools.items()}
-        return storage_of(Disk("", kind, disk), (DIRECTORY, *self._settings.vms.shared_storage), pools) is not None
+        return find_shared_storage(Disk("", kind, disk), (DIRECTORY, *self._settings.vms.shared_storage), pools) is not None
 
 
 def refuse_if_open_for_writing(files: Files) -> None:

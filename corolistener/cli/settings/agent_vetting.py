@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from corolistener.core.model.config import ProofKind
 from corolistener.coroconf.powerless import is_powerless
 from corolistener.effects.fencing import agent_facts, agents, trial
-from corolistener.effects.fencing.agent_facts import Facts, plain
+from corolistener.effects.fencing.agent_facts import Facts, normalize_option_name
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import trust
 from corolistener.settings.schema import Agent, Settings
@@ -28,8 +28,8 @@ def fetch_metadata(agent: Agent) -> Facts:
     if not os.path.exists(agent.program):
         raise RequestRefused("refused", f"{agent.program}: no program exists; `corolistener fence agent programs` lists them")
 
-    facts = asyncio.run(trial.metadata(agent)) if agent_facts.mentions(agent.program, HAS_METADATA) else Facts()
-    if facts.powerless or is_powerless(agent.program) or is_powerless(agent_facts.real(agent.program)):
+    facts = asyncio.run(trial.fetch_metadata(agent)) if agent_facts.source_contains(agent.program, HAS_METADATA) else Facts()
+    if facts.powerless or is_powerless(agent.program) or is_powerless(agent_facts.resolve_program(agent.program)):
         raise RequestRefused("refused", f"{agent.program} {agents.POWERLESS}")
     return facts
 
@@ -40,19 +40,19 @@ def validate_agent(agent: Agent, names: Mapping[int, str]) -> list[str]:
     listing = f"`corolistener fence agent options {shlex.quote(agent.program)}` lists the options"
     unknown = _find_unknown_options(agent, facts, listing)
     try:
-        asyncio.run(trial.validate(agent, names, facts))
+        asyncio.run(trial.validate_options(agent, names, facts))
     except EffectError as error:
         ignored = f"; it has no option {', '.join(unknown)}" if unknown else ""
         raise RequestRefused("bad-request", f"{error.why}{ignored}; {listing}") from None
     remarks = [f"{agent.program} has no option {', '.join(unknown)}, and ignores that; {listing}"] if unknown else []
-    if agent_facts.trusts_missing(agent.options):
+    if agent_facts.treats_missing_as_off(agent.options):
         remarks.append("with missing_as_off, a wrong plug name counts as proof that a node is off")
     return remarks
 
 
 def _find_unknown_options(agent: Agent, facts: Facts, listing: str) -> list[str]:
     """Return the options that the metadata lacks. Raises RequestRefused for a mistyped or a missing option."""
-    given = {plain(name) for name, _ in agent.options}
+    given = {normalize_option_name(name) for name, _ in agent.options}
     known = {name for each in facts.parameters for name in each.names}
     missing = [each for each in facts.parameters if given.isdisjoint(each.names)]
     unknown = sorted(given - known) if known else []
@@ -69,7 +69,7 @@ def reasons_not_used(agent: Agent, settings: Settings, names: Mapping[int, str])
     """Yield why the settings do not use an agent that they contain. A later command can change that."""
     if ProofKind.AGENT not in settings.fencing.proofs:
         yield "no fence agent is used until fencing.proofs contains `agent`"
-    levels = (level for node in agent.nodes for level in agents.levels(settings.agents, int(node), names[int(node)]))
-    for why in dict.fromkeys(agents.flaw(level) for level in levels if agent in level):
+    levels = (level for node in agent.nodes for level in agents.agent_levels(settings.agents, int(node), names[int(node)]))
+    for why in dict.fromkeys(agents.why_level_is_no_proof(level) for level in levels if agent in level):
         if why:
             yield f"not used yet: {why}"

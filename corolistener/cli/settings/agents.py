@@ -90,7 +90,9 @@ def _fetch_nodelist_names(config: str | None) -> dict[int, str]:
 
 
 def _run_programs(args: argparse.Namespace) -> int:
-    found = sorted(path.name for path in Path(kinds.AGENTS).glob("fence_*") if not is_powerless(agent_facts.real(str(path))))
+    found = sorted(
+        path.name for path in Path(kinds.AGENTS).glob("fence_*") if not is_powerless(agent_facts.resolve_program(str(path)))
+    )
     print_lines(found or [f"{kinds.AGENTS} has no fence agents: {modules.install_command('fence-agents')}"])
     return 0
 

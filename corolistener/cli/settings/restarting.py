@@ -94,7 +94,7 @@ class _Cluster:
         """Ask a node whether its daemon can be restarted, or with `now` to do that. Returns the objection, or ''."""
         why = "it is not in this node's corosync.conf"
         for address in self._addresses.get(node, ()):  # not in parallel, because each request is carried out
-            found = pull.compare(replace(self._pull, source=address, restart=now))
+            found = pull.query_other_nodes(replace(self._pull, source=address, restart=now))
             if found.answers:
                 return ""
             why = found.failures[0][1]

@@ -207,7 +207,7 @@ def _run_pull(args: argparse.Namespace) -> int:
     does not answer, the status is 1.
     """
     from corolistener.effects.keys.keys import AUTHKEY
-    from corolistener.effects.peer.pull import REACH_S, Pull, Pulled, pull
+    from corolistener.effects.peer.pull import REACH_S, Pull, Pulled, pull_and_install
     from corolistener.settings import machine_keys
     from corolistener.settings.schema import PATH
 
@@ -223,7 +223,7 @@ def _run_pull(args: argparse.Namespace) -> int:
     before = _read_conf_or_empty(wanted.conf)
     if not args.source:
         wanted = replace(wanted, connect_s=REACH_S)
-    found = _adopt_majority_conf(wanted, pull(wanted))
+    found = _adopt_majority_conf(wanted, pull_and_install(wanted))
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")
     _report_pull(found)
@@ -252,14 +252,14 @@ def _read_conf_or_empty(conf: Path) -> bytes:
 
 def _adopt_majority_conf(wanted: "Pull", found: "PullResult") -> "PullResult":
     """Replace the local file if most nodes have other ring settings under the same version. Return the updated report."""
-    from corolistener.effects.config.outvoted import give_way
+    from corolistener.effects.config.outvoted import install_majority_file
     from corolistener.effects.peer.pull import Pulled
     from corolistener.host.corosync_conf import Versions
 
     if wanted.source or found.result is not Pulled.CURRENT or all(each.id == found.local for each in found.answers):
         return found
     versions = Versions(wanted.conf)
-    if (lost := give_way(wanted, versions)) is None:
+    if (lost := install_majority_file(wanted, versions)) is None:
         return found
     warning = f"most nodes have other ring settings: the local file was moved to {lost.kept}"
     return replace(found, result=Pulled.INSTALLED, chosen=versions.present().id, warnings=(warning,))
@@ -349,7 +349,7 @@ def _run_qdevice(args: argparse.Namespace) -> int:
 def _run_keygen(args: argparse.Namespace) -> int:
     from corolistener.cli.common import tls
     from corolistener.cli.setup import rotate, steps
-    from corolistener.effects.keys.keys import keygen
+    from corolistener.effects.keys.keys import generate_key
 
     if args.rotate:
         return rotate.run(args)
@@ -360,7 +360,7 @@ def _run_keygen(args: argparse.Namespace) -> int:
         tls.set_up_certificates(found, steps.key_paths(found), steps.read_corosync_conf(args))
         return 0
     path = session.load_settings(args.config).cluster.key_file
-    keygen(Path(path), args.force)
+    generate_key(Path(path), args.force)
     print(f"wrote {path}: copy it to every node, readable only by root, and restart corolistener there")
     return 0
 

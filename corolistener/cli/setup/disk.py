@@ -16,7 +16,7 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import steps
 from corolistener.core.model.disk import winners_and_left_out
 from corolistener.effects.disk import survey
-from corolistener.effects.disk.formatting import HIDDEN, LOOK_S, Formatting, file_in, in_time
+from corolistener.effects.disk.formatting import HIDDEN, LOOK_S, Formatting, call_with_timeout, new_heartbeat_path
 from corolistener.effects.disk.layout import SLOTS, SLOTS_MOST, Layout
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import storage_probe
@@ -66,9 +66,9 @@ def parse_device_or_none(text: str) -> str:
 
 def resolve_heartbeat_path(path: str, present: str | None) -> str:
     """Return the path itself, or for a directory the heartbeat file in it. That is `present`, the setting, if it lies there."""
-    if storage_probe.names_devices(path) or not in_time(path, lambda: os.path.isdir(path)):
+    if storage_probe.names_devices(path) or not call_with_timeout(path, lambda: os.path.isdir(path)):
         return path
-    return present if present is not None and Path(present).parent == Path(path, HIDDEN) else file_in(path)
+    return present if present is not None and Path(present).parent == Path(path, HIDDEN) else new_heartbeat_path(path)
 
 
 def _parse_slot_count(text: str) -> int:
@@ -92,13 +92,13 @@ def _run_format(args: argparse.Namespace, settings: Settings) -> int:
         raise RequestRefused("bad-request", f"--slots {args.slots} is too few for {len(cluster.nodes)} nodes")
     args.device = resolve_heartbeat_path(args.device, settings.disk.device)
     with Formatting(args.device, Layout(args.slots)) as formatting:
-        formatting.examine(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
+        formatting.require_formattable(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
         if not (args.yes or formatting.new):
             if not session.is_interactive():
                 raise _unconfirmed_error(formatting)
             if steps.prompt(f"This will {describe_formatting(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
                 raise RequestRefused("cancelled", "cancelled; nothing was changed")
-        formatting.write(cluster)
+        formatting.write_layout(cluster)
     print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
     if settings.disk.device is None or Path(settings.disk.device).resolve() != Path(args.device).resolve():
         restart = ", then `corolistener settings restart`" if settings.disk.device is None else ""
@@ -125,7 +125,7 @@ def prepare_for_init(
             yield formatting, lines
         return
     with Formatting(resolve_heartbeat_path(args.disk, found.disk.device), Layout(SLOTS)) as formatting:
-        formatting.examine(args.force)
+        formatting.require_formattable(args.force)
         if formatting.found and not (args.yes or args.dry_run or session.is_interactive()):
             raise _unconfirmed_error(formatting)
         yield formatting, [describe_formatting(formatting)]
@@ -135,9 +135,9 @@ def _choose_heartbeat_share(storages: Iterable[str]) -> tuple[Formatting | None,
     """Choose the first directory that can hold a heartbeat file. A cluster works without one, so obstacles are only named."""
     lines = []
     for directory in (each for each in storages if each.startswith("/") and not storage_probe.names_devices(each)):
-        formatting = Formatting(file_in(directory), Layout(SLOTS))
+        formatting = Formatting(new_heartbeat_path(directory), Layout(SLOTS))
         try:
-            formatting.examine(force=False)
+            formatting.require_formattable(force=False)
         except (RequestRefused, EffectError) as error:
             lines.append(f"make no heartbeat file in {directory}: {error.why}")
         else:
@@ -169,8 +169,8 @@ def _require_device_path(args: argparse.Namespace, settings: Settings) -> str:
 def _run_status(args: argparse.Namespace, settings: Settings) -> int:
     session.warn_of_panic_if_running(args.config)
     path = _require_device_path(args, settings)
-    with survey.opened(path, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
-        found, moved = survey.watched(raw, BEATS * settings.disk.beat_ms / 1000)
+    with survey.open_for_reading(path, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
+        found, moved = survey.watch_heartbeats(raw, BEATS * settings.disk.beat_ms / 1000)
     nodes = [_slot_output(each, each.node in moved) for each in found.slots]
     table, problem = found.table, disk_checks.why_foreign(settings, found.table)
     cells = [each.cell for each in found.slots if each.cell is not None]
@@ -241,10 +241,12 @@ def _slot_row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
 
 
 def _run_dump(args: argparse.Namespace, settings: Settings) -> int:
-    with survey.opened(_require_device_path(args, settings), settings.paths.run, settings.disk.stale_ms / 1000) as raw:
+    with survey.open_for_reading(
+        _require_device_path(args, settings), settings.paths.run, settings.disk.stale_ms / 1000
+    ) as raw:
         cells = [
             outputs.DiskCell(offset=each.number * CELL, purpose=each.purpose, intact=each.intact, text=each.text)
-            for each in survey.dump(raw)
+            for each in survey.dump_cells(raw)
         ]
     if args.json:
         print(json.dumps(cells, indent=2))

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 
 from corolistener.effects.disk import survey
-from corolistener.effects.disk.formatting import HIDDEN, LIMIT_S, LOOK_S, in_time
+from corolistener.effects.disk.formatting import HIDDEN, LIMIT_S, LOOK_S, call_with_timeout
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import storage_probe
 from corolistener.host.local_node import own_addresses
@@ -29,9 +29,9 @@ def refuse_if_listed(places: Iterable[str], address: str, first_step: str = "") 
     """
     for path in _find_heartbeat_disks(places):
         with contextlib.suppress(EffectError), contextlib.closing(RawDevice(path, "read", LIMIT_S)) as device:
-            if not _slots_of_this_host(survey.survey(device), moved=set()):
+            if not _slots_of_this_host(survey.read_slots(device), moved=set()):
                 continue
-            found, moved = survey.watched(device, LOOK_S)
+            found, moved = survey.watch_heartbeats(device, LOOK_S)
             if moved and (slots := _slots_of_this_host(found, moved)):
                 remedy = _how_to_join(found, moved, slots, address, first_step)
                 raise RequestRefused("exists", one_line(f"{path}: {remedy}"))
@@ -42,7 +42,7 @@ def _find_heartbeat_disks(places: Iterable[str]) -> Iterator[str]:
     for place in places:
         if place.startswith("/"):
             with contextlib.suppress(EffectError):
-                yield from in_time(place, partial(_list_heartbeat_files, place))
+                yield from call_with_timeout(place, partial(_list_heartbeat_files, place))
 
 
 def _list_heartbeat_files(place: str) -> list[str]:

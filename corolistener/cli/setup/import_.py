@@ -144,7 +144,7 @@ def _write_files(args: argparse.Namespace, document: Document | None, me: NodeId
     steps.write_settings(args)
     found = steps.load_settings(args)
     if not steps.has_key(found):
-        keys.keygen(Path(found.cluster.key_file))
+        keys.generate_key(Path(found.cluster.key_file))
         print(f"wrote {found.cluster.key_file}")
     keys.load_keys(steps.key_paths(found))  # fail now if the daemon would reject the key
 

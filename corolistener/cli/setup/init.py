@@ -44,7 +44,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.effects.disk.formatting import Formatting
 from corolistener.effects.isolation.ability import CALL_S
 from corolistener.effects.keys import keys
-from corolistener.effects.peer.settings_files import shared_of
+from corolistener.effects.peer.settings_files import shared_settings_path
 from corolistener.errors import RequestRefused
 from corolistener.host import systemd
 from corolistener.host.corosync_conf import Versions
@@ -93,12 +93,12 @@ def run(args: argparse.Namespace) -> int:
         plan += [*_plan_lines(args, conf, wanted, found), *_outage_plan_lines(wanted, found, read_facts(parse(text)))]
         if not steps.confirm_plan(args, plan):
             return 0 if args.dry_run else 1
-        replaced = [steps.settings_file(args), shared_of(steps.settings_file(args)), keys.AUTHKEY, conf]
+        replaced = [steps.settings_file(args), shared_settings_path(steps.settings_file(args)), keys.AUTHKEY, conf]
         try:
             steps.set_up_or_roll_back(args, lambda: _write_files(args, conf, text, new_settings, formatting), replaced)
         except BaseException:
             if formatting is not None:
-                formatting.discard()
+                formatting.delete_created_file()
             raise
     return _await_and_print_next_steps(args, read_facts(parse(text)), new=True)
 
@@ -252,7 +252,7 @@ def _add_settings_and_restart(args: argparse.Namespace, found: Settings, facts: 
             if not agreed:
                 return 1
         if formatting is not None:
-            formatting.write(Versions(found.cluster.corosync_conf).load()[0])
+            formatting.write_layout(Versions(found.cluster.corosync_conf).load()[0])
     values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.read_version(args.config)
     with contextlib.redirect_stderr(io.StringIO()):  # the remarks ask for the restart that follows
         changing.apply_edit(args.config, lambda base: editing.with_values(base.text, values), values)
@@ -326,7 +326,7 @@ def _plan_lines(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Set
     before = " (the distribution's default file is kept as a backup)" if conf.exists() else ""
     return [
         f"keep {path}" if path.exists() else f"write {path}: defaults",
-        *([f"write the shared settings, {shared_of(path)}: {shown}"] if shown else []),
+        *([f"write the shared settings, {shared_settings_path(path)}: {shown}"] if shown else []),
         f"keep the key {keys.AUTHKEY}" if keys.AUTHKEY.exists() else f"make the key {keys.AUTHKEY}",
         f"write {conf}{before}: cluster {wanted.cluster}, this node at {', '.join(wanted.addresses)}, {wanted.timers} timers",
         *([f"let corosync-qnetd on {args.qdevice} break ties, without TLS, and start its client"] if args.qdevice else []),
@@ -341,13 +341,13 @@ def _write_files(
     steps.write_settings(args, new_settings)
     _write_mirror_group(args)
     if not keys.AUTHKEY.exists():
-        keys.keygen(keys.AUTHKEY)
+        keys.generate_key(keys.AUTHKEY)
         print(f"wrote {keys.AUTHKEY}")
     me = read_facts(parse(text)).nodes[0].nodeid
     kept = dict(Versions(conf).install(config_id(text), text, me, force=True)).get("kept")
     print(f"wrote {conf}" + (f"; the earlier file is {kept}" if kept else ""))
     if formatting is not None:  # last, because this cannot be rolled back
-        formatting.write(Versions(conf).load()[0])
+        formatting.write_layout(Versions(conf).load()[0])
         print(f"formatted {formatting.path}")
 
 

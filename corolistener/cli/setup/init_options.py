@@ -17,8 +17,8 @@ from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import disk, mirroring, qdevice_client, steps
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.coroconf.addresses import is_loopback
-from corolistener.effects.disk.formatting import in_time
-from corolistener.effects.service.probes import exists
+from corolistener.effects.disk.formatting import call_with_timeout
+from corolistener.effects.service.probes import network_device_exists
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import storage_probe, systemd, weak_watchdog
 from corolistener.host.local_node import answered, devices_with, own_addresses
@@ -164,7 +164,7 @@ def trigger_automounts(storages: Iterable[str]) -> None:
     for path in storages:
         if path.startswith("/") and storage_probe.mount_of(path).idle:
             with contextlib.suppress(EffectError):  # a server that is away may return
-                in_time(path, partial(storage_probe.reached, path))
+                call_with_timeout(path, partial(storage_probe.reached, path))
 
 
 def _ask_softdog_settings(
@@ -230,7 +230,7 @@ def _cloud_ip_settings(text: str, device: str) -> dict[tuple[str, str], Any]:
     if interface is None or "/" not in text:
         raise RequestRefused("bad-request", f"cloud IP: expected an address with its mask, e.g. 192.0.2.10/24, found {text!r}")
     ip = str(interface.ip)
-    if not exists(device):
+    if not network_device_exists(device):
         raise RequestRefused(
             "no-device", f"there is no device {device} here for the cloud IP: create it, or choose another with --device"
         )

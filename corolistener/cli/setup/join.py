@@ -24,8 +24,8 @@ from corolistener.effects.peer.pull import (
     PullResult,
     TermsFirst,
     ask_removal,
-    compare,
-    pull,
+    pull_and_install,
+    query_other_nodes,
 )
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import CorolistenerError, RequestRefused
@@ -145,7 +145,7 @@ def _files_to_replace(wanted: Pull) -> tuple[Path, ...]:
     return (
         wanted.conf,
         wanted.settings,
-        settings_files.shared_of(wanted.settings),
+        settings_files.shared_settings_path(wanted.settings),
         *wanted.key_paths,
     )
 
@@ -208,7 +208,7 @@ def _ask_whether_removed(args: argparse.Namespace, facts: Facts, me: NodeId) -> 
     """Ask the member at ADDRESS whether this machine was removed from the nodelist. Return an error message if so, else ""."""
     found, node = steps.load_settings(args), facts.node(me)
     wanted = Pull(Path(found.cluster.corosync_conf), steps.key_paths(found), found.cluster.pull_port, args.source)
-    asked = compare(replace(wanted, timeout_s=remote_timeout_s()))
+    asked = query_other_nodes(replace(wanted, timeout_s=remote_timeout_s()))
     if node is None or asked.chosen is None or asked.answers[0].here is not None:
         return ""
     mend = f"`corolistener node add {','.join(node.addresses)} --id {me}` on a member, then `systemctl restart corosync` here"
@@ -226,7 +226,7 @@ def _parse_ring_addresses(text: str) -> tuple[str, ...]:
 
 def _fetch_cluster_files(wanted: Pull) -> Answered:
     """Fetch the cluster's files, print the written paths, and return the answer. Raises RequestRefused without a file."""
-    found = pull(wanted)
+    found = pull_and_install(wanted)
     if found.result not in (Pulled.INSTALLED, Pulled.CURRENT):
         raise RequestRefused("no-file", _explain_failed_fetch(wanted, found))
     for warning in found.warnings:

@@ -101,7 +101,7 @@ def _disable_units() -> None:
 def _take_mirrors_down(found: Settings) -> None:
     """A daemon that ends leaves its copies up. They would receive writes for ever, and keep their volumes open."""
     if found.vms.mirror_group is not None:
-        for line in asyncio.run(teardown.all_down()):
+        for line in asyncio.run(teardown.take_all_resources_down()):
             complain(line)
 
 
@@ -171,7 +171,7 @@ def _disarm_if_vms_run(args: argparse.Namespace) -> None:
 
 def _undo_setup(args: argparse.Namespace, found: Settings, last: bool) -> None:
     rename_aside(cluster_files(args, found))
-    for path in certificates.remove():
+    for path in certificates.remove_tls_files():
         print(f"deleted {path}")
     originals.restore(found, last)
 
@@ -225,7 +225,7 @@ def cluster_files(args: argparse.Namespace, found: Settings) -> list[Path]:
     places = [
         Path(found.cluster.corosync_conf),
         steps.settings_file(args),
-        settings_files.shared_of(steps.settings_file(args)),
+        settings_files.shared_settings_path(steps.settings_file(args)),
         *steps.key_paths(found),
         Path(found.paths.state),
     ]
@@ -261,7 +261,7 @@ def _plan_lines(args: argparse.Namespace, found: Settings, unmanaged: Sequence[s
 
 def _forget_plan_lines(args: argparse.Namespace, found: Settings) -> list[str]:
     lines = [f"rename {', '.join(map(str, cluster_files(args, found)))}"]
-    if certificates.ours():
+    if certificates.managed_credentials():
         lines.append("delete the certificates for live migration, and close libvirt's TLS port")
     return [*lines, "delete libvirt's hook, and restore the earlier corosync.conf"]
 
@@ -318,7 +318,7 @@ def _request_shutdown(args: argparse.Namespace, names: dict[int, str]) -> bool:
 
 def _poll_shutdown(args: argparse.Namespace, found: Settings) -> Seen:
     """Check whether corolistener and corosync have exited on this node."""
-    if state_lock.is_owned(found.paths.state):
+    if state_lock.is_held_by_a_daemon(found.paths.state):
         return Seen("corolistener is shutting down")
     with contextlib.suppress(ClientError), session.open_reader(args.config):  # not every file system has locks
         return Seen("corolistener is shutting down")

@@ -4,7 +4,7 @@ import contextlib
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
-from corolistener.effects.fencing.agents import levels
+from corolistener.effects.fencing.agents import agent_levels
 from corolistener.errors import CorolistenerError
 from corolistener.text import vm_text
 
@@ -12,7 +12,7 @@ from corolistener.text import vm_text
 def warn_of_stale_references(config: str | None, node: int, name: str) -> None:
     """Warn after a removal, which has succeeded even if this fails."""
     with contextlib.suppress(CorolistenerError):
-        if levels(session.load_settings(config).agents, node, name):
+        if agent_levels(session.load_settings(config).agents, node, name):
             harm = "would switch the wrong machine off for its successor"
             complain(f"a fence agent still names {name}, and {harm}: remove it; see `corolistener fence agent list`")
         with session.open_reader(config) as daemon:

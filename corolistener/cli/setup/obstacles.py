@@ -11,8 +11,8 @@ from corolistener.cli.checks import ports
 from corolistener.cli.common.libvirt_defaults import QEMU_CONF
 from corolistener.cli.hooks import hooks
 from corolistener.coroconf.tree import Document
-from corolistener.effects.disk.formatting import in_time
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.disk.formatting import call_with_timeout
+from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import storage_probe
 from corolistener.host.hypervisor import libvirt_conf
@@ -34,12 +34,12 @@ def refuse_for_vms(uri: str | None, storages: Iterable[str]) -> None:
         return
     hooks.require_installable(uri, Path(hooks.DIRECTORY))
     user = _find_qemu_user()
-    if user is None or kind_of(uri) is not QEMU or os.geteuid() != 0:
+    if user is None or hypervisor_kind_of(uri) is not QEMU or os.geteuid() != 0:
         return
     for path in storages:
         if path.startswith("/") and storage_probe.mount_of(path).remote:
             with contextlib.suppress(EffectError):  # a server that is away may return
-                in_time(path, partial(_refuse_inaccessible_share, path, user))
+                call_with_timeout(path, partial(_refuse_inaccessible_share, path, user))
 
 
 def _refuse_inaccessible_share(path: str, user: pwd.struct_passwd) -> None:

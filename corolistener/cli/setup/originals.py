@@ -11,7 +11,7 @@ from corolistener.cli.setup import qdevice_client
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import parse
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, lvm_filter, systemd
 from corolistener.settings.schema import Settings
@@ -63,7 +63,7 @@ def restore(found: Settings, last: bool) -> None:
     if systemd.systemd() and found.vms.uri is not None:
         if earlier_release:
             systemd.enable(libvirt_defaults.GUESTS)
-        systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
+        systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
 
 
 def _restore_autostart(names: list[str]) -> None:

@@ -15,8 +15,8 @@ from corolistener.coroconf import rekey
 from corolistener.coroconf.facts import NodeFacts, read_facts
 from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import keys
-from corolistener.effects.keys.rotation import AGAIN, KEYFILE, ring_key
-from corolistener.effects.peer.pull import Pull, compare
+from corolistener.effects.keys.rotation import AGAIN, KEYFILE, corosync_key_path
+from corolistener.effects.peer.pull import Pull, query_other_nodes
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import RequestRefused
 from corolistener.text import hold_text, vm_text
@@ -36,7 +36,7 @@ def run(args: argparse.Namespace) -> int:
     """
     found, document = steps.load_settings(args), steps.read_corosync_conf(args)
     paths = steps.key_paths(found)
-    new = keys.successors(paths)
+    new = keys.make_replacement_keys(paths)
     _require_default_keyfile(document)
     _require_all_members(args)
     wanted = Pull(Path(found.cluster.corosync_conf), paths, found.cluster.pull_port, timeout_s=ADMIT_S)
@@ -50,11 +50,11 @@ def run(args: argparse.Namespace) -> int:
         print(done, flush=True)
 
     run_step_on_nodes(
-        Step.CHECK, nodes, "continuing the last rotation" if keys.rotating(paths) else "all nodes can take a new key"
+        Step.CHECK, nodes, "continuing the last rotation" if keys.is_rotating(paths) else "all nodes can take a new key"
     )
     try:
         run_step_on_nodes(Step.OFFER, nodes, "all nodes accept the old key and the new one")
-        _switch_ring_keyfile(args, keys.next_of(keys.AUTHKEY))
+        _switch_ring_keyfile(args, keys.next_key_path(keys.AUTHKEY))
         run_step_on_nodes(Step.SWITCH, nodes, "all nodes use the new key")
         _switch_ring_keyfile(args, None)
         run_step_on_nodes(Step.RETIRE, nodes[::-1], "no node accepts the old key, or certificates that were made from it")
@@ -68,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
 def _require_default_keyfile(document: Document) -> None:
     """Raise RequestRefused if corosync.conf specifies an inline key or a custom key file. A rotation cannot replace such
     keys."""
-    if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
+    if document.get("totem.key") or corosync_key_path(document) not in (None, keys.AUTHKEY, keys.next_key_path(keys.AUTHKEY)):
         mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push FILE`"
         raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
 
@@ -90,7 +90,7 @@ def _request_rotation_step(node: NodeFacts, wanted: Pull) -> None:
     """Ask a node to perform one step of the key rotation. Tries each of the node's addresses. Raises RequestRefused."""
     reasons = list[str]()
     for address in node.addresses:
-        found = compare(replace(wanted, source=address))
+        found = query_other_nodes(replace(wanted, source=address))
         if found.answers:
             return
         reasons += [f"{where}: {why}" for where, why in found.failures]
@@ -103,7 +103,7 @@ def _switch_ring_keyfile(args: argparse.Namespace, keyfile: Path | None) -> None
     Blocks until this change can no longer be rolled back.
     """
     document = steps.read_corosync_conf(args)
-    if ring_key(document) is None:
+    if corosync_key_path(document) is None:
         return
     wait_s = _set_totem_value(args, KEYFILE, str(keyfile) if keyfile else None) / 1000 + MARGIN_S
     print(f"corosync reads {keyfile or keys.AUTHKEY}; waiting {wait_s:.0f} s, until the rollback window has passed", flush=True)

@@ -30,7 +30,7 @@ from corolistener.effects.config import corosync_check
 from corolistener.effects.fencing import watchdog_device
 from corolistener.effects.keys import certificates, keys
 from corolistener.effects.peer import settings_files
-from corolistener.effects.vm.settings import QEMU, XEN, kind_of
+from corolistener.effects.vm.settings import QEMU, XEN, hypervisor_kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
 from corolistener.host import files, lvm_filter, systemd, text_files, weak_watchdog
 from corolistener.host.corosync_conf import Versions
@@ -116,7 +116,7 @@ def write_settings(args: argparse.Namespace, shared_settings: bytes | None = Non
         except OSError as error:
             raise EffectError("settings", files.words(error, path)) from None
         print(f"wrote {path}")
-    for written in settings_files.install(path, b"", shared_settings) if shared_settings else ():
+    for written in settings_files.install_own_and_shared(path, b"", shared_settings) if shared_settings else ():
         print(f"wrote {written}")
     load_settings(args)
 
@@ -132,7 +132,7 @@ def set_own_settings(args: argparse.Namespace, values: Mapping[str, object]) -> 
     if tomllib.loads(after) == tomllib.loads(before):
         return
     try:
-        settings_files.put(path, after.encode())
+        settings_files.write_private_file(path, after.encode())
     except OSError as error:
         raise EffectError("settings", files.words(error, path)) from None
 
@@ -174,12 +174,12 @@ def other_cluster_error(conf: Path, facts: Facts) -> RequestRefused:
 def require_corosync_version() -> str:
     """Return the version of the installed corosync. Raises RequestRefused if it is missing or too old."""
     try:
-        version = corosync_check.version(VERSION_S)
+        version = corosync_check.installed_version(VERSION_S)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RequestRefused("no-corosync", f"`corosync -v` does not work: {error}") from None
     if version is None:
         raise RequestRefused("no-corosync", f"corosync is not installed: {modules.install_command('corosync')}")
-    if why := corosync_check.too_old(version):
+    if why := corosync_check.why_too_old(version):
         raise RequestRefused("old-corosync", why)
     return ".".join(map(str, version))
 
@@ -274,7 +274,7 @@ def set_up_or_roll_back(
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
     if systemd.systemd() and new_hook and not opened:
-        systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
+        systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
         print("restarted libvirt, so that it finds its hook; VMs keep running")
     link_for_vmmanager()
 
@@ -289,7 +289,7 @@ def link_for_vmmanager() -> None:
 
 def _other_setup_files(shipped_files: Iterable[Path]) -> list[Path]:
     """Return the files that the setup may write besides the configuration: those of libvirt and LVM, units, certificates."""
-    certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
+    certificate_files = [path for each in certificates.ALL if each.first_foreign_file() is None for path in each.paths()]
     hook_files = [Path(hooks.DIRECTORY, kind.hook) for kind in (QEMU, XEN)]
     return [*hook_files, *shipped_files, *certificate_files, lvm_filter.CONF.resolve()]
 
@@ -305,7 +305,7 @@ def _roll_back(
     if before is not None:
         systemd.withdraw(before, which)
     if opened:
-        certificates.stop_listening()
+        certificates.disable_libvirt_tls_port()
     for restore in restorers:
         restore()
     if before is not None:
@@ -316,7 +316,7 @@ def _restart_units(conf: Path, which: Sequence[str]) -> None:
     try:
         systemd.restart(which)
     except EffectError as error:
-        if systemd.UNITS[0] in error.action and (why := corosync_check.objection(conf.read_bytes())):
+        if systemd.UNITS[0] in error.action and (why := corosync_check.why_config_is_rejected(conf.read_bytes())):
             raise EffectError(error.action, f"corosync does not start with {conf}: {why}") from None
         raise
 
@@ -358,7 +358,7 @@ def _await_settled_status(args: argparse.Namespace) -> Diagnosed:
 def print_failover_verdict(args: argparse.Namespace) -> None:
     """Print whether the VMs of a dead node would fail over. Raises ClientError."""
     found = load_settings(args)
-    device = watchdog_device.preferred(found.fencing.watchdog_device, found.fencing.watchdog_module)
+    device = watchdog_device.preferred_device_path(found.fencing.watchdog_device, found.fencing.watchdog_module)
     weak = weak_watchdog.weakness(weak_watchdog.identity(device))
     for line in verdict.failover_lines(found, _await_settled_status(args), weak, read_facts(read_corosync_conf(args)).qdevice):
         print(line, flush=True)

@@ -114,7 +114,9 @@ def _test_agents(config: str | None, node: str) -> int:
     node_id = NodeId(session.match_node(node, [(entry.id, entry.name) for entry in cluster.nodes]))
     names = {entry.id: entry.name for entry in cluster.nodes}
     asked = asyncio.run(
-        FenceAgents(settings.agents, names, NodeId(0), Hearing().hears, lambda code, fields: None).test(node_id)
+        FenceAgents(settings.agents, names, NodeId(0), Hearing().is_node_heard, lambda code, fields: None).query_power_states(
+            node_id
+        )
     )
     for each in asked:
         print(f"{each.program}: {node_display_name(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)

@@ -3,7 +3,7 @@
 from corolistener.answers.status import Status
 from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
-from corolistener.effects.vm.settings import kind_of, target
+from corolistener.effects.vm.settings import hypervisor_kind_of, migration_target
 from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
 
@@ -21,7 +21,7 @@ def find_for_vm(config: str | None, name: str) -> str:
         return local
     address = next(each["ip"] for each in status["nodes"] if each["id"] == vm["node"])
     try:
-        return target(vms.migrate_uri, kind_of(local), address).uri
+        return migration_target(vms.migrate_uri, hypervisor_kind_of(local), address).uri
     except ValueError as error:
         raise RequestRefused("refused", str(error)) from None
 

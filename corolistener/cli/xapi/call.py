@@ -88,7 +88,7 @@ class _Call:
                 raise XapiError(ExitCode.INVALID_PARAMETER, "expected no argument")
 
     def read_checkpoint(self) -> Checkpoint:
-        return snapshot.recall(self.directory, self.boot)
+        return snapshot.load_checkpoint(self.directory, self.boot)
 
     def read_pool(self) -> Pool:
         """Return the pool of xhad.conf."""
@@ -97,7 +97,7 @@ class _Call:
             raise XapiError(ExitCode.UNREADABLE_CONFIG, "xapi mode is off: set [xapi] config, and restart corolistener")
         if self.queried != self.directory:
             raise XapiError(ExitCode.INVALID_CONFIG, "[paths] run has changed: run `corolistener xapi install` again")
-        return xhad_conf.pool_of(path, self.settings.cluster.corosync_conf)
+        return xhad_conf.load_pool(path, self.settings.cluster.corosync_conf)
 
     # The daemon
 
@@ -146,13 +146,13 @@ class _Call:
         """Disarm or stop a stack whose daemon has ended. That is possible if the daemon has disarmed before its end."""
         if call not in (XapiCall.DISARM, XapiCall.STOP, XapiCall.INVALIDATE):
             raise XapiError(ExitCode.TRANSIENT, why)
-        with state_lock.owning(self.settings.paths.state):
+        with state_lock.hold_directory_lock(self.settings.paths.state):
             found = self.read_checkpoint()
             if found.stage is HostStage.FENCING or (found.bound and call is not XapiCall.INVALIDATE):
                 raise XapiError(ExitCode.WATCHDOG, f"fencing stays armed: {why}")
             stages = {XapiCall.DISARM: HostStage.DISARMED, XapiCall.STOP: HostStage.STOPPED}
             stage = stages.get(call, HostStage.OFFLINE) if found.stage in JOINED else HostStage.OFFLINE
-            snapshot.store(self.directory, replace(found, stage=stage, bound=False), None)
+            snapshot.save_checkpoint_and_liveset(self.directory, replace(found, stage=stage, bound=False), None)
         return ""
 
     # The state file
@@ -168,7 +168,7 @@ class _Call:
     def run_on_state_file(self, pool: Pool, work: Callable[[RawDevice], Coroutine[Any, Any, None]]) -> None:
         with (
             self.lock_state_file(),
-            contextlib.closing(state_file.opened(pool, DEVICE_S, f"{self.directory}/xapi.command")) as device,
+            contextlib.closing(state_file.open_device(pool, DEVICE_S, f"{self.directory}/xapi.command")) as device,
         ):
             try:
                 asyncio.run(work(device))
@@ -184,14 +184,14 @@ class _Call:
         """Write the pool's state into the state file. The daemon is told at once, because xapi stops it next, and that stop
         must not make this host dead."""
         pool = self.read_pool()
-        self.run_on_state_file(pool, lambda device: state_file.set_state(device, pool, state))
+        self.run_on_state_file(pool, lambda device: state_file.set_pool_state(device, pool, state))
         if state is PoolState.INVALID:
             self.request_if_started(XapiCall.INVALIDATE)
 
     def set_excluded(self, excluded: bool) -> None:
         pool = self.read_pool()
         mark = None if self.read_checkpoint().stage in JOINED else excluded  # a host that has joined writes its slot itself
-        self.run_on_state_file(pool, lambda device: state_file.exclude(device, pool, mark))
+        self.run_on_state_file(pool, lambda device: state_file.set_excluded(device, pool, mark))
         if excluded and self.read_checkpoint().present:
             self.request(XapiCall.EXCLUDE)
         elif excluded:

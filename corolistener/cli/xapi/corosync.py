@@ -36,15 +36,15 @@ def _run_corosync(args: argparse.Namespace) -> int:
 
     settings = session.load_settings(args.config)
     conf, source = settings.cluster.corosync_conf, settings.xapi.config or XHAD_CONF
-    addresses = args.hosts or xhad_conf.read(source).addresses
+    addresses = args.hosts or xhad_conf.read_config(source).addresses
     text = pool_file(Path(shipped("conf/corosync.conf.example")).read_bytes(), addresses, conf)
     if args.print:
         print(text.decode(), end="")
     elif (present := steps.read_local_cluster(Path(conf))) is None:
         steps.require_corosync_version()
         _install_conf_and_restart(conf, text)
-    elif xhad_conf.nodes_at(addresses, present.nodes) is None:
-        raise RequestRefused("exists", xhad_conf.differ("the hosts", addresses, conf, present.nodes))
+    elif xhad_conf.match_addresses_to_nodes(addresses, present.nodes) is None:
+        raise RequestRefused("exists", xhad_conf.describe_host_mismatch("the hosts", addresses, conf, present.nodes))
     else:
         print(f"{conf} has these hosts already")
     return 0
@@ -65,7 +65,7 @@ def _install_conf_and_restart(conf: str, text: bytes) -> None:
     if not keys.AUTHKEY.exists():
         if len(nodes) > 1:
             raise RequestRefused("no-key", f"{keys.AUTHKEY} is missing: run `corosync-keygen` on one host, and copy it to all")
-        keys.keygen(keys.AUTHKEY)
+        keys.generate_key(keys.AUTHKEY)
     Versions(conf).install(config_id(text), text, me, force=True)
     print(f"wrote {conf}: this host is {next(node.name for node in nodes if node.nodeid == me)}, one of {len(nodes)}")
     if systemd.systemd():

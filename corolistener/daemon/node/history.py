@@ -13,7 +13,7 @@ from corolistener.daemon.node.last_words import LastWords
 from corolistener.daemon.node.resets import Resets
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
-from corolistener.effects.store.last_words import WordsFile, load
+from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.effects.store.record import Limits, Moment, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.engine.journal import Entry
@@ -52,7 +52,7 @@ class History:
         log.keep = self._on_log_record
         self._words.log_stored_reason()  # log the stored reason for the last node reset before a new reason overwrites it
         self._boot, self._booted = boot, time.time() - now() / 1000
-        self._memory = memory.recalled(*load(settings.paths.state, MEMORY), boot, self._booted, now())
+        self._memory = memory.recalled(*read_words_file(settings.paths.state, MEMORY), boot, self._booted, now())
         self.findings = memory.Findings(self._memory)
         self._file = WordsFile(settings.paths.state, lambda why: log.say("last-words-not-written", why=why), MEMORY)
 
@@ -99,7 +99,7 @@ class History:
         if abs((booted := time.time() - now() / 1000) - self._booted) > 1:  # the wall clock was set
             self._booted = booted
         if self._has_consumer() and self._memory.down_at is None and self._memory.epoch[0]:
-            self._file.put(memory.dumped(self._memory, self._boot, self._booted))
+            self._file.write_in_background(memory.dumped(self._memory, self._boot, self._booted))
 
     def close(self) -> None:
         """Write the queued events. Blocks for at most CLOSE_S."""
@@ -112,7 +112,7 @@ class History:
     def _on_log_record(self, record: Record) -> None:
         self._words.on_log_record(record)
         if self._recorder is not None:
-            self._recorder.add(record)
+            self._recorder.queue_event(record)
 
     def _write_history_entry(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None:
         moment = Moment(time.time() - (now() - instant) / 1000, instant, ring)

@@ -10,7 +10,7 @@ from corolistener.core.protocol.actions import BeatDisk
 from corolistener.core.protocol.events import Outcome
 from corolistener.effects.disk.heartbeat import Heartbeat
 from corolistener.effects.isolation.effect import IsolationEffect
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.settings.schema import Settings
 
 AGAIN_S = 5.0
@@ -37,7 +37,7 @@ class Isolating:
     @property
     def _is_enabled(self) -> bool:
         uri = self._settings.vms.uri
-        return self._settings.fencing.isolation_watchdog_ms is not None and bool(uri) and kind_of(uri) is QEMU
+        return self._settings.fencing.isolation_watchdog_ms is not None and bool(uri) and hypervisor_kind_of(uri) is QEMU
 
     def _share_paths(self) -> list[str]:
         return [self._pools().get(each, each) for each in self.effect.ability.shares]
@@ -59,7 +59,7 @@ class Isolating:
 
     async def beat_disk(self, disk: Heartbeat, action: BeatDisk) -> Outcome:
         """Beat on the disk, past the block if necessary."""
-        return await disk.perform(action, await self.effect.bypass(disk.path))
+        return await disk.perform(action, await self.effect.update_heartbeat_bypass(disk.path))
 
     async def keep_examining(self, managed: Callable[[], Collection[str]], changed: Callable[[], None]) -> None:
         """Examine this machine until cancelled. `managed` returns the UUIDs of the managed VMs."""
@@ -69,7 +69,7 @@ class Isolating:
                 await self._configured.wait()
                 continue
             storages = {each: self._pools().get(each, each) for each in self._settings.vms.shared_storage}
-            if await self.effect.examine(
+            if await self.effect.refresh_ability(
                 storages, self._settings.disk.device or "", managed(), self._settings.vms.has_mirrors()
             ):
                 changed()

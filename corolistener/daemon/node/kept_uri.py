@@ -43,7 +43,7 @@ def _read_vms_placed_here(settings: Settings, me: NodeId, log: Log) -> list[str]
     """
     file = LedgerFile(Path(settings.paths.state))
     try:
-        recalled = file.recall()
+        recalled = file.load_ledger()
     except (ConfigError, EffectError):
         return []
     finally:

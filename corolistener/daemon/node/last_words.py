@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.reasons import Reason
 from corolistener.daemon.process.log import Log
-from corolistener.effects.store.last_words import WordsFile, read
+from corolistener.effects.store.last_words import WordsFile, read_last_words
 from corolistener.effects.store.record import CLUSTER_STATE, LAST_WORDS, LOSS, Record
 from corolistener.logs.line import line_of
 
@@ -27,7 +27,7 @@ class LastWords:
     """
 
     def __init__(self, directory: str, boot: str, log: Log) -> None:
-        self._boot, self._log, self._found = boot, log, read(directory)
+        self._boot, self._log, self._found = boot, log, read_last_words(directory)
         self._file = WordsFile(directory, lambda why: log.say("last-words-not-written", why=why))
         self._danger: Record | None = None
         self._warnings: deque[Record] = deque(maxlen=LINES)
@@ -46,7 +46,7 @@ class LastWords:
         """Delete the stored reset reason, because the node is no longer at risk of a reset."""
         if self._danger is not None or self._found:
             self._danger, self._found = None, {}
-            self._file.put({})
+            self._file.write_in_background({})
 
     def on_log_record(self, record: Record) -> None:
         """Examine a log entry, and update the stored reset reason if necessary. Thread-safe, and never blocks."""
@@ -78,7 +78,9 @@ class LastWords:
         warnings = [each for each in tuple(self._warnings) if each is not danger and each.moment.boot_ms >= since]
         why, *lines = (line_of(each.code, each.fields)[:LINE_MOST] for each in (danger, *warnings))
         at = datetime.fromtimestamp(danger.moment.wall, UTC).isoformat(timespec="seconds")
-        self._file.put({"boot": self._boot, "at": at, "why": why, "warnings": "\n".join(lines), "incident": self._incident})
+        self._file.write_in_background(
+            {"boot": self._boot, "at": at, "why": why, "warnings": "\n".join(lines), "incident": self._incident}
+        )
 
 
 def _ends_danger(record: Record, danger: Record | None) -> bool:

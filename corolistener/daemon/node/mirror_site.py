@@ -19,7 +19,7 @@ def build_mirror_site(me: NodeId, settings: Callable[[], Settings], cluster: Cal
     def replication_address() -> str:
         entry = cluster().find_node(me)
         cloud = settings().address
-        return network.address(vms.mirror_network or "", entry.address if entry else "", cloud.ip if cloud else "")
+        return network.find_mirror_address(vms.mirror_network or "", entry.address if entry else "", cloud.ip if cloud else "")
 
     def load_cluster_key() -> bytes:
         try:
@@ -32,13 +32,13 @@ def build_mirror_site(me: NodeId, settings: Callable[[], Settings], cluster: Cal
             return []
         from corolistener.effects.vm import disk_users
 
-        return disk_users.users(vms.uri, paths)
+        return disk_users.vms_naming_paths(vms.uri, paths)
 
     def resize_guest_disks(paths: set[str], size: int) -> None:
         if vms.uri:
             from corolistener.effects.vm import disk_users
 
-            disk_users.grown(vms.uri, paths, size)
+            disk_users.resize_raw_disks_in_guests(vms.uri, paths, size)
 
     return Site(
         me=me,

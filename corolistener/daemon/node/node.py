@@ -43,9 +43,9 @@ from corolistener.effects.peer.links import Links
 from corolistener.effects.peer.pull import Pull
 from corolistener.effects.service.checks import Checks
 from corolistener.effects.service.database import DatabaseReports
-from corolistener.effects.service.held import Claim, Held, left
+from corolistener.effects.service.held import Claim, Held, read_if_abandoned
 from corolistener.effects.service.lockfiles import LockFiles
-from corolistener.effects.service.probes import Needs, Probes, directories
+from corolistener.effects.service.probes import Needs, Probes, required_directories
 from corolistener.effects.service.service import Service
 from corolistener.effects.store.record import Moment
 from corolistener.engine.lanes import DEADLINES_MS
@@ -148,7 +148,7 @@ class Node:
     def _performers_by_lane(self) -> dict[LaneKind, Perform]:
         return {
             "lock": self.locks.perform,
-            "service": self.keeper.guarding(self._perform_service_action),
+            "service": self.keeper.with_deadline_guard(self._perform_service_action),
             "config": self.config_file.perform,
             "settings": self.shared.perform,
             "store": self.vms.store_lane_performer(self.memory.perform),
@@ -167,18 +167,18 @@ class Node:
         Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
         ledger, because a node must not start with an unreadable ledger.
         """
-        self.keeper.recall_drifts(self.settings.paths.state)
+        self.keeper.restore_stored_drifts(self.settings.paths.state)
         deadline = self.keeper.open()
-        recalled = await self.memory.recall()
-        if why := removal.doubt(Path(self.settings.cluster.corosync_conf)):
+        recalled = await self.memory.load_ledger()
+        if why := removal.why_ledger_is_untrusted(Path(self.settings.cluster.corosync_conf)):
             recalled = replace(recalled, doubt=recalled.doubt or why, removed=True)
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()
-        runs, probed = await asyncio.gather(self._probe_service_at_start(), self.probes.first())
+        runs, probed = await asyncio.gather(self._probe_service_at_start(), self.probes.probe_at_startup())
         found = events.HoldingsFound(
-            address=self.settings.address is not None and await self.addresses.present(self.settings.address),
-            locks=await self.locks.found(),
+            address=self.settings.address is not None and await self.addresses.is_on_this_machine(self.settings.address),
+            locks=await self.locks.find_own_locks(),
             service=runs,
             deadline=deadline,
         )
@@ -191,17 +191,19 @@ class Node:
         self.config = self._build_config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.process_events([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
         self._configure_duty_checks()
-        self._links = asyncio.create_task(Links(self.core.nodes_in_start_grace, self.post_event).watch(self.turned.wait_until))
+        self._links = asyncio.create_task(
+            Links(self.core.nodes_in_start_grace, self.post_event).poll_forever(self.turned.wait_until)
+        )
 
     def _configure_duty_checks(self) -> None:
         """Apply the settings for watching the duties."""
         cloud = self.settings.address
         self.checks.every_s = self.settings.service.check_interval_s
         self.addresses.uplinks.configure(*((cloud.device, self.settings.cloud.probe or "") if cloud is not None else ("", "")))
-        self.addresses.uplinks.look()
+        self.addresses.uplinks.report_changed_faults()
 
     def _keeper_and_service_problems(self) -> tuple[str, ...]:
-        return (*filter(None, [self.keeper.problem]), *self.service.problems())
+        return (*filter(None, [self.keeper.problem]), *self.service.recent_follow_failures())
 
     async def extend_deadline_for_restart(self) -> None:
         """Before a planned restart, get a deadline that lasts for restart_ms. The other nodes must first agree to wait."""
@@ -210,10 +212,10 @@ class Node:
             self.vms.isolating.restarting = True
             self._on_capacity_changed()
             await wait_until(self.stepped, lambda: not self.core.retimes, RETIMING_S)
-        if self.keeper.due_by(now() + timing.restart_ms + timing.heartbeat_ms):
+        if self.keeper.would_end_service_by(now() + timing.restart_ms + timing.heartbeat_ms):
             self._restart_ms = timing.restart_ms + timing.grace_ms
             self._configure_core(self.core.config_file_states().own)
-            await self.keeper.prolonged(now() + self._restart_ms)
+            await self.keeper.wait_for_later_deadline(now() + self._restart_ms)
 
     def pull_parameters(self) -> Pull:
         """Return the parameters with which this node asks the other nodes for their corosync.conf."""
@@ -224,7 +226,7 @@ class Node:
         """Return the directories, device, hooks and systemd unit that this node needs in order to be master."""
         settings = self.settings
         return Needs(
-            directories(settings.locks.directory, settings.paths.state),
+            required_directories(settings.locks.directory, settings.paths.state),
             settings.address.device if settings.address is not None else "",
             settings.hooks(),
             settings.service.systemd_unit(),
@@ -249,12 +251,12 @@ class Node:
             prefix=cloud.prefix if cloud is not None else 0,
             device=cloud.device if cloud is not None else "",
             invocation=os.environ.get("INVOCATION_ID", ""),
-            kills=self.service.kills() if settings.service.killable else (),
+            kills=self.service.kill_calls() if settings.service.killable else (),
             status=self.service.status_call(),
             serves=not self.config.serving.absent,
         )
         try:
-            self.claim.write(held)
+            self.claim.write_and_lock(held)
         except OSError as error:
             self.log.say("held-not-written", why=error.strerror or error)
 
@@ -268,7 +270,11 @@ class Node:
         and on the keeper's deadline, which the previous daemon process has left.
         """
         self._status = asyncio.create_task(self._is_service_running())
-        limit_s = self.settings.fencing.restart_ms / 1000 * STATUS_SHARE if left(self.settings.paths.run) is not None else 0
+        limit_s = (
+            self.settings.fencing.restart_ms / 1000 * STATUS_SHARE
+            if read_if_abandoned(self.settings.paths.run) is not None
+            else 0
+        )
         if not (await asyncio.wait([self._status], timeout=limit_s or None))[0]:
             self.log.say("service-status-unknown", why=f"no answer within {limit_s:.1f} s, and the other nodes are waiting")
             return False
@@ -281,7 +287,7 @@ class Node:
         exist here.
         """
         try:
-            return await self.service.running()
+            return await self.service.is_running_here()
         except EffectError as error:
             self.log.say("service-status-unknown", why=error.why)
             return False
@@ -349,7 +355,7 @@ class Node:
             self._report_broken_and_retire(self.pump.broken)
         if turned or self.pump.broken is not None:
             self._apply_nodelist_change()
-            self.checks.follow()
+            self.checks.start_and_cancel_tasks()
             self.turned.run_callbacks()
         while self.pump.errors:
             place, trace = self.pump.errors.pop(0)
@@ -421,13 +427,13 @@ class Node:
         self.answered(answer)
 
     def set_deadline(self, at: Instant) -> None:
-        self.keeper.set(at)
+        self.keeper.set_deadline(at)
 
     def set_permit(self, permit: Permit) -> None:
         self.keeper.set_permit(permit)
 
     def hold_report(self) -> HoldReport:
-        return self.keeper.hold_report()
+        return self.keeper.read_hold_report()
 
     def abort(self, violation: InvariantViolation) -> None:
         """Exit without closing anything, even if the evidence cannot be saved."""
@@ -492,7 +498,7 @@ class Node:
         self._use, self.unusable = shared_settings_use(fresh, self._started), ""
         settings = self.settings = settings_after_reload(fresh, self._started)
         self.service.configure(settings.service, settings.database.facts(), settings.facts())
-        self.database.look()
+        self.database.request_report()
         self.disk.path = settings.disk.device or ""
         self.probes.needs = self._master_prerequisites()
         self._write_held_file()
@@ -505,7 +511,7 @@ class Node:
 
     def _lane_timeouts_ms(self) -> dict[LaneKind, int]:
         """Return the action timeout of each lane in ms, based on the current settings."""
-        fence_ms = max(self.vms.agents.longest_ms(), DEADLINES_MS["fence"])
+        fence_ms = max(self.vms.agents.max_fence_duration_ms(), DEADLINES_MS["fence"])
         return {**DEADLINES_MS, "service": int(self.settings.service.timeout_s * 1000), "fence": fence_ms}
 
     # Information for operators

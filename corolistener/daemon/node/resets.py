@@ -38,14 +38,14 @@ class Resets:
             self.last = {"at": reset.at, "why": reset.why}
 
     def _detect_and_log_reset(self) -> Reset | None:
-        reset = resets.noted(self._state)
-        if reset is None and watchdog_sysfs.has_reset():
+        reset = resets.read_earlier_boot_note(self._state)
+        if reset is None and watchdog_sysfs.watchdog_ended_last_boot():
             reset = Reset("", "unknown")
         if reset is not None:
             self._log.say("watchdog-reset", at=reset.at, why=reset.why)
             with contextlib.suppress(OSError):  # the next daemon logs it again
                 hold_files.write_last_reset(self._run, reset)
-                resets.remove(self._state)
+                resets.remove_note(self._state)
         return reset
 
     def on_step(self, core: Questions, now: Instant) -> None:

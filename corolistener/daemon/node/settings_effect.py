@@ -16,7 +16,7 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.ring.membership import Timers
-from corolistener.effects.peer.pull import Pull, compare
+from corolistener.effects.peer.pull import Pull, query_other_nodes
 from corolistener.effects.vm.settings import has_libvirt
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
@@ -88,7 +88,9 @@ class SettingsEffect:
         nodes = tuple(node.addresses for node in facts.nodes if node.nodeid in action.sources and node.nodeid != asking.me)
         failures: tuple[tuple[str, str], ...] = ()
         while nodes and time.monotonic() < until:
-            found = await detached(partial(compare, replace(asking, nodes=nodes, shared=action.config.sha256, timeout_s=ASK_S)))
+            found = await detached(
+                partial(query_other_nodes, replace(asking, nodes=nodes, shared=action.config.sha256, timeout_s=ASK_S))
+            )
             if text := next((each.shared for each in found.answers if shared.identity(each.shared) == action.config), b""):
                 return text
             if not (failures := found.failures):

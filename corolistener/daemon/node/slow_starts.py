@@ -38,7 +38,7 @@ class Work(NamedTuple):
 
 def read_qemu_work(uuid: str) -> Work | None:
     """Return the work of the VM's QEMU process, or None if it has no process. Blocks, but not on a storage."""
-    if (pid := leftovers.processes().get(uuid)) is None:
+    if (pid := leftovers.qemu_pids_by_uuid().get(uuid)) is None:
         return None
     try:
         counters = dict(line.split(": ") for line in (leftovers.PROC / f"{pid}/io").read_text().splitlines())

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from corolistener.core.model.view import NO_RING
 from corolistener.daemon.node.node import Node
-from corolistener.effects.peer.pull import TIMEOUT_S, Answered, PullResult, compare
+from corolistener.effects.peer.pull import TIMEOUT_S, Answered, PullResult, query_other_nodes
 from corolistener.errors import CorolistenerError
 from corolistener.host.programs import Programs, how, own_command
 from corolistener.host.threads import detached
@@ -69,6 +69,6 @@ async def _run_config_pull(node: Node, version: int) -> str:
 def _compare_with_peers(node: Node, timeout_s: float) -> PullResult | None:
     """Compare corosync.conf with the files of the other nodes. Return None if the comparison fails."""
     try:
-        return compare(replace(node.pull_parameters(), timeout_s=timeout_s))
+        return query_other_nodes(replace(node.pull_parameters(), timeout_s=timeout_s))
     except CorolistenerError:
         return None

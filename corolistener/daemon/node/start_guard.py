@@ -17,7 +17,7 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.daemon.node.async_effect import Perform
 from corolistener.daemon.process.log import Log
 from corolistener.effects.vm import managed_list
-from corolistener.effects.vm.domain_xml import writable
+from corolistener.effects.vm.domain_xml import exclusively_written_disks
 from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
@@ -91,9 +91,9 @@ class Guarded:
                 users[place] = (*users.get(place, ()), name)
         self._disks, self._users, self._unread = disks, users, unread
         try:
-            managed_list.keep(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
+            managed_list.write_managed_list(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
             if not self._storages_written:
-                managed_list.keep_storages(str(self._state), self._storages)
+                managed_list.write_shared_storages(str(self._state), self._storages)
                 self._storages_written = True
             self._written, self._complained = frozenset(wanted), ""
         except EffectError as error:
@@ -108,7 +108,7 @@ class Guarded:
         A definition can be missing temporarily, because the VM's ledger entry may reach this node before the definition does.
         """
         try:
-            return writable(self._text(name, definition)) if definition else ()
+            return exclusively_written_disks(self._text(name, definition)) if definition else ()
         except (EffectError, ParseError):
             return None
 

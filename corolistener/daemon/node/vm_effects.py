@@ -43,15 +43,21 @@ from corolistener.daemon.process.clock import boot_id
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier, open_watchdog_store
 from corolistener.effects.fencing.agents import FenceAgents
-from corolistener.effects.fencing.ping import ping
+from corolistener.effects.fencing.ping import ping_vms
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.peer import copies
 from corolistener.effects.peer.hearing import Hearing
 from corolistener.effects.peer.pull import Pull
-from corolistener.effects.vm.settings import QEMU, kind_of
-from corolistener.effects.vm.storages import Disk, lasting, storage_of, unlocked, written_disks
+from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
+from corolistener.effects.vm.storages import (
+    Disk,
+    exclusively_written_images,
+    find_shared_storage,
+    lock_lifetimes_ms,
+    storages_without_locks,
+)
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import storage_probe
@@ -100,7 +106,7 @@ class VmEffects:
         self.weak = ""
         self._disk_storage = _heartbeat_disk_storage(settings.disk.device, settings.vms.shared_storage)
         self.definitions = Definitions(self._state / "definitions")
-        self.agents = FenceAgents(settings.agents, _node_names(cluster), me, Hearing().hears, self._log_entry)
+        self.agents = FenceAgents(settings.agents, _node_names(cluster), me, Hearing().is_node_heard, self._log_entry)
         store = open_watchdog_store(notifier, kept, settings.paths.run)
         self.watchdog = Watchdog(
             Mode(settings.fencing.watchdog)
@@ -124,8 +130,8 @@ class VmEffects:
         self._autostart: Autostart | None = None
         self.belongings: BelongingsEffect | None = None
         self.hypervisor = self._create_hypervisor_effects() if settings.vms.uri else None
-        hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
-        self.guarded = Guarded(self._state, self.definitions.text, log, hooked, settings.vms.shared_storage)
+        hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.on_start_hook
+        self.guarded = Guarded(self._state, self.definitions.read_definition, log, hooked, settings.vms.shared_storage)
         self.starts = SlowStarts(self._log_entry)
         self.isolating = Isolating(settings, lambda: self._pools)
         self._cluster = cluster
@@ -163,21 +169,23 @@ class VmEffects:
             mirror_group=vms.mirror_group or "",
         )
         self._addresses = GuestAddresses(made.uri, self._observe)
-        hypervisor = Hypervisor(made, self.me, self._observe, self._log_entry, self.definitions.text, self.definitions.keep)
+        hypervisor = Hypervisor(
+            made, self.me, self._observe, self._log_entry, self.definitions.read_definition, self.definitions.store_definition
+        )
         hypervisor.on_capacity = self._update_capacity
-        use = PoolUse((*vms.shared_storage, self.settings.disk.device or ""), self.definitions.text)
+        use = PoolUse((*vms.shared_storage, self.settings.disk.device or ""), self.definitions.read_definition)
         self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._log_entry, use)
-        if kind_of(made.uri) is QEMU:
-            self._trials = Trials(hypervisor, vms.shared_storage, self.definitions.text, self._on_trials_changed)
+        if hypervisor_kind_of(made.uri) is QEMU:
+            self._trials = Trials(hypervisor, vms.shared_storage, self.definitions.read_definition, self._on_trials_changed)
         directory = self._state / "belongings"
         self.belongings = BelongingsEffect(
-            directory, hypervisor, self._observe, self._log_entry, self.definitions.text, self._fetch_belongings_copy
+            directory, hypervisor, self._observe, self._log_entry, self.definitions.read_definition, self._fetch_belongings_copy
         )
         return hypervisor
 
     async def _fetch_belongings_copy(self, action: FetchCopy) -> bytes:
         assert self.asking is not None
-        return await detached(partial(copies.fetch, self.asking(), action))
+        return await detached(partial(copies.fetch_copy, self.asking(), action))
 
     def _log_entry(self, code: str, fields: Mapping[str, object]) -> None:
         self._log.say(code, **dict(fields))
@@ -188,10 +196,10 @@ class VmEffects:
 
     def _update_capacity(self, capacity: Capacity | None) -> None:
         if self._autostart is not None:
-            self._autostart.measured(capacity)
+            self._autostart.on_capacity_measured(capacity)
         capacity = self._found = None if self._barred else capacity
         if capacity is not None and self.volumes is not None:
-            capacity = self.volumes.completed(capacity, self._needs)
+            capacity = self.volumes.capacity_with_volumes(capacity, self._needs)
         if capacity is not None and self._trials is not None:
             capacity = replace(capacity, refused=self._trials.refused)
         examined = needs.checksum_of(self.hypervisor.room.examined) if self.hypervisor is not None else self._examined
@@ -210,17 +218,21 @@ class VmEffects:
         if self._mirrors is not None:
             found["mirror"] = self._mirrors.perform
         if self.belongings is not None:
-            found["vm"] = self.starts.with_progress_tracking(self.guarded.with_hook_check(self.belongings.on_vm))
+            found["vm"] = self.starts.with_progress_tracking(self.guarded.with_hook_check(self.belongings.perform_vm_action))
             found["belongings"] = self.belongings.perform
         return found
 
     async def _call_storage_hook(self, action: SetVolumes | FreeDisks) -> Outcome:
         if isinstance(action, FreeDisks):
-            return await self._hook.release(action, self._written_disks_of)
+            return await self._hook.release_lost_nodes_disks(action, self._written_disks_of)
         return await self._hook.perform(action)
 
     def _written_disks_of(self, vm: Vm) -> list[str]:
-        return written_disks(self.definitions.text(vm.name, vm.definition), self._pools) if vm.definition else []
+        return (
+            exclusively_written_images(self.definitions.read_definition(vm.name, vm.definition), self._pools)
+            if vm.definition
+            else []
+        )
 
     @property
     def _pools(self) -> Mapping[str, str]:
@@ -233,7 +245,7 @@ class VmEffects:
         return [each for each in paths if each.startswith("/") and not each.startswith("/dev/")]
 
     async def _perform_fence_action(self, action: Fence | CancelFence | PingVms) -> Outcome:
-        return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
+        return await (ping_vms(action) if isinstance(action, PingVms) else self.agents.perform(action))
 
     async def _perform_watchdog_action(
         self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog
@@ -271,7 +283,7 @@ class VmEffects:
 
     def core_config(self) -> VmConfig:
         """Return this node's VM settings and capabilities for the core's configuration."""
-        kind, storages = kind_of(self.settings.vms.uri), self.settings.vms.shared_storage
+        kind, storages = hypervisor_kind_of(self.settings.vms.uri), self.settings.vms.shared_storage
         mirrored = self.settings.vms.has_mirrors()
         return replace(
             self.settings.vm_config(watched=kind.aborts, latched=kind.latches),
@@ -279,11 +291,13 @@ class VmEffects:
             capacity=self.capacity,
             examined=self._examined,
             tried=self._trials.tried if self._trials is not None else NeedsId(""),
-            agents=self.agents.nodes(),
-            agents_by_name=self.agents.named(),
+            agents=self.agents.fenceable_nodes(),
+            agents_by_name=self.agents.nodes_fenced_by_name(),
             disk_storage=self._disk_storage,
-            unlocked=unlocked(kind, storages, self._pools, mirrored) if self.hypervisor is not None else frozenset(),
-            lock_ms=lasting(kind, storages, self._pools),
+            unlocked=storages_without_locks(kind, storages, self._pools, mirrored)
+            if self.hypervisor is not None
+            else frozenset(),
+            lock_ms=lock_lifetimes_ms(kind, storages, self._pools),
             weak=self.weak,
             activation=self.volumes is not None,
             isolation=self.isolating.core_config(self.watchdog.rounds),
@@ -292,9 +306,10 @@ class VmEffects:
     async def open(self, has_booted: bool) -> list[Event]:
         """Open all effects, and return the first events for the core. Raises EffectError.
 
-        If a watchdog is required but missing, the daemon runs, but the node gets no VMs. `has_booted`: see `Autostart.run`.
+        If a watchdog is required but missing, the daemon runs, but the node gets no VMs. `has_booted`: see
+        `Autostart.start_pools_and_networks`.
         """
-        listed, timeout_ms = await self.definitions.recall(), 0
+        listed, timeout_ms = await self.definitions.list_intact(), 0
         try:
             timeout_ms = await self.watchdog.open()
             found = dict(self.watchdog.found)
@@ -307,15 +322,15 @@ class VmEffects:
         except EffectError as error:
             self._refuse_vms_without_watchdog(error)
         if self.hypervisor is not None and self.belongings is not None and self._autostart is not None:
-            await self.hypervisor.migrated.load(self.settings.paths.state)
+            await self.hypervisor.migrated.load_generations(self.settings.paths.state)
             await self.hypervisor.open()
-            self.hypervisor.tasks.spawn(self.hypervisor.migrated.keep(self.settings.paths.state))
-            self.hypervisor.tasks.spawn(self._autostart.run(has_booted))
-            self.hypervisor.tasks.spawn(self.belongings.watch())
-            self.hypervisor.tasks.spawn(self.hypervisor.recorded.keep(self.settings.paths.run))
+            self.hypervisor.tasks.spawn(self.hypervisor.migrated.save_generations_forever(self.settings.paths.state))
+            self.hypervisor.tasks.spawn(self._autostart.start_pools_and_networks(has_booted))
+            self.hypervisor.tasks.spawn(self.belongings.watch_for_changes())
+            self.hypervisor.tasks.spawn(self.hypervisor.recorded.write_baseline_forever(self.settings.paths.run))
             self.hypervisor.tasks.spawn(self.isolating.keep_examining(self._managed_vms, self._changed))
             if self._trials is not None:
-                self.hypervisor.tasks.spawn(self._trials.run())
+                self.hypervisor.tasks.spawn(self._trials.try_definitions_forever())
         if self._mirrors is not None:
             self._mirrors.open()
         self.isolating.effect.open()
@@ -351,7 +366,7 @@ class VmEffects:
 
     def unmanaged_vms(self) -> Iterable[tuple[str, str]]:
         """Return the VMs of this node's hypervisor that the cluster does not manage, each with the reason."""
-        return self.hypervisor.unmanaged() if self.hypervisor is not None else ()
+        return self.hypervisor.unmanaged_vms() if self.hypervisor is not None else ()
 
     async def edit_unmanaged_policy(self, name: VmName, policy: Policy) -> None:
         """Write an operator's policy into the definition of a VM that the cluster does not manage yet. Raises EffectError."""
@@ -363,9 +378,9 @@ class VmEffects:
         if self.hypervisor is not None:
             from corolistener.effects.vm.receiving import Receiving
 
-            await Receiving(self.hypervisor, self.definitions.text, self.definitions.keep, self._log_entry).expect(
-                vm, transient
-            )
+            await Receiving(
+                self.hypervisor, self.definitions.read_definition, self.definitions.store_definition, self._log_entry
+            ).prepare_for_arrival(vm, transient)
 
     def update_managed_vms(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
         """If the ledger has changed, update the list of managed VMs, and pass the VMs' requirements to the hypervisor effect.
@@ -377,25 +392,25 @@ class VmEffects:
             if version != self._told:
                 self._told = version
                 self._needs = needs.all_need_texts(row.vm for row in rows.values())
-                self.hypervisor.need(self._needs)
-                self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
+                self.hypervisor.set_needed_resources(self._needs)
+                self.hypervisor.set_managed_rows({row.vm.uuid: row for row in rows.values()})
                 self._track_guest_addresses(rows)
                 if self._autostart is not None:
-                    self._autostart.manage(rows)
+                    self._autostart.set_managed_vms(rows)
                 if self._trials is not None:
-                    self._trials.follow([row.vm for row in rows.values()])
+                    self._trials.set_managed_vms([row.vm for row in rows.values()])
 
     def _track_guest_addresses(self, rows: Mapping[VmName, Placed]) -> None:
         if self._addresses is not None:
             needed = rows.items() if self.settings.fencing.witness == "ping" else ()
-            self._addresses.follow([name for name, row in needed if row.node == self.me and row.on])
+            self._addresses.set_watched_vms([name for name, row in needed if row.node == self.me and row.on])
 
 
 def _heartbeat_disk_storage(disk: str | None, declared: tuple[str, ...]) -> str:
     """Return the storage that contains the heartbeat disk, if that is a block device. A share may hang, and is not touched."""
     if disk is None or storage_probe.mount_of(disk).remote:
         return ""
-    return storage_of(Disk("", "block", disk), declared, {}) or ""
+    return find_shared_storage(Disk("", "block", disk), declared, {}) or ""
 
 
 def _node_names(cluster: Cluster) -> dict[NodeId, str]:

@@ -43,7 +43,7 @@ class XapiEffects:
     def load_checkpoint(self, boot: str) -> XapiRecalled:
         """Return the checkpoint of the former process. Raises EffectError, because a guess could break a promise."""
         try:
-            found = snapshot.recall(self._settings.paths.run, boot)
+            found = snapshot.load_checkpoint(self._settings.paths.run, boot)
         except (OSError, ValueError) as error:
             raise EffectError(f"{self._settings.paths.run}/{snapshot.CHECKPOINT}", str(error)) from None
         self._switch_device(found)
@@ -52,7 +52,7 @@ class XapiEffects:
     async def read_pool(self) -> Pool:
         """Read xhad.conf. Raises XapiError."""
         path, conf = self._settings.xapi.config or "", self._settings.cluster.corosync_conf
-        pool = await detached(lambda: xhad_conf.pool_of(path, conf))
+        pool = await detached(lambda: xhad_conf.load_pool(path, conf))
         if (self._me, pool.local) not in pool.hosts:
             raise XapiError(ExitCode.INVALID_CONFIG, f"{path}: <HostID> {pool.local} of <localhost> has another node's address")
         return pool
@@ -70,7 +70,7 @@ class XapiEffects:
         try:
             if isinstance(action, BeatDisk):
                 return await disk.perform(action)
-            return Outcome(Result.DONE, state_file=await state_file.access(file, action.pool, action.slot))
+            return Outcome(Result.DONE, state_file=await state_file.read_and_update_slot(file, action.pool, action.slot))
         finally:
             self._busy.discard(done)
             done.set_result(None)
@@ -86,8 +86,8 @@ class XapiEffects:
             each.close()
         self._pool, self._devices = pool, None
         if pool is not None:
-            disk = RawDevice(pool.state_file, "shared", None, f"{run}/disk.daemon", state_file.disk_at(pool))
-            self._devices = state_file.opened(pool, None, f"{run}/xapi.daemon"), self._heartbeat(disk)
+            disk = RawDevice(pool.state_file, "shared", None, f"{run}/disk.daemon", state_file.first_heartbeat_cell(pool))
+            self._devices = state_file.open_device(pool, None, f"{run}/xapi.daemon"), self._heartbeat(disk)
 
     async def _store_checkpoint(self, action: StoreCheckpoint) -> Outcome:
         if self._busy and not action.checkpoint.present:
@@ -95,7 +95,7 @@ class XapiEffects:
         self._switch_device(action.checkpoint)
         words = self._settings.paths.run, action.checkpoint, action.liveset, self._settings.xapi.host_index
         try:
-            await asyncio.get_running_loop().run_in_executor(self._thread, snapshot.store, *words)
+            await asyncio.get_running_loop().run_in_executor(self._thread, snapshot.save_checkpoint_and_liveset, *words)
         except OSError as error:
             raise EffectError("checkpoint", f"{error.filename or words[0]}: {error.strerror}") from None
         return Outcome(Result.DONE)

@@ -31,7 +31,7 @@ class Holder:
 
     def hold_descriptor(self, descriptor: int) -> None:
         """Start a holder for the descriptor, unless a holder runs. Raises OSError."""
-        if holder_program.listens(self._path):
+        if holder_program.may_have_listener(self._path):
             self._raise_priority()
             return
         self.stop()
@@ -55,7 +55,7 @@ class Holder:
 
     def stop(self) -> None:
         """End the holder, and wait until it and the keeper have closed the descriptor."""
-        with watchdog_loan.recalled(self._run):
+        with watchdog_loan.without_loan(self._run):
             with contextlib.suppress(OSError), self._connect_and_send(END) as line:
                 line.recv(1)
             with contextlib.suppress(OSError):
@@ -91,7 +91,7 @@ class Holder:
 
 def _spawn_holder(listening: int, descriptor: int) -> subprocess.Popen[bytes]:
     """Start Python under the holder's name. At the end of a shutdown, systemd spares a process whose name begins with `@`."""
-    state = watchdog_sysfs.directory(os.fstat(descriptor).st_rdev) / "state"
+    state = watchdog_sysfs.device_directory(os.fstat(descriptor).st_rdev) / "state"
     with open(kernel.memory_file(NAME), "rb") as program:
         os.pwrite(program.fileno(), PROGRAM, 0)
         return subprocess.Popen(

@@ -19,7 +19,7 @@ from corolistener.daemon.programs.own_diagnosis import OwnDiagnosis
 from corolistener.daemon.ring.side_group import SideGroup
 from corolistener.diagnosis.digest import with_fallback_text
 from corolistener.diagnosis.lasting import Lasting, poll_interval_ms
-from corolistener.effects.store.last_words import WordsFile, load
+from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
 from corolistener.history.memory import Findings
@@ -57,7 +57,7 @@ class Notifications:
             await node.turned.wait_until(lambda: self._findings.ended or node.settings.notify.channels())
             self._findings.ended.clear()
         self._findings.wanted = True
-        data, written = await detached(lambda: load(node.settings.paths.state, outbox.MEMORY))
+        data, written = await detached(lambda: read_words_file(node.settings.paths.state, outbox.MEMORY))
         kept = outbox.recalled(data, time.time() - written)
         self._outbox = outbox.Outbox(node.config.me, node.config.cluster.name, node.incarnation, kept)
         file = WordsFile(node.settings.paths.state, lambda why: node.log.say("notifications-not-kept", why=why), outbox.MEMORY)
@@ -107,7 +107,7 @@ class Notifications:
                 self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms, lasting.explained)
             )
             if (kept := self._outbox.kept(alerts.ended)) != saved:
-                file.put(msgspec.to_builtins(saved := kept))
+                file.write_in_background(msgspec.to_builtins(saved := kept))
             await tick(TICK_S)
 
     def _on_group_event(self, value: cpg.Value) -> None:

@@ -13,8 +13,8 @@ from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.effects.store.reader import Wanted
-from corolistener.effects.store.record import storable
-from corolistener.effects.store.sharing import Newest, look_up
+from corolistener.effects.store.record import escape_for_database
+from corolistener.effects.store.sharing import Newest, run_query
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.history.incidents import ID, key_of
 from corolistener.host.programs import Programs, own_command
@@ -141,7 +141,7 @@ def _read_newest_events(places: list[str], question: Newest) -> list[Event] | No
     rows, failures = {}, []
     for place in places:
         try:
-            rows.update({key_of(each): each for each in look_up(place, question).events})
+            rows.update({key_of(each): each for each in run_query(place, question).events})
         except CorolistenerError:  # its text can contain the URL of the database
             failures.append(place)
     if failures == places:
@@ -152,7 +152,7 @@ def _read_newest_events(places: list[str], question: Newest) -> list[Event] | No
             "node": each["node"],
             "severity": each["severity"],
             "code": each["code"],
-            "fields": {name: storable(value[:FIELD_MOST]) for name, value in each["fields"].items()},
+            "fields": {name: escape_for_database(value[:FIELD_MOST]) for name, value in each["fields"].items()},
             "ring": each["ring"],
             "boot": each["boot"],
             "boot_ms": each["boot_ms"],

@@ -55,7 +55,7 @@ class WaitingHook:
                 case Announce(created):
                     node.process_events([created])
                     if node.vms.hypervisor is not None:
-                        node.vms.hypervisor.landed(created.name)  # libvirt answers that read only after the hook
+                        node.vms.hypervisor.on_call_finished(created.name)  # libvirt answers that read only after the hook
         except (RequestRefused, EffectError) as error:
             return error.why
         return ""

@@ -169,7 +169,7 @@ def describe_clock_skew(newcomer: Newcomer, now: float) -> str:
 def describe_version_mismatch(newcomer: Newcomer) -> str:
     """Return an error text if the new machine's corosync has a different major or minor version, else ""."""
     try:
-        ours = corosync_check.version()
+        ours = corosync_check.installed_version()
     except (OSError, subprocess.TimeoutExpired):
         return ""
     if ours is None or newcomer.corosync.split(".")[:2] == [str(number) for number in ours[:2]]:

@@ -67,7 +67,7 @@ from corolistener.daemon.requests.changes import answer_to_change, retire_fence_
 from corolistener.daemon.requests.incoming import WaitingHook
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.daemon.requests.starts import Starts
-from corolistener.effects.peer.links import QUERIES_MOST, signs_of_life
+from corolistener.effects.peer.links import QUERIES_MOST, find_living_nodes
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.engine.arrival import Arrival
@@ -378,7 +378,7 @@ class Operators:
         nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
         if confirmed and not (early := self.node.core.preview_recovery(nodes, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
-        alive = await signs_of_life(lambda: stale_config.ask_peers_for_config(self.node), self._link_queries)
+        alive = await find_living_nodes(lambda: stale_config.ask_peers_for_config(self.node), self._link_queries)
         found = self.node.core.preview_recovery(nodes, alive, now())
         if found.refusal:
             raise RequestRefused("refused", found.refusal)
@@ -481,7 +481,7 @@ class Operators:
         adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: `corolistener config keygen`, then restart the daemon")
-        token = self.pull.tokens.new(adds)
+        token = self.pull.tokens.create_token(adds)
         return {"token": token, "from": self.node.status()["node"]["address"]}
 
     # Asking the core

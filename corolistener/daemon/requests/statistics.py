@@ -23,7 +23,7 @@ class Measurements:
     async def _handle_statistics(self, request: Request) -> Statistics:
         """Report the delay of the event loop, for how long VMs have waited, and the progress of this node's migrations."""
         hypervisor, now = self._node.vms.hypervisor, self._now()
-        moving = hypervisor.migrations() if hypervisor is not None else {}
+        moving = hypervisor.migration_progress() if hypervisor is not None else {}
         return {
             "loop_delay": self._node.alarm.delay_histogram(),
             "waiting_ms": {name: now - since for name, since in islice(self._waiting.items(), WAITING_MOST)},

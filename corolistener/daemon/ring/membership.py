@@ -424,7 +424,7 @@ class Membership:
             self._stop_dispatching()
             self._gone.set()
 
-    async def reload(self, version: int, names: Sequence[str]) -> None:
+    async def reload_on_all_nodes(self, version: int, names: Sequence[str]) -> None:
         """Make corosync reload its configuration on all nodes, and retry until the local corosync uses `version`.
 
         Does nothing if all nodes already use that configuration version. Raises CsError if a call to corosync fails. Raises
@@ -432,14 +432,14 @@ class Membership:
         """
         await asyncio.to_thread(reloading.reload_until_version_runs, version, names)
 
-    async def renumber(self, old: int, new: int) -> None:
+    async def renumber_config(self, old: int, new: int) -> None:
         """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
         if (handles := self._handles) is not None:
             await asyncio.to_thread(reloading.renumber_running_version, old, new)
             # Report corosync's new version number now, because the core must receive this number before the new corosync.conf.
             self._report_running_config(await asyncio.to_thread(handles.read_running_config))
 
-    async def load_again(self, restart: bool) -> None:
+    async def reread_local_config(self, restart: bool) -> None:
         """Restart the local corosync, or request one reload. Raises CsError or OSError."""
         await detached(systemd.end_corosync if restart else reloading.reload_once)
 

@@ -63,7 +63,7 @@ class Changes:
     def close(self) -> None:
         self._netlink.close()
 
-    def ask(self, verb: Verb, index: int, ip: Ip, prefix: int, peer: bytes = b"") -> None:
+    def change_address(self, verb: Verb, index: int, ip: Ip, prefix: int, peer: bytes = b"") -> None:
         """Add `ip` to the device `index`, or remove it. `peer`: the other end, if the address is point-to-point.
 
         An IPv6 address skips the detection of duplicates, which would make it unusable for a second. It is also deprecated, so
@@ -75,9 +75,9 @@ class Changes:
         if ip.version == 6:
             message.update(family=socket.AF_INET6, flags=IFA_F_NODAD)
             message["attrs"].append(("IFA_CACHEINFO", {"ifa_preferred": 0, "ifa_valid": HIGHEST}))
-        self._carry_out(message, *verb.value)
+        self._send_request(message, *verb.value)
 
-    def route(self, index: int, ip: Ip, prefix: int) -> None:
+    def add_subnet_route(self, index: int, ip: Ip, prefix: int) -> None:
         """Add the route that an IPv4 address with this prefix would have, with the lowest priority.
 
         The kernel removes it together with `ip`, or when the device goes down.
@@ -87,17 +87,17 @@ class Changes:
         message.update(family=socket.AF_INET, dst_len=prefix, table=MAIN_TABLE)
         message.update(proto=rt_proto["kernel"], scope=rt_scope["link"], type=rt_type["unicast"])
         message["attrs"] = [("RTA_DST", str(subnet)), ("RTA_PREFSRC", str(ip)), ("RTA_OIF", index), ("RTA_PRIORITY", HIGHEST)]
-        self._carry_out(message, RTM_NEWROUTE, NEW)
+        self._send_request(message, RTM_NEWROUTE, NEW)
 
-    def promote(self, index: int) -> None:
+    def enable_promote_secondaries(self, index: int) -> None:
         """Make the device keep its secondary addresses when the primary is removed. /proc/sys may be read-only."""
         values = {"attrs": [("PROMOTE_SECONDARIES", 1)]}
         inet = {"attrs": [("IFLA_INET_CONF", values)]}
         message = DeviceSetting()
         message.update(index=index, attrs=[("IFLA_AF_SPEC", {"attrs": [("AF_INET", inet)]})])
-        self._carry_out(message, RTM_SETLINK, 0)
+        self._send_request(message, RTM_SETLINK, 0)
 
-    def _carry_out(self, message: Any, kind: int, flags: int) -> None:
+    def _send_request(self, message: Any, kind: int, flags: int) -> None:
         message["header"].update(type=kind, flags=NLM_F_REQUEST | NLM_F_ACK | flags)
         message.encode()
         try:

@@ -45,17 +45,17 @@ class Addresses:
       AddressGone are reported only while the address is held. AddressGone is reported once, and the address then no longer
       counts as held.
 
-    If `present` finds the address already on a device, the address counts as held only after the next HoldAddress. In the
-    kernel's address list, a held address always comes after the node's own addresses (see `order`).
+    If `is_on_this_machine` finds the address already on a device, the address counts as held only after the next HoldAddress.
+    In the kernel's address list, a held address always comes after the node's own addresses (see `order`).
     """
 
     def __init__(self, cloud: CloudAddress | None, observe: Callable[[Event], None], ask_ms: int = ASK_MS) -> None:
         self._cloud, self._observe = cloud, observe
-        self._links = Links(self._changed)
+        self._links = Links(self._on_links_changed)
         self.uplinks = Uplinks(self._links, observe)
         self._speaker = Speaker()
-        self._announcer = Announcer(self._speaker, self._device)
-        self._watch = Watch(self._speaker, self._device, self._links.ours, self._conflicted, ask_ms)
+        self._announcer = Announcer(self._speaker, self._cloud_device)
+        self._watch = Watch(self._speaker, self._cloud_device, self._links.is_own_mac, self._on_conflict, ask_ms)
         self._held: CloudAddress | None = None
         self._last: Link | None = None
         self._failovers = 0
@@ -69,8 +69,8 @@ class Addresses:
             self._watch.open()
             await self._links.open()
         except (OSError, NetlinkError) as error:
-            raise EffectError("open", _words(error)) from error
-        self._last, self._known = self._device(), self._copies()
+            raise EffectError("open", _describe_error(error)) from error
+        self._last, self._known = self._cloud_device(), self._cloud_ip_entries()
 
     async def close(self) -> None:
         """Stop announcing the cloud IP, and stop watching for conflicts. The address is not removed from its device."""
@@ -83,144 +83,144 @@ class Addresses:
         """Apply a new setting for the cloud IP. If the old address is held, it stays on its device until it is dropped."""
         if cloud != self._cloud:
             self._cloud, self._known = cloud, set()
-            self._last = self._device()
-            self._changed()
+            self._last = self._cloud_device()
+            self._on_links_changed()
 
-    async def present(self, address: CloudAddress) -> bool:
+    async def is_on_this_machine(self, address: CloudAddress) -> bool:
         """Whether the address is on this machine, on any device and with any prefix length."""
-        self._links.read()
-        return bool(self._links.copies(ip_address(address.ip)))
+        self._links.process_notifications()
+        return bool(self._links.entries_for_ip(ip_address(address.ip)))
 
     def held_prefix(self) -> int | None:
         """Return the prefix length with which this node holds the address, if it does. It may be 32 (see `order`)."""
-        link = self._device()
+        link = self._cloud_device()
         if self._held is None or link is None:
             return None
-        return min(self._links.prefixes(link, ip_address(self._held.ip)), default=None)
+        return min(self._links.prefix_lengths(link, ip_address(self._held.ip)), default=None)
 
     async def perform(self, action: AddressAction) -> Outcome:
         """Carry out one action of lane `address`, without waiting. Raises EffectError with the kernel's error message."""
-        self._links.read()
+        self._links.process_notifications()
         name = type(action).__name__
         try:
             match action:
                 case HoldAddress():
                     self._cloud = action.address
-                    return self._hold(self._expect(name, action.address), action.address)
+                    return self._add_and_announce(self._require_device(name, action.address), action.address)
                 case AnnounceAddress():
-                    return self._announce(self._expect(name, action.address), action.address)
+                    return self._announce_address(self._require_device(name, action.address), action.address)
                 case DropAddress():
-                    return self._drop(action.address)
+                    return self._drop_address(action.address)
         except OSError as error:
-            raise EffectError(name, f"{action.address.ip} on {action.address.device}: {_words(error)}") from error
+            raise EffectError(name, f"{action.address.ip} on {action.address.device}: {_describe_error(error)}") from error
         finally:
-            self._last, self._known = self._device(), self._copies()
+            self._last, self._known = self._cloud_device(), self._cloud_ip_entries()
 
-    def _hold(self, link: Link, address: CloudAddress) -> Outcome:
+    def _add_and_announce(self, link: Link, address: CloudAddress) -> Outcome:
         ip = ip_address(address.ip)
-        added = self._links.place(link, ip, address.prefix)
+        added = self._links.place_cloud_ip(link, ip, address.prefix)
         self._held = address
-        silent = self._announcer.begin(ip)
-        self._watch.begin(ip)
+        silent = self._announcer.start_announcing(ip)
+        self._watch.start_watching(ip)
         facts = [] if added else [("kept", "yes")]
-        facts += [("prefix", str(prefix)) for prefix in self._links.prefixes(link, ip)[:1] if prefix != address.prefix]
+        facts += [("prefix", str(prefix)) for prefix in self._links.prefix_lengths(link, ip)[:1] if prefix != address.prefix]
         facts += [("unannounced", silent)] if silent else []
-        elsewhere = self._remove(each for each in self._links.copies(ip) if each.index != link.index)
-        return Outcome(Result.DONE, facts=(*facts, *_removed_from(elsewhere)))
+        elsewhere = self._remove_entries(each for each in self._links.entries_for_ip(ip) if each.index != link.index)
+        return Outcome(Result.DONE, facts=(*facts, *_removed_from_facts(elsewhere)))
 
-    def _announce(self, link: Link, address: CloudAddress) -> Outcome:
+    def _announce_address(self, link: Link, address: CloudAddress) -> Outcome:
         ip = ip_address(address.ip)
-        if not self._links.prefixes(link, ip):
+        if not self._links.prefix_lengths(link, ip):
             raise EffectError("AnnounceAddress", f"{ip} is not on {link.name}: announcing it would misdirect traffic")
-        if silent := self._announcer.begin(ip):
+        if silent := self._announcer.start_announcing(ip):
             raise EffectError("AnnounceAddress", f"{ip} on {link.name}: {silent}")
         return Outcome(Result.DONE)
 
-    def _drop(self, address: CloudAddress) -> Outcome:
+    def _drop_address(self, address: CloudAddress) -> Outcome:
         """Remove the address from every device. The removal is intentional, so no AddressGone is reported."""
         ip = ip_address(address.ip)
         self._held = None
         self._announcer.cancel()
-        self._watch.end()
-        there, link = self._links.copies(ip), self._links.find(address.device)
+        self._watch.stop_watching()
+        there, link = self._links.entries_for_ip(ip), self._links.find_by_name(address.device)
         if link and ip.version == 6:
             # The kernel reports new IPv6 addresses with a delay, so the address may exist although it is not in our cache.
             there.add(Address(link.index, ip.packed, address.prefix, ip.packed))
-        removed = self._remove(there)
+        removed = self._remove_entries(there)
         elsewhere = [each for each in removed if link is None or each.index != link.index]
-        return Outcome(Result.DONE, facts=_removed_from(elsewhere) if removed else (("absent", "yes"),))
+        return Outcome(Result.DONE, facts=_removed_from_facts(elsewhere) if removed else (("absent", "yes"),))
 
-    def _remove(self, there: Iterable[Address]) -> list[Link]:
+    def _remove_entries(self, there: Iterable[Address]) -> list[Link]:
         """Remove the given address entries from their devices. Returns the devices from which an entry was actually removed."""
         removed = []
         for each in sorted(there, key=lambda each: (each.index, each.prefix)):
-            link = self._links.at(each.index)
-            if link and self._links.remove(link, ip_address(each.raw), each.prefix, each.peer):
+            link = self._links.find_by_index(each.index)
+            if link and self._links.remove_address(link, ip_address(each.raw), each.prefix, each.peer):
                 removed.append(link)
         return removed
 
-    def _copies(self) -> set[Address]:
-        return self._links.copies(ip_address(self._cloud.ip)) if self._cloud else set()
+    def _cloud_ip_entries(self) -> set[Address]:
+        return self._links.entries_for_ip(ip_address(self._cloud.ip)) if self._cloud else set()
 
-    def _device(self) -> Link | None:
+    def _cloud_device(self) -> Link | None:
         cloud = self._held or self._cloud
-        return self._links.find(cloud.device) if cloud else None
+        return self._links.find_by_name(cloud.device) if cloud else None
 
-    def _expect(self, action: str, address: CloudAddress) -> Link:
-        link = self._links.find(address.device)
+    def _require_device(self, action: str, address: CloudAddress) -> Link:
+        link = self._links.find_by_name(address.device)
         if link is None:
             raise EffectError(action, f"device {address.device} does not exist")
         return link
 
-    def _changed(self) -> None:
+    def _on_links_changed(self) -> None:
         """Compare the current devices and addresses with the previous state, and handle the differences.
 
         States are compared because individual kernel notifications can be lost (see `Links`).
         """
-        now, was = self._device(), self._last
+        now, was = self._cloud_device(), self._last
         self._last = now
         failed_over, self._failovers = self._links.failovers != self._failovers, self._links.failovers
         if self._held:
-            self._look_after(self._held, now)
+            self._check_held_address(self._held, now)
         if now and (was is None or was.index != now.index):
             self._observe(DeviceCame())
         elif self._held and now and (was != now or failed_over) and now.running:
             # Announce the address again, because the cable was reconnected, a bridge took the MAC of a new port, or a bond
             # failed over. The kernel does not announce the addresses of a bridge on top of a bond.
-            self._announcer.begin(ip_address(self._held.ip))
-        there, known = self._copies(), self._known
+            self._announcer.start_announcing(ip_address(self._held.ip))
+        there, known = self._cloud_ip_entries(), self._known
         self._known = there
         for each in there - known:
-            link = self._links.at(each.index)
+            link = self._links.find_by_index(each.index)
             if link and not (self._held and self._held == self._cloud and link == now):
                 self._observe(AddressAppeared(link.name, each.prefix))
-        self.uplinks.look()
+        self.uplinks.report_changed_faults()
 
-    def _look_after(self, held: CloudAddress, link: Link | None) -> None:
+    def _check_held_address(self, held: CloudAddress, link: Link | None) -> None:
         """Make sure that the cloud IP is listed after the node's own addresses. Report AddressGone if the IP is missing."""
         ip = ip_address(held.ip)
-        if link and self._links.prefixes(link, ip):
+        if link and self._links.prefix_lengths(link, ip):
             with contextlib.suppress(OSError):  # if re-adding the address fails, the code below reports it as gone
-                if self._links.misplaced(link, ip, held.prefix):
-                    self._links.place(link, ip, held.prefix)
+                if self._links.is_misplaced(link, ip, held.prefix):
+                    self._links.place_cloud_ip(link, ip, held.prefix)
                 else:
-                    self._links.serve(link, ip, held.prefix)
-        if link is None or not self._links.prefixes(link, ip):
+                    self._links.ensure_subnet_route(link, ip, held.prefix)
+        if link is None or not self._links.prefix_lengths(link, ip):
             self._held = None
             self._announcer.cancel()
-            self._watch.end()
+            self._watch.stop_watching()
             self._observe(AddressGone())
 
-    def _conflicted(self, mac: str) -> None:
+    def _on_conflict(self, mac: str) -> None:
         self._observe(AddressConflict(mac))
 
 
-def _removed_from(links: Iterable[Link]) -> tuple[tuple[str, str], ...]:
+def _removed_from_facts(links: Iterable[Link]) -> tuple[tuple[str, str], ...]:
     names = ",".join(link.name for link in links)
     return (("removed_from", names),) if names else ()
 
 
-def _words(error: OSError | NetlinkError) -> str:
+def _describe_error(error: OSError | NetlinkError) -> str:
     """The kernel's error message, with a remedy if one is known."""
     code = error.errno if isinstance(error, OSError) else error.code
     words = (isinstance(error, OSError) and error.strerror) or str(error)

@@ -6,13 +6,13 @@ import os
 import socket
 import struct
 
-from corolistener.effects.addresses.frames import checksum
+from corolistener.effects.addresses.frames import internet_checksum
 
 REQUEST, REPLY, REQUEST6, REPLY6 = 8, 0, 128, 129
 PACKETS_MOST = 64
 
 
-async def answers(address: str, device: str, within_s: float) -> bool:
+async def answers_ping(address: str, device: str, within_s: float) -> bool:
     """Return whether the address answers within `within_s`. Always takes that time."""
     six = ":" in address
     family, protocol = (socket.AF_INET6, socket.IPPROTO_ICMPV6) if six else (socket.AF_INET, socket.IPPROTO_ICMP)
@@ -23,7 +23,7 @@ async def answers(address: str, device: str, within_s: float) -> bool:
             raw = stack.enter_context(socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol))
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
             raw.connect((address, 0))  # the kernel then drops the packets of all other senders
-            raw.send(kind + struct.pack("!H", checksum(kind + body)) + body)  # the kernel replaces an IPv6 checksum
+            raw.send(kind + struct.pack("!H", internet_checksum(kind + body)) + body)  # the kernel replaces an IPv6 checksum
         except OSError:  # the device is down, or has no route to the address
             raw = None
         await asyncio.sleep(within_s)
@@ -35,5 +35,6 @@ async def answers(address: str, device: str, within_s: float) -> bool:
 
 
 def _is_reply(packet: bytes, body: bytes, six: bool) -> bool:
-    """An IPv4 packet begins with its IP header, and an IPv6 packet does not. So the message is read from the end."""
+    """Return whether the packet is the echo reply that carries `body`. An IPv4 packet begins with its IP header, and an IPv6
+    packet does not. So the message is read from the end."""
     return packet.endswith(body) and packet[-len(body) - 4 :][0] == (REPLY6 if six else REPLY)

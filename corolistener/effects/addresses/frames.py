@@ -7,8 +7,8 @@ A request has another advantage: if a second machine has the address, that machi
 
 An IPv6 announcement is an unsolicited neighbour advertisement to all nodes, with the override flag (RFC 4861, 7.2.6).
 
-Queries (see `question`) are the probes of duplicate address detection (RFC 5227, 2.1.1; RFC 4862, 5.4.2). They have no sender
-address, so they change no neighbour cache.
+Queries (see `probe_frame`) are the probes of duplicate address detection (RFC 5227, 2.1.1; RFC 4862, 5.4.2). They have no
+sender address, so they change no neighbour cache.
 """
 
 import struct
@@ -33,42 +33,42 @@ def ethertype(ip: Ip) -> int:
     return ETHERTYPE_ARP if ip.version == 4 else ETHERTYPE_IPV6
 
 
-def announcement(ip: Ip, mac: bytes) -> bytes:
+def announcement_frame(ip: Ip, mac: bytes) -> bytes:
     """Return the frame that announces that `ip` is at the MAC address `mac` (6 bytes)."""
     if isinstance(ip, IPv4Address):
-        return _arp(mac, sender=ip.packed, target=ip.packed)
+        return _arp_request_frame(mac, sender=ip.packed, target=ip.packed)
     body = struct.pack("!I", OVERRIDE) + ip.packed + TARGET_LINK_LAYER_ADDRESS + mac
-    return _icmp(mac, ADVERTISEMENT, body, source=ip.packed, destination=ALL_NODES)
+    return _icmpv6_frame(mac, ADVERTISEMENT, body, source=ip.packed, destination=ALL_NODES)
 
 
-def question(ip: Ip, mac: bytes) -> bytes:
+def probe_frame(ip: Ip, mac: bytes) -> bytes:
     """Return a probe frame from `mac` that asks which machine has `ip`. The frame does not claim the address."""
     if isinstance(ip, IPv4Address):
-        return _arp(mac, sender=bytes(4), target=ip.packed)
+        return _arp_request_frame(mac, sender=bytes(4), target=ip.packed)
     group = IPv6Address("ff02::1:ff00:0").packed[:13] + ip.packed[13:]
-    return _icmp(mac, SOLICITATION, bytes(4) + ip.packed, source=UNSPECIFIED, destination=group)
+    return _icmpv6_frame(mac, SOLICITATION, bytes(4) + ip.packed, source=UNSPECIFIED, destination=group)
 
 
-def speaker(frame: bytes) -> bytes:
-    """Return the MAC (6 bytes) of the machine that claims the IP address. The frame must have passed the filter `foreign`."""
+def claimant_mac(frame: bytes) -> bytes:
+    """Return the MAC (6 bytes) of the machine that claims the IP address. The frame must have passed `conflict_filter`."""
     return frame[22:28] if frame[12:14] == struct.pack("!H", ETHERTYPE_ARP) else frame[6:12]
 
 
-def _arp(mac: bytes, sender: bytes, target: bytes) -> bytes:
+def _arp_request_frame(mac: bytes, sender: bytes, target: bytes) -> bytes:
     head = struct.pack("!6s6sHHHBBH", EVERYBODY, mac, ETHERTYPE_ARP, 1, 0x0800, 6, 4, ARP_REQUEST)
     return head + mac + sender + NO_MAC + target
 
 
-def _icmp(mac: bytes, kind: int, body: bytes, source: bytes, destination: bytes) -> bytes:
+def _icmpv6_frame(mac: bytes, kind: int, body: bytes, source: bytes, destination: bytes) -> bytes:
     message = bytes((kind, 0, 0, 0)) + body
     pseudo = source + destination + struct.pack("!II", len(message), ICMPV6)
-    message = message[:2] + struct.pack("!H", checksum(pseudo + message)) + message[4:]
+    message = message[:2] + struct.pack("!H", internet_checksum(pseudo + message)) + message[4:]
     hop_limit = 255  # receivers ignore a packet with a lower hop limit, because a router may have forwarded it
     packet = struct.pack("!IHBB", 6 << 28, len(message), ICMPV6, hop_limit) + source + destination + message
     return b"\x33\x33" + destination[12:] + mac + struct.pack("!H", ETHERTYPE_IPV6) + packet
 
 
-def checksum(even: bytes) -> int:
+def internet_checksum(even: bytes) -> int:
     """The Internet checksum (RFC 1071) of an even number of bytes."""
     total: int = sum(struct.unpack(f"!{len(even) // 2}H", even))
     total = (total & 0xFFFF) + (total >> 16)
@@ -87,7 +87,7 @@ DEAF = struct.pack("=HBBI", RETURN, 0, 0, 0)
 """The filter that rejects every frame."""
 
 
-def foreign(ip: Ip, interface: int) -> bytes:
+def conflict_filter(ip: Ip, interface: int) -> bytes:
     """Return a BPF filter that accepts frames in which another machine claims `ip`. `interface` is the device index.
 
     Our own frames never reach the filter, because a socket that is bound to one protocol receives only incoming frames. The

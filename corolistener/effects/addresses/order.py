@@ -32,7 +32,7 @@ class Address:
     prefix: int
     peer: bytes
 
-    def covers(self, other: "Address") -> bool:
+    def covers_subnet_of(self, other: "Address") -> bool:
         """Return whether the subnet of this address contains the subnet of the other address."""
         if len(self.peer) != len(other.peer) or self.prefix > other.prefix:
             return False
@@ -51,13 +51,13 @@ Addresses = Mapping[Address, Traits]
 """All addresses of a machine, in the kernel's order."""
 
 
-def leads(address: Address, traits: Traits) -> bool:
+def is_primary_of_subnet(address: Address, traits: Traits) -> bool:
     """Whether this is the primary IPv4 address of a subnet. Removing a primary address can also remove its secondaries."""
     alone = address.prefix == ALONE and address.peer == address.raw
     return len(address.raw) == IPV4_BYTES and not traits.flags & SECONDARY and not alone
 
 
-def prefix(there: Addresses, cloud: Address) -> int:
+def required_prefix_length(there: Addresses, cloud: Address) -> int:
     """The prefix length with which the cloud IP must be added. `cloud` has the configured length.
 
     An IPv4 cloud IP keeps the configured length only if the device has a global address in the same subnet. Otherwise the
@@ -68,21 +68,21 @@ def prefix(there: Addresses, cloud: Address) -> int:
     joins = any(
         (each.index, each.prefix, traits.scope) == (cloud.index, cloud.prefix, GLOBAL)
         for each, traits in there.items()
-        if each.raw != cloud.raw and each.covers(cloud)
+        if each.raw != cloud.raw and each.covers_subnet_of(cloud)
     )
     return cloud.prefix if joins else ALONE
 
 
-def served(there: Addresses, cloud: Address) -> bool:
+def has_subnet_route(there: Addresses, cloud: Address) -> bool:
     """Whether an address of the node provides the route to the subnet of the cloud IP."""
     return any(
         each.index == cloud.index or each.prefix == cloud.prefix
         for each in there
-        if each.raw != cloud.raw and each.covers(cloud)
+        if each.raw != cloud.raw and each.covers_subnet_of(cloud)
     )
 
 
-def misplaced(there: Addresses, cloud: Address) -> bool:
+def is_misplaced(there: Addresses, cloud: Address) -> bool:
     """Whether the cloud IP must be re-added, because its position, prefix length or flags on the device are wrong."""
     ours = {each: traits for each, traits in there.items() if (each.index, each.raw) == (cloud.index, cloud.raw)}
     if not ours or len(cloud.raw) != IPV4_BYTES:
@@ -90,12 +90,12 @@ def misplaced(there: Addresses, cloud: Address) -> bool:
     here = [each for each in there if each.index == cloud.index and len(each.raw) == IPV4_BYTES]
     if here[0] in ours and len(here) > len(ours):
         return True
-    return _wrong_prefix(there, cloud, ours)
+    return _has_wrong_prefix(there, cloud, ours)
 
 
-def _wrong_prefix(there: Addresses, cloud: Address, ours: Addresses) -> bool:
+def _has_wrong_prefix(there: Addresses, cloud: Address, ours: Addresses) -> bool:
     """Whether the cloud IP has the wrong prefix length. `ours` contains the cloud IP's entries on the device."""
     if all(each.prefix == ALONE for each in ours):
-        return prefix(there, cloud) != ALONE
+        return required_prefix_length(there, cloud) != ALONE
     routed = [each for each, traits in ours.items() if not traits.flags & SECONDARY and each.prefix != ALONE]
-    return any(each.prefix == cloud.prefix or served(there, each) for each in routed)
+    return any(each.prefix == cloud.prefix or has_subnet_route(there, each) for each in routed)

@@ -22,7 +22,7 @@ ECHO_S, ECHO_MISSES = 0.5, 5
 """The interval of the echo requests to `[cloud] probe`, and how many in a row must stay unanswered."""
 
 
-def _leads_out(port: Link) -> bool:
+def _may_lead_to_other_machines(port: Link) -> bool:
     """Return whether a port may lead to other machines. A veth does so only if its peer is in another namespace."""
     if port.kind in ("tun", "dummy") or (port.kind in ("", "veth", "macvtap") and GUEST_PORT.match(port.name)):
         return False
@@ -35,32 +35,32 @@ class Topology:
     def __init__(self, links: Iterable[Link], connected: frozenset[int] = frozenset()) -> None:
         self._links = {link.index: link for link in links}
         ports = defaultdict[int, list[Link]](list)
-        for link in filter(_leads_out, self._links.values()):
+        for link in filter(_may_lead_to_other_machines, self._links.values()):
             ports[link.master].append(link)
         # A veth beside a real uplink leads to a container.
         self._uplinks = {index: [each for each in some if each.kind != "veth"] or some for index, some in ports.items()}
         self.connected = frozenset(index for index in self._links if index in self._uplinks or index in connected)
 
-    def fault(self, link: Link, depth: int = 0) -> str:
+    def device_fault(self, link: Link, depth: int = 0) -> str:
         """Return why the device does not reach the network, or ''."""
         if not link.up:
             return f"{link.name} is down"
         below = self._uplinks.get(link.index, []) if link.kind in JOINING else []
         if link.kind in STACKED and link.parent in self._links:
             below = [self._links[link.parent]]
-        faults = [self.fault(each, depth + 1) for each in below] if depth < DEPTH_MOST else []
+        faults = [self.device_fault(each, depth + 1) for each in below] if depth < DEPTH_MOST else []
         if faults and all(faults):
             return ", ".join(sorted(faults))
         if link.kind in JOINING and not below and link.index in self.connected:
             return f"{link.name} has lost its uplink"
         return "" if link.running else f"{link.name} has no carrier"
 
-    def faults(self) -> dict[str, str]:
+    def faults_of_used_devices(self) -> dict[str, str]:
         """Return the faults of the devices that VMs may use. Omits unused devices, and bridges that only connect guests."""
-        tops = [link for link in self._links.values() if not link.master and _leads_out(link)]
+        tops = [link for link in self._links.values() if not link.master and _may_lead_to_other_machines(link)]
         used = [link for link in tops if (link.index in self.connected if link.kind == "bridge" else link.up)]
         used.sort(key=lambda link: (link.kind != "bridge", link.name))
-        return dict([(link.name, why) for link in used if (why := self.fault(link))][:DEVICES_MOST])
+        return dict([(link.name, why) for link in used if (why := self.device_fault(link))][:DEVICES_MOST])
 
 
 class Uplinks:
@@ -80,20 +80,20 @@ class Uplinks:
             self._device, self._probe, self._misses, self._told = device, probe, 0, None
             self._changed.set()
 
-    def look(self) -> None:
+    def report_changed_faults(self) -> None:
         """Report the faults if they have changed. A missing device is not reported here, but by effects/service/probes."""
         if not self._configured:
             return
-        topology = Topology(self._links.all(), self._connected)
-        self._connected, faults = topology.connected, topology.faults()
-        if self._device and (link := self._links.find(self._device)):
+        topology = Topology(self._links.all_devices(), self._connected)
+        self._connected, faults = topology.connected, topology.faults_of_used_devices()
+        if self._device and (link := self._links.find_by_name(self._device)):
             silent = f"{self._probe} does not answer" if self._misses >= ECHO_MISSES else ""
-            faults |= {self._device: why} if (why := topology.fault(link) or silent) else {}
+            faults |= {self._device: why} if (why := topology.device_fault(link) or silent) else {}
         if (event := UplinksChanged(tuple(sorted(faults.items())))) != self._told:
             self._told = event
             self._observe(event)
 
-    async def run(self) -> None:
+    async def probe_forever(self) -> None:
         """Probe the configured address until cancelled."""
         while True:
             if not self._probe:
@@ -101,6 +101,6 @@ class Uplinks:
                 await self._changed.wait()
                 continue
             silent = self._misses >= ECHO_MISSES
-            self._misses = 0 if await echo.answers(self._probe, self._device, ECHO_S) else self._misses + 1
+            self._misses = 0 if await echo.answers_ping(self._probe, self._device, ECHO_S) else self._misses + 1
             if silent != (self._misses >= ECHO_MISSES):
-                self.look()
+                self.report_changed_faults()

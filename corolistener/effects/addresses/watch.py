@@ -18,7 +18,7 @@ QUIET_S = 1.0
 
 
 class Watch:
-    """Detects address conflicts. Does nothing until `begin` is called.
+    """Detects address conflicts. Does nothing until `start_watching` is called.
 
     - `device`: returns the current state of the network device.
     - `ours`: returns True if a MAC belongs to this machine.
@@ -35,7 +35,9 @@ class Watch:
     ) -> None:
         self._speaker, self._device, self._ours, self._conflict = speaker, device, ours, conflict
         self._ask_s = ask_ms / 1000
-        self._listeners = {kind: Listener(kind, self._heard) for kind in (frames.ETHERTYPE_ARP, frames.ETHERTYPE_IPV6)}
+        self._listeners = {
+            kind: Listener(kind, self._on_frame_received) for kind in (frames.ETHERTYPE_ARP, frames.ETHERTYPE_IPV6)
+        }
         self._ip: Ip | None = None
         self._asking: asyncio.TimerHandle | None = None
         self._quiet: asyncio.TimerHandle | None = None
@@ -46,46 +48,46 @@ class Watch:
             listener.open()
 
     def close(self) -> None:
-        self.end()
+        self.stop_watching()
         for listener in self._listeners.values():
             listener.close()
 
-    def begin(self, ip: Ip) -> None:
+    def start_watching(self, ip: Ip) -> None:
         """Start watching for other machines that use `ip` on the current device."""
-        self.end()
+        self.stop_watching()
         self._ip = ip
-        self._listen()
-        self._asking = asyncio.get_running_loop().call_later(self._ask_s, self._ask)
+        self._listen_for_conflicts()
+        self._asking = asyncio.get_running_loop().call_later(self._ask_s, self._send_probe_and_reschedule)
 
-    def end(self) -> None:
+    def stop_watching(self) -> None:
         """Stop watching for conflicts. This node no longer holds the address, so another machine may use the address."""
         for timer in (self._asking, self._quiet):
             if timer:
                 timer.cancel()
         if self._ip:
-            self._listeners[ethertype(self._ip)].deafen()
+            self._listeners[ethertype(self._ip)].reject_all_frames()
         self._ip = self._asking = self._quiet = None
 
-    def _listen(self) -> None:
+    def _listen_for_conflicts(self) -> None:
         self._quiet = None
         if self._ip and (link := self._device()):
-            self._listeners[ethertype(self._ip)].listen(frames.foreign(self._ip, link.index))
+            self._listeners[ethertype(self._ip)].attach_filter(frames.conflict_filter(self._ip, link.index))
 
-    def _ask(self) -> None:
+    def _send_probe_and_reschedule(self) -> None:
         loop = asyncio.get_running_loop()
-        self._asking = loop.call_later(self._ask_s, self._ask)
+        self._asking = loop.call_later(self._ask_s, self._send_probe_and_reschedule)
         link = self._device()
         if self._ip and link and link.mac:
             try:
-                self._speaker.say(frames.question(self._ip, link.mac), link.name)
+                self._speaker.send_frame(frames.probe_frame(self._ip, link.mac), link.name)
             except OSError:
                 pass  # the device is down, so no frame can be sent or received
 
-    def _heard(self, frame: bytes) -> None:
-        mac = frames.speaker(frame)
+    def _on_frame_received(self, frame: bytes) -> None:
+        mac = frames.claimant_mac(frame)
         # A frame from one of our own MACs is not a conflict: Linux answers for a local address on all of its devices.
         if self._ip is None or self._ours(mac):
             return
-        self._listeners[ethertype(self._ip)].deafen()
-        self._quiet = asyncio.get_running_loop().call_later(QUIET_S, self._listen)
+        self._listeners[ethertype(self._ip)].reject_all_frames()
+        self._quiet = asyncio.get_running_loop().call_later(QUIET_S, self._listen_for_conflicts)
         self._conflict(mac.hex(":"))

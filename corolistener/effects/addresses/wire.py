@@ -28,13 +28,14 @@ class Speaker:
     def close(self) -> None:
         self._socket.close()
 
-    def say(self, frame: bytes, device: str) -> None:
+    def send_frame(self, frame: bytes, device: str) -> None:
         """Send one frame. Raises OSError if the device is down or gone, or if its queue is full."""
         self._socket.sendto(frame, (device, int.from_bytes(frame[12:14], "big")))
 
 
 class Listener:
-    """Receives the incoming frames of one protocol that pass a filter. All frames are rejected until `listen` is called."""
+    """Receives the incoming frames of one protocol that pass a filter. All frames are rejected until `attach_filter` is
+    called."""
 
     def __init__(self, protocol: int, heard: Callable[[bytes], None]) -> None:
         self._protocol, self._heard = protocol, heard
@@ -44,31 +45,31 @@ class Listener:
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         self._socket = socket.socket(socket.AF_PACKET, kind, socket.htons(self._protocol))
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, HEARD_BYTES)
-        self.deafen()
-        asyncio.get_running_loop().add_reader(self._socket, self._readable)
+        self.reject_all_frames()
+        asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
 
     def close(self) -> None:
         asyncio.get_running_loop().remove_reader(self._socket)
         self._socket.close()
 
-    def listen(self, program: bytes) -> None:
+    def attach_filter(self, program: bytes) -> None:
         """Attach the BPF filter `program` (see `frames`), so that the socket receives the matching frames."""
         code = ctypes.create_string_buffer(program, len(program))
         fprog = struct.pack("HP", len(program) // 8, ctypes.addressof(code))
         self._socket.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, fprog)
 
-    def deafen(self) -> None:
+    def reject_all_frames(self) -> None:
         """Reject all frames, and discard frames that were accepted but not read yet."""
-        self.listen(DEAF)
-        while self._receive():
+        self.attach_filter(DEAF)
+        while self._receive_frame():
             pass
 
-    def _receive(self) -> bytes:
+    def _receive_frame(self) -> bytes:
         try:
             return self._socket.recv(LONGEST)
         except OSError:  # no frame is waiting, or the device has just disappeared
             return b""
 
-    def _readable(self) -> None:
-        if frame := self._receive():
+    def _on_readable(self) -> None:
+        if frame := self._receive_frame():
             self._heard(frame)

@@ -24,17 +24,17 @@ VERSION = re.compile(r"version '(\d+)\.(\d+)\.(\d+)")
 SAID = re.compile(r"error +\[\w+ *\] (?!Corosync Cluster Engine exiting)(.*)")
 
 
-def program() -> str | None:
+def find_corosync() -> str | None:
     """Return the path of corosync, or None if it is not installed. Also searches sbin, which is not in a normal user's PATH."""
     return shutil.which("corosync", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 
-def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
+def installed_version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
     """Return the version of the installed corosync, or None if corosync is missing or prints no version.
 
     Blocks. Raises OSError if corosync cannot be run, and subprocess.TimeoutExpired after `limit_s`.
     """
-    path = program()
+    path = find_corosync()
     if path is None:
         return None
     said = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=limit_s, check=False).stdout
@@ -42,30 +42,30 @@ def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
     return None if numbers is None else (int(numbers[1]), int(numbers[2]), int(numbers[3]))
 
 
-def too_old(found: tuple[int, int, int]) -> str:
+def why_too_old(found: tuple[int, int, int]) -> str:
     """Return why this version of corosync cannot be used, or ''."""
     shown, least = (".".join(map(str, each)) for each in (found, LEAST))
     return f"corosync {shown} is too old: install {least} or newer" if found < LEAST else ""
 
 
-def worse(old: bytes, new: bytes) -> str:
+def why_only_new_is_rejected(old: bytes, new: bytes) -> str:
     """Return the reason if corosync on this node would reject `new` but accept `old`, otherwise "". Blocks.
 
     The result is also "" if corosync rejects both files, or if the test times out. These cases must not prevent a configuration
     change.
     """
-    why = objection(new)
+    why = why_config_is_rejected(new)
     with contextlib.suppress(ConfigError):  # `old` cannot be parsed
-        return why if why and objection(old) == "" else ""
+        return why if why and why_config_is_rejected(old) == "" else ""
     return ""
 
 
-def objection(text: bytes, limit_s: float | None = None) -> str | None:
+def why_config_is_rejected(text: bytes, limit_s: float | None = None) -> str | None:
     """Test whether corosync would start with this file on this node. Returns the error, or "". Blocks. Raises ConfigError.
 
     Returns None if corosync is not installed, or does not answer within `limit_s` (default: LIMIT_S).
     """
-    path = program()
+    path = find_corosync()
     if path is None:
         return None
     document = parse(text)

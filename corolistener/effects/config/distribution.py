@@ -34,18 +34,18 @@ from corolistener.ids import NodeId
 class Corosync(Protocol):
     """The interface for requests to corosync. The methods raise CorolistenerError, CsError or OSError."""
 
-    async def reload(self, version: int, names: Sequence[str]) -> None:
+    async def reload_on_all_nodes(self, version: int, names: Sequence[str]) -> None:
         """Make corosync on every node reload its file, and wait until the local corosync uses `version`.
 
         `names` lists the ring addresses in the file.
         """
         ...
 
-    async def renumber(self, old: int, new: int) -> None:
+    async def renumber_config(self, old: int, new: int) -> None:
         """If the local corosync uses configuration version `old`, change that number to `new` without a reload."""
         ...
 
-    async def load_again(self, restart: bool) -> None:
+    async def reread_local_config(self, restart: bool) -> None:
         """Make the local corosync read its file again, whatever version it uses: by a restart, or else by a reload."""
         ...
 
@@ -64,7 +64,7 @@ class ConfigFile:
         me: NodeId,
         corosync: Corosync,
         ours: ConfigId | None = None,
-        worse: Callable[[bytes, bytes], str] = corosync_check.worse,
+        worse: Callable[[bytes, bytes], str] = corosync_check.why_only_new_is_rejected,
     ) -> None:
         self.versions = Versions(path)
         self._me, self._corosync, self._ours, self._worse = me, corosync, ours, worse
@@ -86,9 +86,9 @@ class ConfigFile:
         If the action is cancelled, its thread keeps running. The directory lock makes the next action wait for that thread.
         """
         if isinstance(action, MendConfig):
-            return await self._mend(action)
+            return await self._replace_outvoted_file(action)
         try:
-            before = await detached(self._present) if isinstance(action, InstallConfig | WithdrawConfig) else b""
+            before = await detached(self._read_file_or_empty) if isinstance(action, InstallConfig | WithdrawConfig) else b""
             if (
                 isinstance(action, InstallConfig)
                 and before
@@ -99,19 +99,20 @@ class ConfigFile:
         except ConfigError as error:
             return Outcome(Result.FAILED, why=str(error))
         if isinstance(action, ReloadConfig) and outcome.result is Result.DONE:
-            return await self._reloaded(action, outcome.text)
+            return await self._reload_corosync(action, outcome.text)
         kept = dict(outcome.facts).get(EDITED)
-        if kept and isinstance(action, InstallConfig) and not _is_pushed(before, action):
+        if kept and isinstance(action, InstallConfig) and not _installs_manual_edit(before, action):
             self.on_replaced(kept)
         if before:
-            await self._renumber(before)
+            await self._renumber_without_reload(before)
         return outcome
 
-    async def _mend(self, action: MendConfig) -> Outcome:
-        if hashlib.sha256(await detached(self._present)).hexdigest() == action.in_force.sha256:
+    async def _replace_outvoted_file(self, action: MendConfig) -> Outcome:
+        """Replace an edited local file with the file of most nodes, and make corosync read it."""
+        if hashlib.sha256(await detached(self._read_file_or_empty)).hexdigest() == action.in_force.sha256:
             return Outcome(Result.DONE)
         try:
-            lost = await detached(partial(outvoted.give_way, self.asking(), self.versions, action.known))
+            lost = await detached(partial(outvoted.install_majority_file, self.asking(), self.versions, action.known))
             if lost is None:
                 return Outcome(Result.DONE)
             cluster, _ = await detached(self.load)
@@ -120,30 +121,30 @@ class ConfigFile:
         how = "restarted" if lost.cut else "reloaded"
         facts = (("nodes", ",".join(map(str, lost.nodes))), ("kept", lost.kept), ("corosync", how))
         try:
-            await self._corosync.load_again(restart=lost.cut)
+            await self._corosync.reread_local_config(restart=lost.cut)
         except (CorolistenerError, CsError, OSError) as error:
             why = f"corosync still uses the replaced file ({error}): run `systemctl restart corosync`"
             return Outcome(Result.FAILED, why, facts[:-1], cluster)
         return Outcome(Result.DONE, facts=facts, cluster=cluster)
 
-    def _present(self) -> bytes:
+    def _read_file_or_empty(self) -> bytes:
         with contextlib.suppress(ConfigError):
             return self.versions.read()
         return b""
 
-    async def _renumber(self, before: bytes) -> None:
+    async def _renumber_without_reload(self, before: bytes) -> None:
         """Set the new version number in the running corosync, if the change needs no reload. `before` is the old file."""
         with contextlib.suppress(ConfigError, EffectError, CsError):  # if renumbering fails, corosync reloads the file instead
             after = await detached(self.versions.read)
             old, new, ours = config_id(before), config_id(after), self._ours
             self._ours = new
             if old == ours and old.version != new.version and same_for_corosync(before, after):
-                await self._corosync.renumber(old.version, new.version)
+                await self._corosync.renumber_config(old.version, new.version)
 
-    async def _reloaded(self, action: ReloadConfig, text: bytes) -> Outcome:
+    async def _reload_corosync(self, action: ReloadConfig, text: bytes) -> Outcome:
         names = [address for node in read_facts(parse(text)).nodes for address in node.addresses]
         try:
-            await self._corosync.reload(action.config.version, names)
+            await self._corosync.reload_on_all_nodes(action.config.version, names)
         except CsError as error:
             raise EffectError("reload", f"{error}; its log says why") from error
         except EffectError as error:
@@ -153,7 +154,7 @@ class ConfigFile:
         return Outcome(Result.DONE)
 
 
-def _is_pushed(edit: bytes, action: InstallConfig) -> bool:
+def _installs_manual_edit(edit: bytes, action: InstallConfig) -> bool:
     """Return whether the action installs the manually edited text `edit`. Version numbers are ignored in the comparison."""
     try:
         return with_version(edit, action.config.version) == action.text

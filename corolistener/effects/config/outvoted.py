@@ -10,7 +10,7 @@ from corolistener.confchange import majority
 from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.effects.peer.pull import Answered, Pull, compare
+from corolistener.effects.peer.pull import Answered, Pull, query_other_nodes
 from corolistener.errors import ConfigError
 from corolistener.host.corosync_conf import EDITED, Versions
 from corolistener.ids import NodeId
@@ -33,13 +33,13 @@ class Outvoted:
     cut: bool
 
 
-def give_way(wanted: Pull, versions: Versions, known: ConfigId | None = None) -> Outvoted | None:
+def install_majority_file(wanted: Pull, versions: Versions, known: ConfigId | None = None) -> Outvoted | None:
     """Install the file of most nodes if the local file must give way, else return None. Raises ConfigError, EffectError.
 
     `known` is the file that the daemon last stored or accepted.
     """
     own = versions.read()
-    answers = _answers(wanted, [own, versions.in_force])
+    answers = _fetch_files_of_nodes(wanted, [own, versions.in_force])
     me = wanted.me or next((each.here for each in answers.values() if each.here is not None), None)
     if me is None:
         return None
@@ -52,21 +52,21 @@ def give_way(wanted: Pull, versions: Versions, known: ConfigId | None = None) ->
     return Outvoted(tuple(sorted(nodes)), told.get(EDITED, ""), majority.may_cut_links(own, theirs.text))
 
 
-def _answers(wanted: Pull, texts: list[bytes]) -> dict[NodeId, Answered]:
+def _fetch_files_of_nodes(wanted: Pull, texts: list[bytes]) -> dict[NodeId, Answered]:
     """Ask the nodes that `texts` list. Then ask the nodes that only the answers list, because the local file may lack them."""
     answers: dict[NodeId, Answered] = {}
     asked: set[tuple[str, ...]] = set()
     for _ in range(2):
-        new = {addresses for text in texts for addresses in _listed(text, wanted.me)} - asked
+        new = {addresses for text in texts for addresses in _addresses_of_other_nodes(text, wanted.me)} - asked
         if new:
-            found = compare(replace(wanted, nodes=tuple(sorted(new)), timeout_s=ASK_S))
+            found = query_other_nodes(replace(wanted, nodes=tuple(sorted(new)), timeout_s=ASK_S))
             answers |= {each.node: each for each in found.answers}
         asked |= new
         texts = [each.text for each in answers.values()]
     return answers
 
 
-def _listed(text: bytes, me: NodeId | None) -> list[tuple[str, ...]]:
+def _addresses_of_other_nodes(text: bytes, me: NodeId | None) -> list[tuple[str, ...]]:
     with contextlib.suppress(ConfigError):
         return [node.addresses for node in read_facts(parse(text)).nodes if node.nodeid != me and node.addresses]
     return []

@@ -13,7 +13,7 @@ from typing import Self, TypeVar
 
 from corolistener.core.model.config import Cluster
 from corolistener.effects.disk import slots
-from corolistener.effects.disk.layout import MAGIC, TABLES, TITLE, Layout, Table, decode, layout_of
+from corolistener.effects.disk.layout import MAGIC, TABLES, TITLE, Layout, Table, decode_cell, parse_header
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import shares, storage_probe
 from corolistener.host.programs import Programs, how
@@ -29,12 +29,12 @@ HIDDEN = ".corolistener"
 """The directory of heartbeat files on a share. libvirt opens each file directly in a pool, and shows it as a volume."""
 
 
-def file_in(directory: str) -> str:
+def new_heartbeat_path(directory: str) -> str:
     """Return a new name for a heartbeat file in this directory. Several clusters may use one share."""
     return os.path.join(directory, HIDDEN, f"heartbeat-{secrets.token_hex(4)}")
 
 
-def in_time(path: str, function: Callable[[], T]) -> T:
+def call_with_timeout(path: str, function: Callable[[], T]) -> T:
     """Call a function that touches a share, which may hang. Raises EffectError, and what the function raises."""
     try:
         return started(function).result(LIMIT_S)
@@ -47,8 +47,8 @@ def in_time(path: str, function: Callable[[], T]) -> T:
 class Formatting:
     """One attempt to format a device. It holds the device exclusively, so this machine cannot mount it meanwhile.
 
-    After `examine`, `found` describes what the device holds; it is '' if the device is blank. `new` is True if the path names
-    a file that does not exist yet.
+    After `require_formattable`, `found` describes what the device holds; it is '' if the device is blank. `new` is True if the
+    path names a file that does not exist yet.
     """
 
     def __init__(self, path: str, layout: Layout) -> None:
@@ -64,11 +64,11 @@ class Formatting:
     def __exit__(self, *_: object) -> None:
         self._device.close()
 
-    def examine(self, force: bool, look_s: float = LOOK_S) -> None:
+    def require_formattable(self, force: bool, look_s: float = LOOK_S) -> None:
         """Raise RequestRefused or EffectError unless the device may be formatted. `force` accepts signatures."""
-        if not in_time(self.path, self._exists) and not storage_probe.names_devices(self.path):
+        if not call_with_timeout(self.path, self._path_exists) and not storage_probe.names_devices(self.path):
             self.new = self._file = True
-            if why := in_time(self.path, lambda: self._obstacle(force)):
+            if why := call_with_timeout(self.path, lambda: self._why_not_creatable(force)):
                 raise RequestRefused("bad-request", why)
             return
         image = asyncio.run(self._device.exchange())
@@ -78,56 +78,56 @@ class Formatting:
             raise RequestRefused("too-small", f"{self.path} has {image.size * CELL // 1024} KiB, but {needed}")
         self._examine_content(image.size, force, look_s)
 
-    def _exists(self) -> bool:
+    def _path_exists(self) -> bool:
         return os.path.lexists(self.path) or shares.permits(self.path, os.F_OK)
 
     def _examine_content(self, size: int, force: bool, look_s: float) -> None:
-        self._seen = self._read(min(size, CELLS_MOST))
+        self._seen = self._read_first_cells(min(size, CELLS_MOST))
         blank = all(cell == EMPTY for cell in self._seen)
         if not self._file:  # wipefs opens a file without O_DIRECT, so this machine could get a delegation
-            self._signatures = self._wipefs("--noheadings", "--output=TYPE")
+            self._signatures = self._run_wipefs("--noheadings", "--output=TYPE")
         if not blank:
             time.sleep(look_s)
-            self._require_still()
-        known = ", ".join([*self._heartbeat_disk(), *(f"a signature of {kind}" for kind in self._signatures)])
+            self._require_unchanged_content()
+        known = ", ".join([*self._describe_old_heartbeat_disk(), *(f"a signature of {kind}" for kind in self._signatures)])
         if self._file and not known and (size > CELLS_MOST or not blank):
             known = "other data, such as the disk of a VM"
         if known and not force:
             raise RequestRefused("in-use", f"{self.path} holds {known}: choose another device, or overwrite it with --force")
         self.found = known or ("" if blank else "data of an unknown kind")
 
-    def write(self, cluster: Cluster) -> None:
+    def write_layout(self, cluster: Cluster) -> None:
         """Erase the signatures, and write the layout. The header is last, so an interrupted attempt leaves no heartbeat disk.
 
         Raises RequestRefused or EffectError.
         """
         if not self.new:
-            self._require_still()
+            self._require_unchanged_content()
         if self._signatures:
-            self._wipefs("--all", "--force")
+            self._run_wipefs("--all", "--force")
         used = []
         if self._file:
-            in_time(self.path, lambda: storage_probe.as_owner(self.path, self._fill))
+            call_with_timeout(self.path, lambda: storage_probe.as_owner(self.path, self._fill_with_zeros))
         else:
             used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
         image = asyncio.run(self._device.exchange(used, [range(self.layout.size)]))
         empty = Table(0, cluster.name, inode=image.inode)
-        table = slots.arranged(empty, self.layout, cluster, "")
-        writes = slots.writes(image, self.layout, empty, table, cluster, time.time())
+        table = slots.table_for_nodelist(empty, self.layout, cluster, "")
+        writes = slots.plan_table_writes(image, self.layout, empty, table, cluster, time.time())
         asyncio.run(self._device.exchange([*writes, (MAGIC, self.layout.header)]))
 
-    def discard(self) -> None:
+    def delete_created_file(self) -> None:
         """Delete a file that this attempt has created, and its hidden directory if that is empty."""
         if not self.new:
             return
         self._device.close()
         path = Path(self.path)
         with contextlib.suppress(EffectError):
-            in_time(self.path, lambda: storage_probe.as_owner(self.path, lambda: path.unlink(missing_ok=True)))
+            call_with_timeout(self.path, lambda: storage_probe.as_owner(self.path, lambda: path.unlink(missing_ok=True)))
             if path.parent.name == HIDDEN:
-                in_time(self.path, lambda: storage_probe.as_owner(self.path, path.parent.rmdir))
+                call_with_timeout(self.path, lambda: storage_probe.as_owner(self.path, path.parent.rmdir))
 
-    def _obstacle(self, force: bool) -> str:
+    def _why_not_creatable(self, force: bool) -> str:
         """Return why the file must not be created, or ''. Blocks."""
         parent = Path(os.path.realpath(self.path)).parent
         directory = parent.parent if parent.name == HIDDEN else parent
@@ -143,7 +143,7 @@ class Formatting:
         room = os.statvfs(directory)
         return f"{directory} is full" if room.f_blocks and room.f_bavail * room.f_frsize < self.layout.size * CELL else ""
 
-    def _fill(self) -> None:
+    def _fill_with_zeros(self) -> None:
         """Write zeros to all cells of the file. A beat into a hole would fail when the share is full. Raises OSError."""
         flags = os.O_WRONLY | os.O_DIRECT | os.O_DSYNC
         if self.new:
@@ -154,24 +154,24 @@ class Formatting:
             while zeros:
                 zeros = zeros[os.write(file.fileno(), zeros) :]
 
-    def _read(self, cells: int) -> list[bytes]:
+    def _read_first_cells(self, cells: int) -> list[bytes]:
         image = asyncio.run(self._device.exchange(reads=[range(cells)]))
         return [image[index] for index in range(cells)]
 
-    def _require_still(self) -> None:
-        if self._read(len(self._seen)) != self._seen:
+    def _require_unchanged_content(self) -> None:
+        if self._read_first_cells(len(self._seen)) != self._seen:
             mend = "if it is this cluster's, remove [disk] from the settings of all nodes and restart their daemons first"
             raise RequestRefused("in-use", f"{self.path} is in use: a heartbeat or other data on it is changing; {mend}")
 
-    def _heartbeat_disk(self) -> list[str]:
+    def _describe_old_heartbeat_disk(self) -> list[str]:
         if not (self._seen and self._seen[MAGIC].startswith(TITLE)):
             return []
-        layout = layout_of(self._seen[MAGIC])
+        layout = parse_header(self._seen[MAGIC])
         copies = self._seen[layout.table.start : layout.table.stop] if layout is not None else []
-        table = next(filter(None, (decode(TABLES, each) for each in copies)), None)
+        table = next(filter(None, (decode_cell(TABLES, each) for each in copies)), None)
         return [f"the heartbeat disk of cluster {table.name!r}" if table is not None else "a heartbeat disk"]
 
-    def _wipefs(self, *options: str) -> list[str]:
+    def _run_wipefs(self, *options: str) -> list[str]:
         """Run wipefs, which knows all signatures of libblkid. Return the words that it prints. Raises EffectError."""
         argv = ["wipefs", *options, "--", self.path]
         with tempfile.TemporaryFile() as output:

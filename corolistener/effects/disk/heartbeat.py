@@ -8,7 +8,17 @@ from corolistener.core.model.disk import Cell, Reading
 from corolistener.core.protocol.actions import BeatDisk
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects.disk import slots
-from corolistener.effects.disk.layout import CELLS, MAILS, Layout, Table, decode, encode, located, newest, table_in
+from corolistener.effects.disk.layout import (
+    CELLS,
+    MAILS,
+    Layout,
+    Table,
+    decode_cell,
+    decode_slot_table,
+    encode_cell,
+    newest_record,
+    read_layout_and_table,
+)
 from corolistener.errors import EffectError
 from corolistener.host.rawdevice import Cells, Image, RawDevice
 
@@ -43,58 +53,62 @@ class Heartbeat:
             self._device.path = self.path
         device = bypass or self._device
         device.limit_s = action.within_ms / 1000 or None
-        layout, image = await located(device, self._layout)
+        layout, image = await read_layout_and_table(device, self._layout)
         self._layout, cell = layout, action.cell
-        table = table_in(image, layout, self._device.path)
-        if why := slots.foreign(table, self._cluster(), cell.cluster if cell is not None else ""):
+        table = decode_slot_table(image, layout, self._device.path)
+        if why := slots.why_disk_is_foreign(table, self._cluster(), cell.cluster if cell is not None else ""):
             raise EffectError(self._device.path, why)
         writes = []
         if cell is not None:
             if table.cluster and not cell.cluster:
                 raise EffectError(self._device.path, "this node has no ledger yet, so it cannot tell whose disk this is")
-            table = await self._arranged(device, layout, table, cell.cluster)
-            writes = self._writes(layout, table, cell, action)
-        image = await device.exchange(writes, layout.ranges(len(table.nodes)))
-        return Outcome(Result.DONE, disk=reading(image, layout, table))
+            table = await self._update_slot_table(device, layout, table, cell.cluster)
+            writes = self._record_and_mail_writes(layout, table, cell, action)
+        image = await device.exchange(writes, layout.cell_ranges(len(table.nodes)))
+        return Outcome(Result.DONE, disk=decode_slots(image, layout, table))
 
     def close(self) -> None:
         """Stop using the disk. This does not wait for it."""
         self._device.close()
 
-    async def _arranged(self, device: Cells, layout: Layout, table: Table, owner: str) -> Table:
+    async def _update_slot_table(self, device: Cells, layout: Layout, table: Table, owner: str) -> Table:
         """Return the table. The master first claims a new disk, and follows the changes of the nodelist."""
         cluster, self._beats = self._cluster(), self._beats + 1
         if self._tidy == (table, cluster, owner) and self._beats % TIDY_BEATS:
             return table
-        wanted = slots.arranged(table, layout, cluster, owner)
+        wanted = slots.table_for_nodelist(table, layout, cluster, owner)
         if self._master():
-            image = await device.exchange(reads=layout.ranges(max(len(table.nodes), len(wanted.nodes))))
-            await device.exchange(slots.writes(image, layout, table, wanted, cluster, time.time()))
+            image = await device.exchange(reads=layout.cell_ranges(max(len(table.nodes), len(wanted.nodes))))
+            await device.exchange(slots.plan_table_writes(image, layout, table, wanted, cluster, time.time()))
             table = wanted
         self._tidy = (table, cluster, owner) if table is wanted else None
         return table
 
-    def _writes(self, layout: Layout, table: Table, cell: Cell, action: BeatDisk) -> list[tuple[int, bytes]]:
+    def _record_and_mail_writes(self, layout: Layout, table: Table, cell: Cell, action: BeatDisk) -> list[tuple[int, bytes]]:
         if cell.node not in table.nodes:
-            full = len(list(table.used())) == layout.slots
+            full = len(list(table.used_slots())) == layout.slots
             why = f"all {layout.slots} are in use" if full else "the master gives it one when it reaches the disk"
             raise EffectError(self._device.path, f"this node has no slot: {why}")
         now_s, slot = time.time(), table.nodes.index
-        record = encode(CELLS, cell, now_s)
-        mail = [(layout.mail(slot(each.node)), encode(MAILS, each, now_s)) for each in action.mail if each.node in table.nodes]
-        return [*((index, record) for index in layout.record(slot(cell.node))), *mail]
+        record = encode_cell(CELLS, cell, now_s)
+        mail = [
+            (layout.mail_cell(slot(each.node)), encode_cell(MAILS, each, now_s))
+            for each in action.mail
+            if each.node in table.nodes
+        ]
+        return [*((index, record) for index in layout.record_cells(slot(cell.node))), *mail]
 
 
-def reading(image: Image, layout: Layout, table: Table) -> Reading:
+def decode_slots(image: Image, layout: Layout, table: Table) -> Reading:
     """Return what the slots contain."""
     cells, unreadable, mail = [], [], []
-    for slot, node in sorted(table.used(), key=lambda each: each[1]):
-        cell, damaged = newest(map(image.sealed, layout.record(slot)), node, table)
+    for slot, node in sorted(table.used_slots(), key=lambda each: each[1]):
+        cell, damaged = newest_record(map(image.sealed, layout.record_cells(slot)), node, table)
         if cell is not None:
             cells.append(cell)
         elif damaged:
             unreadable.append(node)
-        request = decode(MAILS, image.sealed(layout.mail(slot)))
+        request = decode_cell(MAILS, image.sealed(layout.mail_cell(slot)))
         if request is not None and request.token and request.node == node:
             mail.append(request)
     return Reading(tuple(cells), tuple(unreadable), tuple(mail), image.file)

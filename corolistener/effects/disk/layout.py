@@ -49,7 +49,7 @@ class Table:
     nodes: tuple[NodeId, ...] = ()
     inode: int = 0
 
-    def used(self) -> Iterator[tuple[int, NodeId]]:
+    def used_slots(self) -> Iterator[tuple[int, NodeId]]:
         """Yield (slot, node) for each slot in use."""
         return ((slot, node) for slot, node in enumerate(self.nodes) if node != FREE)
 
@@ -69,17 +69,17 @@ class Layout:
         """The content of the cell MAGIC."""
         return padded(b"%s, format 1, %d slots" % (TITLE, self.slots))
 
-    def name(self, slot: int) -> int:
+    def name_cell(self, slot: int) -> int:
         return 2 + 2 * slot
 
-    def mail(self, slot: int) -> int:
+    def mail_cell(self, slot: int) -> int:
         return 2 + 2 * self.slots + slot
 
     @property
     def table(self) -> range:
-        return range(self.mail(self.slots), self.mail(self.slots) + COPIES)
+        return range(self.mail_cell(self.slots), self.mail_cell(self.slots) + COPIES)
 
-    def record(self, slot: int) -> tuple[int, int, int]:
+    def record_cells(self, slot: int) -> tuple[int, int, int]:
         """Return the copies of a slot's record. The first is next to the slot's name."""
         second = 2 + 3 * self.slots + COPIES + 2 * slot
         return 3 + 2 * slot, second, second + 1
@@ -87,23 +87,23 @@ class Layout:
     @property
     def size(self) -> int:
         """The number of all cells."""
-        return self.record(self.slots)[1]
+        return self.record_cells(self.slots)[1]
 
-    def ranges(self, slots: int) -> list[range]:
+    def cell_ranges(self, slots: int) -> list[range]:
         """Return the cells of the first `slots` slots, with the cell COUNT."""
         return [
-            range(COUNT, self.name(slots)),
-            range(self.mail(0), self.mail(slots)),
-            range(self.table.stop, self.record(slots)[1]),
+            range(COUNT, self.name_cell(slots)),
+            range(self.mail_cell(0), self.mail_cell(slots)),
+            range(self.table.stop, self.record_cells(slots)[1]),
         ]
 
 
-def encode(codec: Codec[T], value: T, now_s: float) -> bytes:
+def encode_cell(codec: Codec[T], value: T, now_s: float) -> bytes:
     """Return the cell for a record: the time for people, and the record as JSON. Raises ValueError if it does not fit."""
     return seal(b"%d\0%s" % (now_s, codec.encode(value)))
 
 
-def decode(codec: Codec[T], cell: bytes) -> T | None:
+def decode_cell(codec: Codec[T], cell: bytes) -> T | None:
     """Return the record in a cell; None if the cell is empty, damaged, or holds something else."""
     payload = unseal(cell) if cell else None
     try:
@@ -113,22 +113,22 @@ def decode(codec: Codec[T], cell: bytes) -> T | None:
 
 
 @lru_cache(maxsize=1)
-def layout_of(header: bytes) -> Layout | None:
+def parse_header(header: bytes) -> Layout | None:
     """Return the layout that the cell MAGIC describes, or None."""
     found = HEADER.fullmatch(header)
     return Layout(int(found[1])) if found and int(found[1]) <= SLOTS_MOST else None
 
 
 @lru_cache(maxsize=1)
-def _table_of(copies: tuple[bytes, ...]) -> Table | None:
-    intact = filter(None, (decode(TABLES, each) for each in copies))
+def _newest_intact_table(copies: tuple[bytes, ...]) -> Table | None:
+    intact = filter(None, (decode_cell(TABLES, each) for each in copies))
     return max(intact, key=lambda table: (table.version, table.cluster, table.nodes), default=None)
 
 
-async def located(device: Cells, expected: Layout | None = None) -> tuple[Layout, Image]:
+async def read_layout_and_table(device: Cells, expected: Layout | None = None) -> tuple[Layout, Image]:
     """Read the header and the table. The layout that was found before saves one call. Raises EffectError."""
     image = await device.exchange(reads=[range(MAGIC + 1), *([expected.table] if expected else [])], anew=True)
-    layout = layout_of(image[MAGIC])
+    layout = parse_header(image[MAGIC])
     if layout is None:
         if image[MAGIC].startswith(TITLE):
             raise EffectError(device.path, "its header is damaged, or is from a later version of corolistener")
@@ -136,9 +136,9 @@ async def located(device: Cells, expected: Layout | None = None) -> tuple[Layout
     return layout, image if layout == expected else await device.exchange(reads=[layout.table])
 
 
-def table_in(image: Image, layout: Layout, path: str) -> Table:
+def decode_slot_table(image: Image, layout: Layout, path: str) -> Table:
     """Return the newest table of slots. Raises EffectError."""
-    table = _table_of(tuple(map(image.sealed, layout.table)))
+    table = _newest_intact_table(tuple(map(image.sealed, layout.table)))
     if table is None or len(table.nodes) > layout.slots:
         raise EffectError(path, "its table of slots is damaged: `corolistener disk format DEVICE --force` makes a new one")
     if image.inode and table.inode not in (0, image.inode):  # on a copy, each half could win the arbiter's vote
@@ -147,7 +147,7 @@ def table_in(image: Image, layout: Layout, path: str) -> Table:
     return table
 
 
-def newest(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[Cell | None, int]:
+def newest_record(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[Cell | None, int]:
     """Return a node's newest record, and the number of copies that are damaged or foreign. `copies`: from `Image.sealed`.
 
     If most copies are damaged, the last one may be a late write, so there is no record.
@@ -156,16 +156,16 @@ def newest(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[Cell | 
     damaged, before, intact = 0, b"", True
     for copy in copies:
         if copy != before:  # usually all copies are equal
-            cell, before = decode(CELLS, copy), copy
+            cell, before = decode_cell(CELLS, copy), copy
             if cell is None or cell.node != node or (table.cluster and cell.cluster not in ("", table.cluster)):
                 intact = not copy
             else:
-                intact, found = True, cell if found is None or _replaces(cell, found) else found
+                intact, found = True, cell if found is None or _is_newer_record(cell, found) else found
         damaged += not intact
     return found if damaged <= COPIES // 2 else None, damaged
 
 
-def _replaces(cell: Cell, earlier: Cell) -> bool:
+def _is_newer_record(cell: Cell, earlier: Cell) -> bool:
     """Return whether `cell` is newer than the record in an earlier copy.
 
     Two processes have the same life if the first has never completed a write. Its late writes are all in the first copy.

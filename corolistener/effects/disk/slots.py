@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.model.config import Cluster
-from corolistener.effects.disk.layout import COUNT, FREE, TABLES, Layout, Table, decode, encode
+from corolistener.effects.disk.layout import COUNT, FREE, TABLES, Layout, Table, decode_cell, encode_cell
 from corolistener.host.rawdevice import EMPTY, Image, padded
 
 NAME_MOST = 255
@@ -12,7 +12,7 @@ ADDRESSES = 3
 MEND = "check [disk] device; `corolistener disk format DEVICE --force` takes over a disk that no cluster uses"
 
 
-def foreign(table: Table, cluster: Cluster, owner: str) -> str:
+def why_disk_is_foreign(table: Table, cluster: Cluster, owner: str) -> str:
     """Return why the disk is another cluster's, or ''. `owner`: the owner of this node's ledger; '' if it is not known."""
     if table.cluster and owner:
         other = table.cluster != owner
@@ -21,7 +21,7 @@ def foreign(table: Table, cluster: Cluster, owner: str) -> str:
     return f"it belongs to another cluster ({table.name!r}, at {', '.join(table.addresses)}): {MEND}" if other else ""
 
 
-def arranged(table: Table, layout: Layout, cluster: Cluster, owner: str) -> Table:
+def table_for_nodelist(table: Table, layout: Layout, cluster: Cluster, owner: str) -> Table:
     """Return the table for this nodelist; `table` itself if it is right. Nodes for which no slot is left get none."""
     listed = {node.id for node in cluster.nodes}
     new = iter(sorted(listed.difference(table.nodes)))
@@ -34,19 +34,21 @@ def arranged(table: Table, layout: Layout, cluster: Cluster, owner: str) -> Tabl
     return table if wanted == table else replace(wanted, version=table.version + 1)
 
 
-def writes(image: Image, layout: Layout, old: Table, new: Table, cluster: Cluster, now_s: float) -> list[tuple[int, bytes]]:
+def plan_table_writes(
+    image: Image, layout: Layout, old: Table, new: Table, cluster: Cluster, now_s: float
+) -> list[tuple[int, bytes]]:
     """Return the writes that give the disk the table `new`, and the names that people read.
 
     The table comes last, so that a slot is empty before its new node learns of it.
     """
     names = {node.id: (node.name or node.address).encode("ascii", "backslashreplace")[:NAME_MOST] for node in cluster.nodes}
-    wanted = {COUNT: padded(b"%d" % len(list(new.used())))}
-    before, after = dict(old.used()), dict(new.used())
+    wanted = {COUNT: padded(b"%d" % len(list(new.used_slots())))}
+    before, after = dict(old.used_slots()), dict(new.used_slots())
     for slot in sorted({*before, *after}):
         if before.get(slot) != after.get(slot):
-            wanted |= dict.fromkeys((*layout.record(slot), layout.mail(slot)), EMPTY)
-        wanted[layout.name(slot)] = padded(names.get(after.get(slot, FREE), b""))
+            wanted |= dict.fromkeys((*layout.record_cells(slot), layout.mail_cell(slot)), EMPTY)
+        wanted[layout.name_cell(slot)] = padded(names.get(after.get(slot, FREE), b""))
     return [
         *((index, content) for index, content in wanted.items() if image[index] != content),
-        *((index, encode(TABLES, new, now_s)) for index in layout.table if decode(TABLES, image[index]) != new),
+        *((index, encode_cell(TABLES, new, now_s)) for index in layout.table if decode_cell(TABLES, image[index]) != new),
     ]

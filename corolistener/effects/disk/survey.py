@@ -8,12 +8,22 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from corolistener.core.model.disk import Cell, Mail
-from corolistener.effects.disk.layout import COUNT, MAGIC, MAILS, Layout, Table, decode, located, newest, table_in
+from corolistener.effects.disk.layout import (
+    COUNT,
+    MAGIC,
+    MAILS,
+    Layout,
+    Table,
+    decode_cell,
+    decode_slot_table,
+    newest_record,
+    read_layout_and_table,
+)
 from corolistener.host.rawdevice import EMPTY, Image, RawDevice, unseal
 from corolistener.ids import NodeId
 
 LOOKS = 12
-"""How often `watched` reads the disk, at most."""
+"""How often `watch_heartbeats` reads the disk, at most."""
 
 
 class Slot(NamedTuple):
@@ -45,25 +55,25 @@ class Dumped(NamedTuple):
     text: str
 
 
-def opened(path: str, run: str, limit_s: float) -> contextlib.closing[RawDevice]:
+def open_for_reading(path: str, run: str, limit_s: float) -> contextlib.closing[RawDevice]:
     """Provide the device for reading. The run directory bounds the workers that repeated commands leave behind."""
     return contextlib.closing(RawDevice(path, "read", limit_s, f"{run}/disk.command" if os.access(run, os.W_OK) else ""))
 
 
-def survey(device: RawDevice) -> Survey:
+def read_slots(device: RawDevice) -> Survey:
     """Read all slots in use. Raises EffectError."""
-    layout, image = _whole(device)
-    table = table_in(image, layout, device.path)
-    return Survey(layout, table, [_slot(image, layout, table, number, node) for number, node in table.used()])
+    layout, image = _read_whole_disk(device)
+    table = decode_slot_table(image, layout, device.path)
+    return Survey(layout, table, [_decode_slot(image, layout, table, number, node) for number, node in table.used_slots()])
 
 
-def watched(device: RawDevice, limit_s: float) -> tuple[Survey, set[NodeId]]:
+def watch_heartbeats(device: RawDevice, limit_s: float) -> tuple[Survey, set[NodeId]]:
     """Read until the heartbeat of every node has moved, but at most for `limit_s`. Also return the nodes that have moved."""
-    last = survey(device)
+    last = read_slots(device)
     first, moved = {slot.node: slot.cell for slot in last.slots}, set[NodeId]()
     for _ in range(LOOKS):
         time.sleep(limit_s / LOOKS)
-        last = survey(device)
+        last = read_slots(device)
         for slot in last.slots:
             before = first.get(slot.node)
             if slot.cell is not None and (before is None or slot.cell.rank > before.rank):
@@ -73,32 +83,40 @@ def watched(device: RawDevice, limit_s: float) -> tuple[Survey, set[NodeId]]:
     return last, moved
 
 
-def dump(device: RawDevice) -> Iterator[Dumped]:
+def dump_cells(device: RawDevice) -> Iterator[Dumped]:
     """Yield the cells that are not empty, even if the table of slots is damaged. Raises EffectError."""
-    layout, image = _whole(device)
-    plain = {MAGIC: "magic", COUNT: "number of nodes"} | {layout.name(n): f"slot {n}: name" for n in range(layout.slots)}
+    layout, image = _read_whole_disk(device)
+    plain = {MAGIC: "magic", COUNT: "number of nodes"} | {layout.name_cell(n): f"slot {n}: name" for n in range(layout.slots)}
     sealed = {index: f"table, copy {copy}" for copy, index in enumerate(layout.table, 1)}
     for slot in range(layout.slots):
-        sealed |= {index: f"slot {slot}: record, copy {copy}" for copy, index in enumerate(layout.record(slot), 1)}
-        sealed[layout.mail(slot)] = f"slot {slot}: mail"
+        sealed |= {index: f"slot {slot}: record, copy {copy}" for copy, index in enumerate(layout.record_cells(slot), 1)}
+        sealed[layout.mail_cell(slot)] = f"slot {slot}: mail"
     for index, purpose in sorted((plain | sealed).items()):
         if (cell := image[index]) != EMPTY:
-            yield Dumped(index, purpose, unseal(cell) is not None if index in sealed else None, _text(cell))
+            yield Dumped(index, purpose, unseal(cell) is not None if index in sealed else None, _printable_text(cell))
 
 
-def _whole(device: RawDevice) -> tuple[Layout, Image]:
-    layout, _ = asyncio.run(located(device))
+def _read_whole_disk(device: RawDevice) -> tuple[Layout, Image]:
+    layout, _ = asyncio.run(read_layout_and_table(device))
     return layout, asyncio.run(device.exchange(reads=[range(layout.size)]))
 
 
-def _slot(image: Image, layout: Layout, table: Table, number: int, node: NodeId) -> Slot:
-    copies = [image.sealed(index) for index in layout.record(number)]
-    cell, damaged = newest(copies, node, table)
-    stamps = (copy.partition(b"\0")[0] for copy in copies if cell is not None and newest([copy], node, table)[0] == cell)
+def _decode_slot(image: Image, layout: Layout, table: Table, number: int, node: NodeId) -> Slot:
+    copies = [image.sealed(index) for index in layout.record_cells(number)]
+    cell, damaged = newest_record(copies, node, table)
+    stamps = (copy.partition(b"\0")[0] for copy in copies if cell is not None and newest_record([copy], node, table)[0] == cell)
     stamp = next((int(each) for each in stamps if each.isdigit() and len(each) < 12), None)
-    mail = decode(MAILS, image[layout.mail(number)])
-    return Slot(number, node, _text(image[layout.name(number)]), cell, damaged, stamp, mail if mail and mail.token else None)
+    mail = decode_cell(MAILS, image[layout.mail_cell(number)])
+    return Slot(
+        number,
+        node,
+        _printable_text(image[layout.name_cell(number)]),
+        cell,
+        damaged,
+        stamp,
+        mail if mail and mail.token else None,
+    )
 
 
-def _text(cell: bytes) -> str:
+def _printable_text(cell: bytes) -> str:
     return cell.rstrip(b"\0").replace(b"\0", b" ").decode("ascii", "backslashreplace")

@@ -32,7 +32,8 @@ class Unset(str):
 
 
 class Parameter(NamedTuple):
-    """An option of an agent. `names`: its name, and then the other names that the agent accepts, all spelled by `plain`."""
+    """An option of an agent. `names`: its name, and then the other names that the agent accepts, all spelled by
+    `normalize_option_name`."""
 
     names: tuple[str, ...]
     kind: str
@@ -56,52 +57,52 @@ class Facts(NamedTuple):
     validates: bool = False
     parameters: tuple[Parameter, ...] = ()
 
-    def passed(self, options: Options) -> Options:
+    def options_to_pass(self, options: Options) -> Options:
         """Return the options without the flags that are off."""
-        return tuple((key, value) for key, value in options if not self._omitted(plain(key), value))
+        return tuple((key, value) for key, value in options if not self._is_disabled_flag(normalize_option_name(key), value))
 
-    def _omitted(self, key: str, value: str) -> bool:
-        return is_no(value) and (key in self.flags or (isinstance(value, Unset) and key not in self.valued))
+    def _is_disabled_flag(self, key: str, value: str) -> bool:
+        return is_false_value(value) and (key in self.flags or (isinstance(value, Unset) and key not in self.valued))
 
 
-def plain(key: str) -> str:
+def normalize_option_name(key: str) -> str:
     """Return the name of an option as the metadata spells it."""
     return key.replace("-", "_")
 
 
-def is_no(value: str) -> bool:
+def is_false_value(value: str) -> bool:
     """Return whether an agent's user means "off" by this value. fencing.py removes double quotes around a value."""
     return value.strip().strip('"').lower() in NO
 
 
-def trusts_missing(options: Options) -> bool:
+def treats_missing_as_off(options: Options) -> bool:
     """Return whether the options switch MISSING_AS_OFF on."""
-    return any(plain(key) == MISSING_AS_OFF and not is_no(value) for key, value in options)
+    return any(normalize_option_name(key) == MISSING_AS_OFF and not is_false_value(value) for key, value in options)
 
 
-def real(program: str) -> str:
+def resolve_program(program: str) -> str:
     """Return the path of a program without symbolic links."""
     return os.path.realpath(program)
 
 
-def worth_asking(program: str, options: Sequence[tuple[str, str]]) -> bool:
+def should_query_metadata(program: str, options: Sequence[tuple[str, str]]) -> bool:
     """Return whether to run the program for its metadata. A script that ignores `action` must not be run without need."""
-    return any(is_no(value) for _, value in options) or mentions(program, DESCRIBED)
+    return any(is_false_value(value) for _, value in options) or source_contains(program, DESCRIBED)
 
 
 def ignores_action(program: str) -> bool:
     """Return whether the program is a script that may switch off at every call, also at a question for the power."""
-    return mentions(program, SCRIPT) and not mentions(program, HEEDS_ACTION)
+    return source_contains(program, SCRIPT) and not source_contains(program, HEEDS_ACTION)
 
 
-def mentions(program: str, pattern: re.Pattern[bytes]) -> bool:
+def source_contains(program: str, pattern: re.Pattern[bytes]) -> bool:
     """Return whether the program's file contains the pattern. Returns False if the file cannot be read."""
     with contextlib.suppress(OSError), Path(program).open("rb") as file:
         return bool(pattern.search(file.read(SOURCE_MOST)))
     return False
 
 
-def read(metadata: bytes) -> Facts:
+def parse_metadata(metadata: bytes) -> Facts:
     """Return the facts in an agent's answer to `action=metadata`."""
     from xml.etree.ElementTree import ParseError, fromstring  # every command reads the settings, and few need XML
 
@@ -110,7 +111,7 @@ def read(metadata: bytes) -> Facts:
     except (ParseError, LookupError, ValueError):
         return Facts()
     options = {
-        plain(each.get("name", "")): _is_flag(content.attrib)
+        normalize_option_name(each.get("name", "")): _is_flag_off_by_default(content.attrib)
         for each in root.iterfind("parameters/parameter")
         for content in each.iterfind("content")
     }
@@ -121,11 +122,11 @@ def read(metadata: bytes) -> Facts:
         valued=frozenset(name for name, flag in options.items() if not flag),
         powerless=fabric or (bool(actions) and "off" not in actions),
         validates=VALIDATE in actions,
-        parameters=_parameters(root),
+        parameters=_parse_parameters(root),
     )
 
 
-def _parameters(root: "Element") -> tuple[Parameter, ...]:
+def _parse_parameters(root: "Element") -> tuple[Parameter, ...]:
     """Return the options that a user can give. A deprecated name is one more name of its successor."""
     found = []
     elements = root.findall("parameters/parameter")
@@ -135,7 +136,7 @@ def _parameters(root: "Element") -> tuple[Parameter, ...]:
             continue
         content = next((it.attrib for it in each.iterfind("content")), {})
         long = [name for it in each.iterfind("getopt") for name in re.findall(r"--([\w-]+)", it.get("mixed", ""))]
-        names = dict.fromkeys(plain(name) for name in (each.get("name"), each.get("obsoletes"), *long) if name)
+        names = dict.fromkeys(normalize_option_name(name) for name in (each.get("name"), each.get("obsoletes"), *long) if name)
         kind = "|".join(it.get("value", "") for it in each.iterfind("content/option")) or content.get("type", "")
         default, text = content.get("default", ""), " ".join(each.findtext("shortdesc", "").split())
         if names:
@@ -143,5 +144,5 @@ def _parameters(root: "Element") -> tuple[Parameter, ...]:
     return tuple(found)
 
 
-def _is_flag(content: Mapping[str, str]) -> bool:
-    return content.get("type") == "boolean" and is_no(content.get("default") or "0")
+def _is_flag_off_by_default(content: Mapping[str, str]) -> bool:
+    return content.get("type") == "boolean" and is_false_value(content.get("default") or "0")

@@ -75,7 +75,7 @@ class Agent(Protocol):
 Level = list[Agent]
 
 
-def levels(agents: Sequence[Agent], node: int, name: str) -> list[Level]:
+def agent_levels(agents: Sequence[Agent], node: int, name: str) -> list[Level]:
     """Return the levels of a node's agents, in the order in which they are tried."""
     found: dict[int | str, Level] = {}
     for position, agent in enumerate(agents):
@@ -84,7 +84,7 @@ def levels(agents: Sequence[Agent], node: int, name: str) -> list[Level]:
     return list(found.values())
 
 
-def flaw(level: Level) -> str:
+def why_level_is_no_proof(level: Level) -> str:
     """Return why the settings of a level cannot prove that a node is off, or ''."""
     if powerless := next((agent.program for agent in level if is_powerless(agent.program)), ""):
         return f"{powerless} {POWERLESS}"
@@ -136,34 +136,39 @@ class FenceAgents:
     async def close(self) -> None:
         """Cancel all power-on attempts in progress, and log each of them. The fenced nodes stay off."""
         for node in {*self._rising, *self._second_looks}:
-            await self._stay_down(node)
+            await self._cancel_power_on(node)
         self._programs.close()
 
-    def nodes(self) -> tuple[NodeId, ...]:
+    def fenceable_nodes(self) -> tuple[NodeId, ...]:
         """Return the sorted ids of the nodes that this node can fence. This node itself is never included."""
         others = (node for node in self._names if node != self._me)
-        return tuple(sorted(node for node in others if not all(map(flaw, self._levels(node)))))
+        return tuple(sorted(node for node in others if not all(map(why_level_is_no_proof, self._levels_for_node(node)))))
 
-    def named(self) -> tuple[NodeId, ...]:
+    def nodes_fenced_by_name(self) -> tuple[NodeId, ...]:
         """Return the sorted ids of the nodes whose agents would be lost, or get other options, if the node were renamed."""
 
-        def by_name(agent: Agent, node: NodeId) -> bool:
+        def depends_on_name(agent: Agent, node: NodeId) -> bool:
             return node not in agent.nodes or any("{name}" in value for _, value in agent.options)
 
         named = (node for node, name in self._names.items() if name)
-        return tuple(sorted(n for n in named if any(by_name(agent, n) for level in self._levels(n) for agent in level)))
+        return tuple(
+            sorted(n for n in named if any(depends_on_name(agent, n) for level in self._levels_for_node(n) for agent in level))
+        )
 
-    def longest_ms(self) -> int:
+    def max_fence_duration_ms(self) -> int:
         """Return the longest duration of one action in ms, assuming that every agent and every link check times out."""
 
-        def longest_s(level: Level) -> float:
+        def max_level_duration_s(level: Level) -> float:
             calls = [*level, *level[:-1]]
             return LINK_S + sum(each.timeout_s + END_S for each in calls) + len(level) * (METADATA_S + END_S)
 
-        return int(1000 * max((sum(map(longest_s, self._levels(node))) for node in self.nodes()), default=0))
+        return int(
+            1000
+            * max((sum(map(max_level_duration_s, self._levels_for_node(node))) for node in self.fenceable_nodes()), default=0)
+        )
 
-    def _levels(self, node: NodeId) -> list[Level]:
-        return levels(self._agents, node, self._names.get(node, ""))
+    def _levels_for_node(self, node: NodeId) -> list[Level]:
+        return agent_levels(self._agents, node, self._names.get(node, ""))
 
     async def perform(self, action: Fence | CancelFence) -> Outcome:
         """Power a node off. Returns DONE if all agents of a level report "off" and the node is no longer heard.
@@ -176,109 +181,109 @@ class FenceAgents:
         if isinstance(action, CancelFence):
             async with self._turns.setdefault(node, asyncio.Lock()):
                 if level := self._at_work.pop(node, []):
-                    self._raise(level, node)
-                    self._second_looks[node] = asyncio.create_task(self._look_again(level, node))
+                    self._start_power_on(level, node)
+                    self._second_looks[node] = asyncio.create_task(self._power_on_after_late_off(level, node))
             return Outcome(Result.DONE)
         if node == self._me:
             raise EffectError("Fence", "a node cannot fence itself")
-        found = self._required(node)
-        async with self._turns.setdefault(node, asyncio.Lock()), self._listening(node):
-            await self._stay_down(node)
+        found = self._require_levels(node)
+        async with self._turns.setdefault(node, asyncio.Lock()), self._sample_links_meanwhile(node):
+            await self._cancel_power_on(node)
             failures = []
             for level in found:
                 try:
-                    await self.cut(level, node)
+                    await self.power_off(level, node)
                 except EffectError as error:
                     failures.append(error.why)
                     self._tell("fence-agent-failed", {"node": str(node), "why": error.why})
                 else:
-                    self._raise(self._at_work.pop(node), node)
+                    self._start_power_on(self._at_work.pop(node), node)
                     return Outcome(Result.DONE, facts=(("agent", " ".join(each.program for each in level)),))
             self._at_work.pop(node, None)
         raise EffectError("Fence", "; ".join(failures))
 
     @contextlib.asynccontextmanager
-    async def _listening(self, node: NodeId) -> AsyncIterator[None]:
+    async def _sample_links_meanwhile(self, node: NodeId) -> AsyncIterator[None]:
         """Read the links once while the agents run, so that the silence of a dead node counts from their start."""
 
-        async def listen() -> None:
+        async def sample_links() -> None:
             with contextlib.suppress(EffectError):
                 await self._linked(node)
 
-        task = asyncio.create_task(listen())
+        task = asyncio.create_task(sample_links())
         try:
             yield
         finally:
             task.cancel()
 
-    async def cut(self, level: Level, node: NodeId) -> None:
+    async def power_off(self, level: Level, node: NodeId) -> None:
         """Switch off with every agent of a level. Raises EffectError unless the node is then certainly off.
 
         A supply that is already off stays off after a failure. Switching it on could undo the work of the next master.
         """
-        facts = await self._vetted(level)
+        facts = await self._fetch_and_check_metadata(level)
         self._at_work[node] = level
         for done, agent in enumerate(level):
             try:
-                await self._switch(agent, node, "off", facts)
+                await self._run_agent(agent, node, "off", facts)
             except EffectError as error:
                 left = f" ({done} of {len(level)} supplies of group {agent.group!r} stay off)" if done else ""
                 raise EffectError("Fence", error.why + left) from error
         for agent in level[:-1]:  # the node has never lost its power if a supply came back before the last one was cut
-            if await self._switch(agent, node, "status", facts) != OFF:
+            if await self._run_agent(agent, node, "status", facts) != OFF:
                 raise EffectError("Fence", f"{agent.program}: a supply of group {agent.group!r} is on again")
-        await self._contradicted(level[-1], node)
+        await self._wait_until_node_silent(level[-1], node)
 
-    async def test(self, node: NodeId) -> list[Asked]:
+    async def query_power_states(self, node: NodeId) -> list[Asked]:
         """Query the node's power state with each agent, without changing it. Raises EffectError if the node has no agent."""
-        found = self._required(node)
+        found = self._require_levels(node)
         asked = []
         for level in found:
             try:
-                facts = await self._vetted(level)
+                facts = await self._fetch_and_check_metadata(level)
             except EffectError as error:
                 asked.append(Asked(level[0].program, False, error.why))
             else:
-                asked += [await self._status(agent, node, facts) for agent in level]
+                asked += [await self._query_power_state(agent, node, facts) for agent in level]
         return asked
 
-    async def restore(self, level: Level, node: NodeId) -> list[Agent]:
+    async def restore_power(self, level: Level, node: NodeId) -> list[Agent]:
         """Switch on the supplies of a level that are off, whatever `then` says, and return their agents. Raises EffectError."""
         switched = []
-        facts = await self._vetted(level)
+        facts = await self._fetch_and_check_metadata(level)
         for agent in level:
-            if await self._switch(agent, node, "status", facts) == OFF:
-                await self._switch(agent, node, "on", facts)
+            if await self._run_agent(agent, node, "status", facts) == OFF:
+                await self._run_agent(agent, node, "on", facts)
                 switched.append(agent)
         return switched
 
-    async def validate(self, agent: Agent, node: NodeId, facts: Facts) -> None:
+    async def validate_options(self, agent: Agent, node: NodeId, facts: Facts) -> None:
         """Let an agent check its options for this node, if it has that action. Raises EffectError."""
-        self._filled(agent, node, facts)
+        self._expand_options(agent, node, facts)
         if facts.validates:
-            await self._switch(agent, node, agent_facts.VALIDATE, {agent: facts})
+            await self._run_agent(agent, node, agent_facts.VALIDATE, {agent: facts})
 
-    async def _status(self, agent: Agent, node: NodeId, facts: Mapping[Agent, Facts]) -> Asked:
+    async def _query_power_state(self, agent: Agent, node: NodeId, facts: Mapping[Agent, Facts]) -> Asked:
         try:
-            return Asked(agent.program, True, "off" if await self._switch(agent, node, "status", facts) == OFF else "on")
+            return Asked(agent.program, True, "off" if await self._run_agent(agent, node, "status", facts) == OFF else "on")
         except EffectError as error:
             return Asked(agent.program, False, error.why)
 
-    async def _vetted(self, level: Level) -> dict[Agent, Facts]:
+    async def _fetch_and_check_metadata(self, level: Level) -> dict[Agent, Facts]:
         """Return the metadata of a level's agents. Raises EffectError if the level cannot prove that a node is off."""
-        if why := flaw(level):
+        if why := why_level_is_no_proof(level):
             raise EffectError("Fence", why)
-        facts = {agent: await self.facts(agent) for agent in level}
+        facts = {agent: await self.fetch_metadata(agent) for agent in level}
         for agent in level:
             if facts[agent].powerless:
                 raise EffectError("Fence", f"{agent.program} {POWERLESS}")
         return facts
 
-    async def facts(self, agent: Agent) -> Facts:
+    async def fetch_metadata(self, agent: Agent) -> Facts:
         """Ask an agent for its metadata. The agent gets none of its options."""
-        if is_powerless(agent_facts.real(agent.program)):
+        if is_powerless(agent_facts.resolve_program(agent.program)):
             return Facts(powerless=True)
-        if not agent_facts.worth_asking(agent.program, agent.options):
+        if not agent_facts.should_query_metadata(agent.program, agent.options):
             return Facts()
         reading, writing = os.pipe()
         os.set_blocking(reading, False)
@@ -286,15 +291,15 @@ class FenceAgents:
             with contextlib.suppress(OSError):  # includes TimeoutError; the next call of the agent reports its error
                 async with asyncio.timeout(min(agent.timeout_s, METADATA_S)):
                     await self._programs.run((agent.program,), {}, b"action=metadata\n", stdout=writing)
-                return agent_facts.read(os.read(reading, METADATA_BYTES))
+                return agent_facts.parse_metadata(os.read(reading, METADATA_BYTES))
             return Facts()
         finally:
             os.close(reading)
             os.close(writing)
 
-    async def _switch(self, agent: Agent, node: NodeId, wanted: str, facts: Mapping[Agent, Facts]) -> int:
+    async def _run_agent(self, agent: Agent, node: NodeId, wanted: str, facts: Mapping[Agent, Facts]) -> int:
         """Run an agent and return its exit status. On failure, raises EffectError with the agent's last line of output."""
-        options = self._filled(agent, node, facts[agent])
+        options = self._expand_options(agent, node, facts[agent])
         stdin = "".join(f"{key}={value}\n" for key, value in (("action", wanted), *options))
         try:
             async with asyncio.timeout(agent.timeout_s):
@@ -310,31 +315,31 @@ class FenceAgents:
         # fencing.py ends with a hint at -h, after one line for each mistake in the options.
         mistakes = [line.partition(MISTAKE)[2] for line in program.lines() if MISTAKE in line]
         said = "; ".join(mistakes) if mistakes and USAGE in program.last_line() else program.last_line()
-        last = _blotted(said, options)[-SHOWN:]
+        last = _mask_secrets(said, options)[-SHOWN:]
         raise EffectError("Fence", f"{agent.program} {wanted}: {how(program.code)}" + (f": {last}" if last else ""))
 
-    def _called(self, node: NodeId) -> str:
+    def _node_label(self, node: NodeId) -> str:
         return self._names.get(node) or f"node {node}"
 
-    def _required(self, node: NodeId) -> list[Level]:
+    def _require_levels(self, node: NodeId) -> list[Level]:
         """Return the levels of the node's agents. Raises EffectError if it has no agent."""
-        if found := self._levels(node):
+        if found := self._levels_for_node(node):
             return found
         word = commands.node_argument(node, dict(self._names.items()))
         mend = f"`corolistener fence agent add {word} PROGRAM` adds one"
-        raise EffectError("Fence", f"no fence agent is configured for {self._called(node)}: {mend}")
+        raise EffectError("Fence", f"no fence agent is configured for {self._node_label(node)}: {mend}")
 
-    def _filled(self, agent: Agent, node: NodeId, facts: Facts) -> tuple[tuple[str, str], ...]:
+    def _expand_options(self, agent: Agent, node: NodeId, facts: Facts) -> tuple[tuple[str, str], ...]:
         """Return the agent's options with {node} and {name} filled in. Raises EffectError if a required name is missing."""
         name = self._names.get(node, "")
         if not name and any("{name}" in value for _, value in agent.options):
             raise EffectError(
                 "Fence", f"{agent.program}: its options need the name of node {node}, which has none in corosync.conf"
             )
-        options = facts.passed(agent.options)
+        options = facts.options_to_pass(agent.options)
         return tuple((key, value.replace("{node}", str(node)).replace("{name}", name)) for key, value in options)
 
-    async def _contradicted(self, agent: Agent, node: NodeId) -> None:
+    async def _wait_until_node_silent(self, agent: Agent, node: NodeId) -> None:
         """Wait until the node is no longer heard. Raises EffectError if it still is after LINK_S, or if the state of the links
         is unknown."""
         loop = asyncio.get_running_loop()
@@ -352,35 +357,35 @@ class FenceAgents:
             pass
         except EffectError as error:
             why = error.why
-        raise EffectError("Fence", f"{agent.program} says that {self._called(node)} is off, but {why}")
+        raise EffectError("Fence", f"{agent.program} says that {self._node_label(node)} is off, but {why}")
 
-    def _raise(self, level: Level, node: NodeId) -> None:
+    def _start_power_on(self, level: Level, node: NodeId) -> None:
         """Begin powering on a fenced node. The node still counts as fenced, even if the power-on fails."""
 
-        async def rise(agents: Level) -> None:
+        async def power_on(agents: Level) -> None:
             for agent in agents:
                 try:
-                    await self._switch(agent, node, "on", {agent: await self.facts(agent)})
+                    await self._run_agent(agent, node, "on", {agent: await self.fetch_metadata(agent)})
                 except EffectError as error:
                     self._tell("power-on-failed", {"node": str(node), "why": error.why})
                 else:
                     self._tell("powered-on", {"node": str(node), "agent": agent.program})
 
         if agents := [agent for agent in level if agent.then == "on"]:
-            self._rising[node] = asyncio.get_running_loop().create_task(rise(agents))
+            self._rising[node] = asyncio.get_running_loop().create_task(power_on(agents))
             self._rising[node].add_done_callback(lambda _: self._rising.pop(node))
 
-    async def _look_again(self, level: Level, node: NodeId) -> None:
+    async def _power_on_after_late_off(self, level: Level, node: NodeId) -> None:
         """Power on a node that a cancelled agent's command has switched off late. The first power-on found it still on."""
         await asyncio.sleep(LATE_OFF_S)
         try:
             if agents := [agent for agent in level if agent.then == "on"]:
-                for agent in await self.restore(agents, node):
+                for agent in await self.restore_power(agents, node):
                     self._tell("powered-on", {"node": str(node), "agent": agent.program})
         except EffectError as error:
             self._tell("power-on-failed", {"node": str(node), "why": error.why})
 
-    async def _stay_down(self, node: NodeId) -> None:
+    async def _cancel_power_on(self, node: NodeId) -> None:
         """Cancel a running attempt to power the node on. Otherwise the attempt could complete after the next power-off."""
         if (look := self._second_looks.pop(node, None)) is not None and look.cancel():
             await asyncio.wait((look,))
@@ -389,7 +394,7 @@ class FenceAgents:
             await asyncio.wait((task,))
 
 
-def _blotted(text: str, options: Sequence[tuple[str, str]]) -> str:
+def _mask_secrets(text: str, options: Sequence[tuple[str, str]]) -> str:
     """Return the text with the agent's option values masked.
 
     A value need not come back as it was sent: agents strip blanks and quotes, shells join blanks, and Python escapes it.

@@ -26,7 +26,7 @@ ROOT_CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/syst
 """The hierarchies in which systemd tracks processes, with cgroup v2, with both versions, and with v1."""
 
 
-def listens(path: str) -> bool:
+def may_have_listener(path: str) -> bool:
     """For other processes: return False if it is certain that no holder has this socket."""
     with socket.socket(socket.AF_UNIX) as line:
         line.setblocking(False)
@@ -35,12 +35,12 @@ def listens(path: str) -> bool:
 
 def main(listening: socket.socket, descriptor: int, state: str) -> None:
     """Hold the descriptor in a child. The parent's exit shows that the child is protected. `state`: the file in sysfs."""
-    _protect()
+    _protect_from_kills()
     if os.fork():
         os._exit(0)
-    _stay_prompt()
+    _lock_memory_and_go_realtime()
     listening.settimeout(LOOK_S)
-    while _read(state) != b"inactive":  # a daemon of an earlier release disarms without sending END
+    while _read_file_or_empty(state) != b"inactive":  # a daemon of an earlier release disarms without sending END
         with contextlib.suppress(OSError), listening.accept()[0] as line:
             line.settimeout(ANSWER_S)
             request = line.recv(1)
@@ -51,29 +51,30 @@ def main(listening: socket.socket, descriptor: int, state: str) -> None:
                 socket.send_fds(line, [b"."], [descriptor])
 
 
-def _protect() -> None:
+def _protect_from_kills() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-    _write("/proc/self/comm", NAME)
-    _write("/proc/self/oom_score_adj", "-1000")
-    if b"/corolistener" in _read("/proc/self/cgroup"):  # `systemctl kill` reaches every process in the unit's cgroup
+    _try_write_file("/proc/self/comm", NAME)
+    _try_write_file("/proc/self/oom_score_adj", "-1000")
+    # `systemctl kill` reaches every process in the unit's cgroup
+    if b"/corolistener" in _read_file_or_empty("/proc/self/cgroup"):
         for root in ROOT_CGROUPS:
-            _write(f"{root}/cgroup.procs", str(os.getpid()))
+            _try_write_file(f"{root}/cgroup.procs", str(os.getpid()))
 
 
-def _stay_prompt() -> None:
+def _lock_memory_and_go_realtime() -> None:
     """The keeper borrows the descriptor for each feed, also on a host that is busy or short of memory."""
     ctypes.CDLL(None).mlockall(LOCK_USED_PAGES)
     with contextlib.suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
 
 
-def _read(path: str) -> bytes:
+def _read_file_or_empty(path: str) -> bytes:
     with contextlib.suppress(OSError), open(path, "rb") as file:
         return file.read().strip()
     return b""
 
 
-def _write(path: str, text: str) -> None:
+def _try_write_file(path: str, text: str) -> None:
     with contextlib.suppress(OSError), open(path, "r+b", buffering=0) as file:
         file.write(text.encode())
 

@@ -18,16 +18,17 @@ ALL_ALIVE, SOME_SILENT = 0, 1
 LIMIT_S = 10.0
 
 
-async def ping(action: PingVms) -> Outcome:
+async def ping_vms(action: PingVms) -> Outcome:
     """Return a fact for each VM: ALIVE, SILENT or UNKNOWN (core/model/addresses). Raises EffectError if fping fails."""
     targets = await detached(partial(located, {vm.name: addresses.addresses_of(vm) for vm in action.vms}))
     wanted = {each for found in targets.values() for each in found}
-    alive = await _answering(wanted) if wanted else set()
+    alive = await _run_fping(wanted) if wanted else set()
     signs = {name: addresses.ALIVE if alive & {*found} else addresses.SILENT for name, found in targets.items() if found}
     return Outcome(Result.DONE, facts=tuple((name, signs.get(name, addresses.UNKNOWN)) for name in targets))
 
 
-async def _answering(targets: Collection[str]) -> set[str]:
+async def _run_fping(targets: Collection[str]) -> set[str]:
+    """Return the targets that have answered. Raises EffectError."""
     try:
         async with asyncio.timeout(LIMIT_S):
             ended, output = await Programs().output(FPING, "\n".join([*sorted(targets), ""]).encode())

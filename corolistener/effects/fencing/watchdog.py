@@ -81,7 +81,7 @@ class Altered(EffectError):
 class Device(Protocol):
     """A watchdog device. Every call may block, is made from one thread, and raises EffectError with a remedy."""
 
-    def take(self, kept: int | None, timeout_ms: int) -> Taken:
+    def arm_or_adopt(self, kept: int | None, timeout_ms: int) -> Taken:
         """Arm the device, with this timeout if possible. If `kept` is given, reuse that descriptor and do not feed the device.
 
         The watchdog must keep counting down after this process exits. A device that cannot do so is disarmed and rejected.
@@ -90,10 +90,10 @@ class Device(Protocol):
     def feed(self) -> None:
         """Restart the timeout. Raises Altered if the last returned timeout is no longer true."""
 
-    def shorten(self, timeout_ms: int) -> int:
+    def shorten_timeout(self, timeout_ms: int) -> int:
         """Set a shorter timeout, which also feeds the device. Return the timeout that was read back."""
 
-    def retime(self, timeout_ms: int) -> int:
+    def set_timeout_at_most(self, timeout_ms: int) -> int:
         """Set the longest timeout up to this one that the device has, which feeds it. Return what was read back."""
 
     def stop(self) -> None:
@@ -128,7 +128,7 @@ class Watchdog:
     ) -> None:
         self._mode, self._device, self._timeout_ms, self._longer_than_ms = mode, device, timeout_ms, longer_than_ms
         self._kept, self._keep, self._forget = kept, keep, forget
-        self._thread = ThreadPoolExecutor(1, "watchdog", _go_before_others)
+        self._thread = ThreadPoolExecutor(1, "watchdog", _set_realtime_priority)
         self._feeding: Future[Facts] | None = None
         self._taken: Taken | None = None
         self._resting: Taken | None = None
@@ -147,7 +147,7 @@ class Watchdog:
             self.found = (("mode", "off"),)
             return 0
         try:
-            taken = await self._in_thread(partial(self._take, self._kept, self._timeout_ms))
+            taken = await self._run_in_thread(partial(self._arm_and_keep_descriptor, self._kept, self._timeout_ms))
         except EffectError as error:
             if self._mode is Mode.REQUIRED:
                 raise
@@ -163,21 +163,22 @@ class Watchdog:
         """Carry out one action of lane `watchdog`. Raises EffectError with the device's error."""
         match action:
             case FeedWatchdog(timeout_ms=timeout_ms):
-                return Outcome(Result.DONE, facts=await self._feed(timeout_ms))
+                return Outcome(Result.DONE, facts=await self._request_feed(timeout_ms))
             case SwitchWatchdog(on=on):
-                changed = await self._in_thread(self._wake if on else self._rest)
+                changed = await self._run_in_thread(self._rearm_if_resting if on else self._disarm_if_stoppable)
                 why = "it cannot be stopped" if not on and self._taken is not None else ""
-                return Outcome(Result.DONE, why=why, facts=(("idle", _word(not on)),) if changed else ())
+                return Outcome(Result.DONE, why=why, facts=(("idle", _yes_or_no(not on)),) if changed else ())
             case ShortenWatchdog(timeout_ms=timeout_ms):
-                timeout_ms = await self._in_thread(partial(self._device.shorten, timeout_ms))
+                timeout_ms = await self._run_in_thread(partial(self._device.shorten_timeout, timeout_ms))
                 return Outcome(Result.DONE, facts=(("timeout_ms", str(timeout_ms)),))
             case DisarmWatchdog():
                 if self._taken is None:
                     return Outcome(Result.DONE, facts=(("armed", "no"),))
-                await self._in_thread(partial(self._disarm, self._taken))
+                await self._run_in_thread(partial(self._disarm, self._taken))
                 return Outcome(Result.DONE, facts=(("stopped", "yes"),))
 
-    async def _feed(self, timeout_ms: int) -> Facts:
+    async def _request_feed(self, timeout_ms: int) -> Facts:
+        """Feed the device in the thread, with a new timeout unless `timeout_ms` is 0. Return the facts for the outcome."""
         if self._feeding is not None and not self._feeding.done():
             raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
         if untold := self._untold:
@@ -187,28 +188,28 @@ class Watchdog:
             return ()
         if self._taken is None:
             raise EffectError("FeedWatchdog", "no watchdog is armed")
-        self._feeding = self._thread.submit(self._fed, timeout_ms)
+        self._feeding = self._thread.submit(self._feed_or_set_timeout, timeout_ms)
         facts = await asyncio.wrap_future(self._feeding)
         self._untold = ()
         return facts
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _run_in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
 
     # -- from here on, everything runs in the thread
 
-    def _fed(self, asked_ms: int) -> Facts:
+    def _feed_or_set_timeout(self, asked_ms: int) -> Facts:
         if not asked_ms or self._taken is None:
             try:
                 self._device.feed()
             except Altered as altered:
-                self._untold = self._accept(altered)
+                self._untold = self._accept_altered_timeout(altered)
                 return self._untold
             return ()
-        self._taken = replace(self._taken, timeout_ms=self._device.retime(asked_ms))
+        self._taken = replace(self._taken, timeout_ms=self._device.set_timeout_at_most(asked_ms))
         return ("timeout_ms", str(self._taken.timeout_ms)), ("asked_ms", str(asked_ms))
 
-    def _accept(self, altered: Altered) -> Facts:
+    def _accept_altered_timeout(self, altered: Altered) -> Facts:
         """Return the true timeout for the core. With 0 its feeds end, so the keeper must not arm the device again."""
         assert self._taken is not None
         facts = ("timeout_ms", str(altered.timeout_ms)), ("asked_ms", str(self._taken.timeout_ms))
@@ -218,7 +219,7 @@ class Watchdog:
         self._disarm(self._taken)
         return *facts, ("unused", altered.why)
 
-    def _rest(self) -> bool:
+    def _disarm_if_stoppable(self) -> bool:
         """Disarm the watchdog if that is possible, and return whether it was disarmed. Otherwise it is fed as before."""
         if (taken := self._taken) is None or not taken.stoppable:
             return False
@@ -226,25 +227,25 @@ class Watchdog:
         self._resting = taken
         return True
 
-    def _wake(self) -> bool:
+    def _rearm_if_resting(self) -> bool:
         """Arm the watchdog with the timeout that the other nodes know, and return whether it was stopped before."""
         if self._resting is None:
             return False
         promised_ms = self._resting.timeout_ms
         for pause_s in REOPEN_S:
             with contextlib.suppress(EffectError):
-                self._take(None, self._resting.set_ms)
+                self._arm_and_keep_descriptor(None, self._resting.set_ms)
                 break
             time.sleep(pause_s)
-        taken = self._taken or self._take(None, self._resting.set_ms)
+        taken = self._taken or self._arm_and_keep_descriptor(None, self._resting.set_ms)
         if taken.timeout_ms > promised_ms:
             self._disarm(taken)
             raise EffectError("watchdog", f"{taken.identity} now has a timeout of {taken.timeout_ms} ms, not {promised_ms} ms")
         self._resting = None
         return True
 
-    def _take(self, descriptor: int | None, timeout_ms: int) -> Taken:
-        taken = self._device.take(descriptor, timeout_ms)
+    def _arm_and_keep_descriptor(self, descriptor: int | None, timeout_ms: int) -> Taken:
+        taken = self._device.arm_or_adopt(descriptor, timeout_ms)
         known = taken.adopted or (self._resting is not None and taken.set_ms == self._resting.set_ms)
         if taken.set_ms - taken.pretimeout_ms <= self._longer_than_ms and not known and taken.stoppable:
             self._device.stop()
@@ -252,21 +253,22 @@ class Watchdog:
             less = f" less a pretimeout of {taken.pretimeout_ms} ms" if taken.pretimeout_ms else ""
             why = f"{taken.identity} has a timeout of {taken.set_ms} ms{less}"
             raise EffectError("watchdog", f"{why}, and a restart may take {self._longer_than_ms} ms")
-        kept = taken.adopted or self._kept_for_next(taken)
+        kept = taken.adopted or self._keep_descriptor_or_disarm(taken)
         self.found = (
             ("mode", self._mode.value),
             ("identity", taken.identity),
             ("timeout_ms", str(taken.timeout_ms)),
             ("asked_ms", str(self._timeout_ms)),
-            ("adopted", _word(taken.adopted)),
-            ("kept", _word(kept)),
-            ("stoppable", _word(taken.stoppable)),
+            ("adopted", _yes_or_no(taken.adopted)),
+            ("kept", _yes_or_no(kept)),
+            ("stoppable", _yes_or_no(taken.stoppable)),
         )
         self.rounds = taken.rounds
         self._taken = taken
         return taken
 
-    def _kept_for_next(self, taken: Taken) -> bool:
+    def _keep_descriptor_or_disarm(self, taken: Taken) -> bool:
+        """Store the descriptor for the next process, and return whether it was stored."""
         try:
             return taken.descriptor is not None and self._keep(taken.descriptor)
         except OSError as error:
@@ -296,10 +298,10 @@ class Watchdog:
         self._device.release()
 
 
-def _go_before_others() -> None:
+def _set_realtime_priority() -> None:
     with contextlib.suppress(OSError):  # ignore a denial: the event loop requests the same priority and logs it
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
 
 
-def _word(fact: bool) -> str:
+def _yes_or_no(fact: bool) -> str:
     return "yes" if fact else "no"

@@ -42,11 +42,11 @@ class Timer(NamedTuple):
     timeout_ms: int
 
 
-def insist(repeat: Callable[[], None], is_done: Callable[[Timer], bool], limit_s: float) -> Timer | None:
-    """Repeat a change while the BMC shows that it lacks the change. Return the last answer, as `ask` does."""
+def retry_until_confirmed(repeat: Callable[[], None], is_done: Callable[[Timer], bool], limit_s: float) -> Timer | None:
+    """Repeat a change while the BMC shows that it lacks the change. Return the last answer, as `query_timer` does."""
     end = time.monotonic() + limit_s
     while True:
-        timer = ask()
+        timer = query_timer()
         if (timer is not None and is_done(timer)) or time.monotonic() >= end:
             return timer
         time.sleep(PAUSE_S)
@@ -55,11 +55,11 @@ def insist(repeat: Callable[[], None], is_done: Callable[[Timer], bool], limit_s
                 repeat()
 
 
-def ask() -> Timer | None:
+def query_timer() -> Timer | None:
     """Return the BMC's timer, or None if the BMC cannot be asked, is busy, or does not answer."""
     try:
-        with open(_device(), "rb", buffering=0) as device:
-            completion, actions, tenths = TIMER.unpack_from(_exchange(device.fileno()))
+        with open(_ipmi_device_path(), "rb", buffering=0) as device:
+            completion, actions, tenths = TIMER.unpack_from(_send_get_timer_command(device.fileno()))
     except (OSError, struct.error):
         return None
     if completion:
@@ -69,15 +69,15 @@ def ask() -> Timer | None:
 
 def can_be_asked() -> bool:
     """Return False if the module ipmi_devintf is not loaded."""
-    return _device().exists()
+    return _ipmi_device_path().exists()
 
 
-def _device() -> Path:
-    interface = max(0, int(sysfs.text(PARAMETERS / "ifnum_to_use") or 0))  # -1 means the first one
+def _ipmi_device_path() -> Path:
+    interface = max(0, int(sysfs.read_stripped_text(PARAMETERS / "ifnum_to_use") or 0))  # -1 means the first one
     return Path(f"/dev/ipmi{interface}")
 
 
-def _exchange(device: int) -> bytes:
+def _send_get_timer_command(device: int) -> bytes:
     address = ctypes.create_string_buffer(ADDRESS, BUFFER_BYTES)
     data = ctypes.create_string_buffer(BUFFER_BYTES)
     request = REQUEST.pack(ctypes.addressof(address), len(ADDRESS), 0, APPLICATION, GET_WATCHDOG_TIMER, 0, 0)

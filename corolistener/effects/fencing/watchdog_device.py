@@ -46,8 +46,8 @@ from corolistener.effects.fencing.watchdog_ioctls import (
     WDIOF_MAGICCLOSE,
     WDIOS_DISABLECARD,
     WDIOS_ENABLECARD,
-    ipmi_is_harmless,
-    rearm,
+    ipmi_action_is_none,
+    rearm_bmc,
 )
 from corolistener.errors import EffectError
 
@@ -96,34 +96,35 @@ class DeviceFile:
         self._unanswered = 0
         self._refusals = 0
 
-    def take(self, kept: int | None, timeout_ms: int) -> Taken:
+    def arm_or_adopt(self, kept: int | None, timeout_ms: int) -> Taken:
         """Open the device, or take over `kept`. Raises EffectError if the device is missing, busy or unsuitable."""
         try:
             if kept is not None:
-                return self._adopt(kept, timeout_ms)
+                return self._adopt_descriptor(kept, timeout_ms)
             if self._module is not None and not os.path.exists(self._path):
-                _load(self._module)
-            elif self._module is not None and _is_unasked(self._path):
+                _load_kernel_module(self._module)
+            elif self._module is not None and _is_taken_by_unwanted_driver(self._path):
                 with contextlib.suppress(EffectError):
-                    _load(self._module)
-                self._path = preferred(self._path, self._module)
-            self._look()
+                    _load_kernel_module(self._module)
+                self._path = preferred_device_path(self._path, self._module)
+            self._require_unarmed_device()
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
             try:
-                return self._arm(timeout_ms)
+                return self._arm_opened_device(timeout_ms)
             except (OSError, EffectError):
                 with contextlib.suppress(OSError, EffectError):
                     self.stop()
                 self.release()
                 raise
         except OSError as error:
-            raise self._refusal("take", error) from error
+            raise self._to_effect_error("take", error) from error
 
     def feed(self) -> None:
         """Feed the device with one write. Raises Altered, or another EffectError."""
         try:
-            os.write(self._open(), FOOD)
-            if self._adopted:  # an older version may have left the pretimeout on; changing it feeds, so `_adopt` must not
+            os.write(self._require_descriptor(), FOOD)
+            # an older version may have left the pretimeout on; changing it feeds, so `_adopt_descriptor` must not
+            if self._adopted:
                 self._adopted = False
                 self._drop_pretimeout()
             self._feeds += 1
@@ -131,22 +132,22 @@ class DeviceFile:
                 self._correct_bmc()
             elif self._ipmi and self._feeds % BMC_FEEDS == 0:
                 # Only the next feed corrects it. A correction feeds, and the answer may take longer than `margin_ms`.
-                self._bmc_differs = self._may_be_changed()
+                self._bmc_differs = self._check_bmc_for_change()
         except OSError as error:
-            raise self._refusal("feed", error) from error
+            raise self._to_effect_error("feed", error) from error
 
-    def shorten(self, timeout_ms: int) -> int:
+    def shorten_timeout(self, timeout_ms: int) -> int:
         """Set a shorter timeout, and return the timeout that was read back. Raises EffectError."""
         seconds = -(-timeout_ms // 1000)
         try:
             if self._ipmi:
                 return self._retime_bmc(seconds)
             self._set_timeout(seconds)
-            return self._reset_ms()
+            return self._longest_time_to_reset_ms()
         except OSError as error:
-            raise self._refusal("shorten", error) from error
+            raise self._to_effect_error("shorten", error) from error
 
-    def retime(self, timeout_ms: int) -> int:
+    def set_timeout_at_most(self, timeout_ms: int) -> int:
         """Set the longest timeout up to this one that the device has. Return the timeout. Raises EffectError.
 
         A driver refuses what is out of its range, or rounds it. A device with a fixed timeout keeps that. Only a timeout
@@ -158,60 +159,60 @@ class DeviceFile:
             for seconds in range(timeout_ms // 1000 // self._rounds, 0, -1):
                 with contextlib.suppress(OSError):
                     self._set_timeout(seconds)
-                    if self._reset_ms() <= timeout_ms:
+                    if self._longest_time_to_reset_ms() <= timeout_ms:
                         break
-            return self._reset_ms()
+            return self._longest_time_to_reset_ms()
         except OSError as error:
-            raise self._refusal("retime", error) from error
+            raise self._to_effect_error("retime", error) from error
 
     def stop(self) -> None:
         """Stop the device, even if other processes have it open. Raises EffectError if it cannot be stopped (nowayout)."""
         try:
-            self._set(WDIOS_DISABLECARD)
+            self._set_option(WDIOS_DISABLECARD)
         except OSError as error:
             if error.errno == errno.EBUSY:
                 why = f"{self._path} cannot be stopped (nowayout): the machine will be reset"
                 raise EffectError("stop", why) from error
             if error.errno not in UNKNOWN:
                 # Ignore only the error for an unsupported ioctl. `release` stops such a device with the magic close.
-                raise self._refusal("stop", error) from error
+                raise self._to_effect_error("stop", error) from error
         if self._ipmi and bmc.can_be_asked():
             self._stop_bmc()
 
     def release(self) -> None:
         """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
-        descriptor, self._descriptor = self._open(), None
+        descriptor, self._descriptor = self._require_descriptor(), None
         with contextlib.suppress(OSError):  # the device no longer exists, so there is nothing to stop
             os.write(descriptor, MAGIC)
         os.close(descriptor)
 
-    def _look(self) -> None:
+    def _require_unarmed_device(self) -> None:
         """Check that the path is a device and not yet armed. Does not open the device, because opening arms and feeds it."""
         found = os.stat(self._path)
         if not stat.S_ISCHR(found.st_mode):
             raise EffectError("take", f"{self._path} is not a device")
-        if sysfs.attribute(found.st_rdev, "state") == "active":
+        if sysfs.read_attribute(found.st_rdev, "state") == "active":
             whose = f"{REMEDIES[errno.EBUSY]}; or that program has died, and the machine will be reset"
             raise EffectError("take", f"{self._path} is already armed: {whose}")
 
-    def _adopt(self, kept: int, usual_ms: int) -> Taken:
+    def _adopt_descriptor(self, kept: int, usual_ms: int) -> Taken:
         self._descriptor, self._adopted = kept, True
         os.set_inheritable(kept, False)
-        _, identity = self._support()
+        _, identity = self._detect_driver()
         if identity != IPMI:
             with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
-                self._set(WDIOS_ENABLECARD)
+                self._set_option(WDIOS_ENABLECARD)
         else:
             self._adopt_bmc(usual_ms)
-        return Taken(identity, self._announce(), True, not _nowayout(kept), kept, rounds=self._rounds)
+        return Taken(identity, self._update_announced_timeout(), True, not _has_nowayout(kept), kept, rounds=self._rounds)
 
-    def _arm(self, timeout_ms: int) -> Taken:
-        descriptor = self._open()
-        options, identity = self._support()
-        nowayout = _nowayout(descriptor)
+    def _arm_opened_device(self, timeout_ms: int) -> Taken:
+        descriptor = self._require_descriptor()
+        options, identity = self._detect_driver()
+        nowayout = _has_nowayout(descriptor)
         if not (options & WDIOF_MAGICCLOSE or nowayout or identity == IPMI):
             raise EffectError("take", f"{identity} stops when this process ends (neither WDIOF_MAGICCLOSE nor nowayout)")
-        if why := _harmless(identity, options):
+        if why := _why_expiry_does_not_reset(identity, options):
             raise EffectError("take", why)
         self._drop_pretimeout()
         with contextlib.suppress(OSError):  # the timeout may be fixed or out of range; the actual timeout is read back
@@ -220,24 +221,28 @@ class DeviceFile:
         os.write(descriptor, FOOD)
         if self._ipmi:
             self._arm_bmc()
-        return Taken(identity, self._announce(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds)
+        return Taken(
+            identity, self._update_announced_timeout(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds
+        )
 
     def _arm_bmc(self) -> None:
         """See that the BMC is armed with the driver's timeout. Raises EffectError."""
-        wanted = bmc.Timer(True, self._ms(WDIOC_GETTIMEOUT))
+        wanted = bmc.Timer(True, self._query_duration_ms(WDIOC_GETTIMEOUT))
         if not bmc.can_be_asked():
-            self._learn(wanted)
+            self._record_bmc_timer(wanted)
             return
-        timer = bmc.insist(partial(self._set, WDIOS_ENABLECARD), lambda timer: timer == wanted, bmc.PATIENT_S)
+        timer = bmc.retry_until_confirmed(
+            partial(self._set_option, WDIOS_ENABLECARD), lambda timer: timer == wanted, bmc.PATIENT_S
+        )
         if timer is None or not timer.resets:
             raise EffectError("take", "the BMC does not confirm that its watchdog is armed: see `ipmitool mc watchdog get`")
-        self._learn(timer)
+        self._record_bmc_timer(timer)
 
     def _adopt_bmc(self, assumed_ms: int) -> None:
         """Learn the BMC's timeout without a feed, or arm a BMC that is stopped. `assumed_ms` counts without an answer."""
         self._bmc_ms = assumed_ms
-        timer = bmc.ask()
-        self._learn(timer)
+        timer = bmc.query_timer()
+        self._record_bmc_timer(timer)
         if timer is None:
             self._unanswered = UNANSWERED_MOST
         elif not timer.resets:
@@ -245,7 +250,9 @@ class DeviceFile:
 
     def _stop_bmc(self) -> None:
         """Raise EffectError unless the BMC is stopped. The next feed then arms the driver again."""
-        timer = bmc.insist(partial(self._set, WDIOS_DISABLECARD), lambda timer: not timer.resets, bmc.PATIENT_S)
+        timer = bmc.retry_until_confirmed(
+            partial(self._set_option, WDIOS_DISABLECARD), lambda timer: not timer.resets, bmc.PATIENT_S
+        )
         if timer is None or timer.resets:
             self._bmc_differs = True
             self._unanswered = 0
@@ -256,20 +263,21 @@ class DeviceFile:
         change = partial(self._set_timeout, seconds)
         with contextlib.suppress(OSError):  # the BMC's answer shows the result
             change()
-        self._learn(bmc.insist(change, lambda timer: timer.timeout_ms == seconds * 1000, bmc.HASTY_S))
+        self._record_bmc_timer(bmc.retry_until_confirmed(change, lambda timer: timer.timeout_ms == seconds * 1000, bmc.HASTY_S))
         if not self._bmc_differs:
             with contextlib.suppress(OSError):  # in case this BMC restarts its countdown only at a feed
-                os.write(self._open(), FOOD)
-        return self._announce()
+                os.write(self._require_descriptor(), FOOD)
+        return self._update_announced_timeout()
 
-    def _announce(self) -> int:
+    def _update_announced_timeout(self) -> int:
         """Return the timeout for the other nodes, in the whole seconds that a correction can set."""
-        self._announced_ms = -(-self._reset_ms() // 1000) * 1000
+        self._announced_ms = -(-self._longest_time_to_reset_ms() // 1000) * 1000
         return self._announced_ms
 
-    def _may_be_changed(self) -> bool:
-        """A BMC that is too slow to answer is corrected only now and then, because those calls can feed it late."""
-        timer = bmc.ask()
+    def _check_bmc_for_change(self) -> bool:
+        """Ask the BMC, and return whether its timer needs a correction. A BMC that is too slow to answer is corrected only now
+        and then, because those calls can feed it late."""
+        timer = bmc.query_timer()
         if timer is None:
             self._unanswered += 1
             return self._unanswered >= UNANSWERED_MOST or not bmc.can_be_asked()
@@ -279,10 +287,10 @@ class DeviceFile:
     def _correct_bmc(self) -> None:
         """Arm the BMC with the announced timeout. With a shorter one, the reset would come before an isolation begins."""
         self._set_timeout(self._announced_ms // 1000)
-        if not ipmi_is_harmless():
-            rearm(self._open())
-        timer = bmc.ask()
-        self._learn(timer)
+        if not ipmi_action_is_none():
+            rearm_bmc(self._require_descriptor())
+        timer = bmc.query_timer()
+        self._record_bmc_timer(timer)
         self._bmc_differs = self._bmc_differs and bmc.can_be_asked()
         if timer is not None:
             self._count_refusal(timer)
@@ -299,56 +307,57 @@ class DeviceFile:
         if self._refusals < REFUSALS_MOST:
             return
         if timer.resets:
-            raise Altered(self._announce(), "the BMC keeps a longer timeout")
+            raise Altered(self._update_announced_timeout(), "the BMC keeps a longer timeout")
         raise Altered(0, "the BMC's watchdog was switched off, and cannot be armed again: see `ipmitool mc watchdog get`")
 
-    def _learn(self, timer: bmc.Timer | None) -> None:
+    def _record_bmc_timer(self, timer: bmc.Timer | None) -> None:
         """Take the BMC's answer. Without an answer, the longer of the old and the new timeout counts."""
-        asked_ms = self._ms(WDIOC_GETTIMEOUT)
+        asked_ms = self._query_duration_ms(WDIOC_GETTIMEOUT)
         self._bmc_ms = max(self._bmc_ms, asked_ms) if timer is None else timer.timeout_ms
         self._bmc_differs = timer != bmc.Timer(True, asked_ms)
         if timer is not None:
             self._unanswered = 0
 
     def _set_timeout(self, seconds: int) -> None:
-        fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))
+        fcntl.ioctl(self._require_descriptor(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))
 
     def _drop_pretimeout(self) -> None:
         if self._pretimeout_ms():
             with contextlib.suppress(OSError):  # the pretimeout may be fixed; it is read back
-                fcntl.ioctl(self._open(), WDIOC_SETPRETIMEOUT, NUMBER.pack(0))
+                fcntl.ioctl(self._require_descriptor(), WDIOC_SETPRETIMEOUT, NUMBER.pack(0))
 
     def _pretimeout_ms(self) -> int:
         try:
-            return self._ms(WDIOC_GETPRETIMEOUT)
+            return self._query_duration_ms(WDIOC_GETPRETIMEOUT)
         except OSError:  # the driver has no pretimeout
             return 0
 
-    def _support(self) -> tuple[int, str]:
-        answer = fcntl.ioctl(self._open(), WDIOC_GETSUPPORT, bytes(INFO.size))
+    def _detect_driver(self) -> tuple[int, str]:
+        """Return the driver's option flags and identity, and record whether it is IPMI or has two rounds."""
+        answer = fcntl.ioctl(self._require_descriptor(), WDIOC_GETSUPPORT, bytes(INFO.size))
         options, _, identity = INFO.unpack(answer)
         name = identity.split(b"\0", 1)[0].decode("utf-8", "replace")
         self._rounds = 2 if name in TWO_ROUNDS else 1
         self._ipmi = name == IPMI
         return options, name or self._path
 
-    def _reset_ms(self) -> int:
-        return max(self._rounds * self._ms(WDIOC_GETTIMEOUT), self._bmc_ms)
+    def _longest_time_to_reset_ms(self) -> int:
+        return max(self._rounds * self._query_duration_ms(WDIOC_GETTIMEOUT), self._bmc_ms)
 
-    def _ms(self, request: int) -> int:
-        answer = fcntl.ioctl(self._open(), request, NUMBER.pack(0))
+    def _query_duration_ms(self, request: int) -> int:
+        answer = fcntl.ioctl(self._require_descriptor(), request, NUMBER.pack(0))
         seconds: int = NUMBER.unpack(answer)[0]
         return seconds * 1000
 
-    def _set(self, option: int) -> None:
-        fcntl.ioctl(self._open(), WDIOC_SETOPTIONS, NUMBER.pack(option))
+    def _set_option(self, option: int) -> None:
+        fcntl.ioctl(self._require_descriptor(), WDIOC_SETOPTIONS, NUMBER.pack(option))
 
-    def _open(self) -> int:
+    def _require_descriptor(self) -> int:
         if self._descriptor is None:
             raise EffectError("watchdog", f"{self._path} is not open")
         return self._descriptor
 
-    def _refusal(self, action: str, error: OSError) -> EffectError:
+    def _to_effect_error(self, action: str, error: OSError) -> EffectError:
         words = f"{self._path}: {error.strerror}"
         if error.errno in UNKNOWN:
             return EffectError(action, f"{words}: it does not behave as a watchdog")
@@ -356,7 +365,7 @@ class DeviceFile:
         return EffectError(action, f"{words}: {remedy}" if remedy else words)
 
 
-def _load(module: str) -> None:
+def _load_kernel_module(module: str) -> None:
     """Load a kernel module. Its device exists when modprobe returns, because the kernel creates it. Raises EffectError."""
     try:
         done = subprocess.run(["modprobe", "--", module], capture_output=True, text=True, timeout=LOAD_S, check=False)
@@ -366,40 +375,40 @@ def _load(module: str) -> None:
         raise EffectError("take", " ".join(done.stderr.split()) or f"modprobe {module} has failed")
 
 
-def _is_unasked(path: str) -> bool:
+def _is_taken_by_unwanted_driver(path: str) -> bool:
     """Return whether a slow or useless driver that the kernel loads by itself has taken the usual device."""
-    return path == USUAL and sysfs.attribute(sysfs.FIRST, "identity") in (*TWO_ROUNDS, AMT)
+    return path == USUAL and sysfs.read_attribute(sysfs.FIRST, "identity") in (*TWO_ROUNDS, AMT)
 
 
-def preferred(path: str, module: str | None) -> str:
+def preferred_device_path(path: str, module: str | None) -> str:
     """Return the device that the daemon uses with these settings, once the module is loaded. Opens and loads nothing."""
-    if module is None or not _is_unasked(path):
+    if module is None or not _is_taken_by_unwanted_driver(path):
         return path
     for each in sorted(sysfs.WATCHDOGS.glob("watchdog*")):
         driven_by = (each / "device/driver/module").resolve().name
-        named = (sysfs.text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
+        named = (sysfs.read_stripped_text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
         if named or driven_by == module.replace("-", "_"):
             return f"/dev/{each.name}"
     return path
 
 
-def objection(path: str) -> str:
+def why_device_is_unusable(path: str) -> str:
     """Return why the daemon would refuse this device, as far as sysfs shows it; else ''. Does not open the device."""
     found = os.stat(path)
     if not stat.S_ISCHR(found.st_mode):
         return "it is not a device"
-    identity = sysfs.attribute(found.st_rdev, "identity") or (IPMI if found.st_rdev == sysfs.FIRST else path)
-    return _harmless(identity, int(sysfs.attribute(found.st_rdev, "options") or "0", 16))
+    identity = sysfs.read_attribute(found.st_rdev, "identity") or (IPMI if found.st_rdev == sysfs.FIRST else path)
+    return _why_expiry_does_not_reset(identity, int(sysfs.read_attribute(found.st_rdev, "options") or "0", 16))
 
 
-def _harmless(identity: str, options: int) -> str:
+def _why_expiry_does_not_reset(identity: str, options: int) -> str:
     """Return why the expiry of this watchdog does not stop the machine, or ''."""
     if options & WDIOF_ALARMONLY or identity == AMT:
         return f"{identity} only raises an alarm and does not reset the machine (WDIOF_ALARMONLY)"
-    if identity == IPMI and ipmi_is_harmless():
+    if identity == IPMI and ipmi_action_is_none():
         return "ipmi_watchdog does not reset the machine (action=none): load the module with action=reset"
     return ""
 
 
-def _nowayout(descriptor: int) -> bool:
-    return sysfs.attribute(os.fstat(descriptor).st_rdev, "nowayout") == "1"
+def _has_nowayout(descriptor: int) -> bool:
+    return sysfs.read_attribute(os.fstat(descriptor).st_rdev, "nowayout") == "1"

@@ -24,21 +24,21 @@ WDIOS_DISABLECARD = 0x0001
 WDIOS_ENABLECARD = 0x0002
 
 
-def ipmi_is_harmless() -> bool:
+def ipmi_action_is_none() -> bool:
     """Return whether ipmi_watchdog would arm the BMC without an action. That parameter can change at any time."""
     with contextlib.suppress(OSError), open(IPMI_ACTION, "rb") as action:
         return action.read().strip() == b"none"
     return False
 
 
-def can_rearm(descriptor: int) -> bool:
-    """Return whether this is ipmi_watchdog, and `rearm` would not switch the BMC's reset off."""
+def can_rearm_bmc(descriptor: int) -> bool:
+    """Return whether this is ipmi_watchdog, and `rearm_bmc` would not switch the BMC's reset off."""
     with contextlib.suppress(OSError):
         *_, identity = INFO.unpack(fcntl.ioctl(descriptor, WDIOC_GETSUPPORT, bytes(INFO.size)))
-        return identity.rstrip(b"\0") == IPMI.encode() and not ipmi_is_harmless()
+        return identity.rstrip(b"\0") == IPMI.encode() and not ipmi_action_is_none()
     return False
 
 
-def rearm(descriptor: int) -> None:
+def rearm_bmc(descriptor: int) -> None:
     """Send the driver's action and timeout to the BMC, and feed it. Raises OSError."""
     fcntl.ioctl(descriptor, WDIOC_SETOPTIONS, NUMBER.pack(WDIOS_ENABLECARD))

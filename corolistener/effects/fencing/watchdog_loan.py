@@ -28,7 +28,7 @@ def open_lock(run: str) -> int:
     return os.open(f"{run}/{LOCK}", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
 
 
-def borrow(run: str) -> int | None:
+def borrow_descriptor(run: str) -> int | None:
     """Return a copy of the descriptor; None if the watchdog is disarmed. Raises OSError if the holder has died or hangs."""
     with socket.socket(socket.AF_UNIX) as line:
         line.settimeout(ANSWER_S)
@@ -43,19 +43,19 @@ def borrow(run: str) -> int | None:
 
 
 @contextlib.contextmanager
-def recalled(run: str) -> Iterator[None]:
+def without_loan(run: str) -> Iterator[None]:
     """Make sure that no keeper has the descriptor within this block. A keeper that hangs with it is killed."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # a keeper borrows nothing without the lock
             lock = open_lock(run)
             stack.callback(os.close, lock)
-            if not _acquired(lock):
+            if not _acquire_with_timeout(lock):
                 _kill_owner(lock)
-                _acquired(lock)
+                _acquire_with_timeout(lock)
         yield
 
 
-def _acquired(lock: int) -> bool:
+def _acquire_with_timeout(lock: int) -> bool:
     end = time.monotonic() + RETURN_S
     while time.monotonic() < end:
         with contextlib.suppress(BlockingIOError):

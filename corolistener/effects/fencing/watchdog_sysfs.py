@@ -9,7 +9,7 @@ FIRST = os.makedev(10, 130)
 """Device number of /dev/watchdog, the old name of the first watchdog."""
 
 
-def directory(device: int) -> Path:
+def device_directory(device: int) -> Path:
     """Return the directory of the watchdog with this device number."""
     own = Path(f"/sys/dev/char/{os.major(device)}:{os.minor(device)}")
     first = WATCHDOGS / "watchdog0"
@@ -19,12 +19,12 @@ def directory(device: int) -> Path:
     return own
 
 
-def attribute(device: int, name: str) -> str | None:
+def read_attribute(device: int, name: str) -> str | None:
     """Read an attribute. Returns None if the attribute is missing (old drivers, no CONFIG_WATCHDOG_SYSFS)."""
-    return text(directory(device) / name)
+    return read_stripped_text(device_directory(device) / name)
 
 
-def text(path: Path) -> str | None:
+def read_stripped_text(path: Path) -> str | None:
     """Read a file of sysfs. Returns None if the file is missing."""
     try:
         return path.read_text(encoding="ascii").strip()
@@ -32,7 +32,7 @@ def text(path: Path) -> str | None:
         return None
 
 
-def has_reset() -> bool:
+def watchdog_ended_last_boot() -> bool:
     """Return whether a driver reports that its watchdog has ended the last boot. softdog and others never do."""
-    found = (text(each) or "" for each in WATCHDOGS.glob("watchdog*/bootstatus"))
+    found = (read_stripped_text(each) or "" for each in WATCHDOGS.glob("watchdog*/bootstatus"))
     return any(each.isdecimal() and int(each) & WDIOF_CARDRESET for each in found)

@@ -46,7 +46,7 @@ class Ability:
         return tuple(sorted(storage for storage, share in self.shares.items() if share.server != watched))
 
 
-async def examine(
+async def examine_ability(
     before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str], mirrored: bool = False
 ) -> Ability:
     """Return the ability now. `storages` has the path of each storage, and `uuids` are the managed VMs.
@@ -64,9 +64,9 @@ async def examine(
             share = await detached(partial(share_of, path))
             if share != before.shares.get(storage):
                 if share not in before.tried:
-                    await _try(share.server, before.unsafe | unsafe)
+                    await _try_server_unless_unsafe(share.server, before.unsafe | unsafe)
                 tried |= {share}
-                await _verify(share)
+                await _verify_share(share)
                 tried -= {share}
             shares[storage] = share
         except Unsafe as error:
@@ -80,36 +80,37 @@ async def examine(
     heartbeat = None
     obstacle = ""
     try:
-        heartbeat = await _heartbeat(before, disk, addresses)
+        heartbeat = await _find_heartbeat_access(before, disk, addresses)
         if shares:
             await detached(block.refuse_earlier_rules)
-        await detached(partial(_examine_processes, uuids, addresses))
+        await detached(partial(_require_freezable_vms, uuids, addresses))
     except OSError as error:
         obstacle = error.strerror or str(error)
-    sources = await detached(partial(_sources, [storages[each] for each in shares]))
+    sources = await detached(partial(_nfs_client_addresses, [storages[each] for each in shares]))
     return Ability(shares, heartbeat, obstacle, unsafe, sources, tried)
 
 
-def _sources(paths: Collection[str]) -> tuple[str, ...]:
+def _nfs_client_addresses(paths: Collection[str]) -> tuple[str, ...]:
     options = {each.partition("=") for path in paths for each in storage_probe.mount_of(path).options}
     return tuple(sorted(value for name, _, value in options if name == "clientaddr"))
 
 
-async def _try(server: Server, unsafe: Collection[Server]) -> None:
+async def _try_server_unless_unsafe(server: Server, unsafe: Collection[Server]) -> None:
     if server in unsafe:
         raise Unsafe(server)
     await try_server(server, CALL_S)
 
 
-async def _verify(share: Share) -> None:
+async def _verify_share(share: Share) -> None:
     await detached(block.refuse_earlier_rules)
     with contextlib.closing(Client(share.server, CALL_S)) as client:
         if not await client.knows(share.client):
             raise OSError(f"{share.server.address} has no client {share.client!r}: after a rename, reboot this host")
-    await detached(partial(block.rehearse, share.server))
+    await detached(partial(block.rehearse_on_unused_port, share.server))
 
 
-async def _heartbeat(before: Ability, disk: str, addresses: Collection[str]) -> tuple[Share, User] | None:
+async def _find_heartbeat_access(before: Ability, disk: str, addresses: Collection[str]) -> tuple[Share, User] | None:
+    """Return the heartbeat file's share and a user that may write to it, or None if no block cuts it off. Raises OSError."""
     options = (await detached(partial(storage_probe.mount_of, disk))).options
     if not disk or not any(f"addr={each}" in options for each in addresses):
         return None
@@ -117,7 +118,7 @@ async def _heartbeat(before: Ability, disk: str, addresses: Collection[str]) -> 
     if before.heartbeat is not None and before.heartbeat[0] == share:
         return before.heartbeat
     why = ""
-    for user in await detached(lambda: list(_users())):
+    for user in await detached(lambda: list(_candidate_users())):
         cells = NfsCells(disk, share, user, CALL_S)
         try:
             await cells.try_access()
@@ -129,7 +130,7 @@ async def _heartbeat(before: Ability, disk: str, addresses: Collection[str]) -> 
     raise OSError(f"an isolated node would not reach {disk}: {why}")
 
 
-def _users() -> Iterator[User]:
+def _candidate_users() -> Iterator[User]:
     """Yield root, and the users that may own the file if the server squashes root."""
     yield User()
     for name in storage_probe.QEMU_USERS:
@@ -138,9 +139,9 @@ def _users() -> Iterator[User]:
             yield User(found.pw_uid, found.pw_gid)
 
 
-def _examine_processes(uuids: Collection[str], addresses: Collection[str]) -> None:
+def _require_freezable_vms(uuids: Collection[str], addresses: Collection[str]) -> None:
     if not (freezer.CGROUPS / "cgroup.controllers").exists():
         raise OSError("this machine does not use cgroup v2")
-    for pid in freezer.pids_of(uuids):
+    for pid in freezer.qemu_pids(uuids):
         freezer.freeze(pid, dry_run=True)
         freezer.refuse_other_writes(pid, addresses)

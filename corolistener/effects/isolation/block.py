@@ -30,7 +30,7 @@ MEMINFO = 1
 
 
 @contextlib.contextmanager
-def _netlink(done: int = 0) -> Iterator[None]:
+def _translate_netlink_errors(done: int = 0) -> Iterator[None]:
     """Raise OSError for an error of netlink, unless it is `done`."""
     try:
         yield
@@ -39,7 +39,7 @@ def _netlink(done: int = 0) -> Iterator[None]:
             raise OSError(f"netlink: {error}") from None
 
 
-def _rule(command: str, server: Server, priority: int) -> None:
+def _change_rule(command: str, server: Server, priority: int) -> None:
     with IPRoute() as routes:
         routes.rule(
             command,
@@ -60,7 +60,7 @@ def refuse_earlier_rules(blocked: Server | None = None) -> None:
 
     A probe cannot show that: a rule may select by the source or a mark, or its table may lack a route while a link is down.
     """
-    with _netlink(), IPRoute() as routes:
+    with _translate_netlink_errors(), IPRoute() as routes:
         rules = list(routes.get_rules(family=socket.AF_INET))
     for rule in rules:
         if rule.get_attr("FRA_PRIORITY", 0) > PRIORITY:
@@ -75,10 +75,10 @@ def refuse_earlier_rules(blocked: Server | None = None) -> None:
         raise OSError(f"the rule for {blocked.address} was removed")
 
 
-def add(server: Server) -> None:
+def add_rule(server: Server) -> None:
     """Make sure that the rule exists, and that no other rule comes first."""
-    with _netlink(errno.EEXIST):
-        _rule("add", server, PRIORITY)
+    with _translate_netlink_errors(errno.EEXIST):
+        _change_rule("add", server, PRIORITY)
     refuse_earlier_rules(server)
     with socket.socket() as probe:
         probe.setblocking(False)
@@ -87,15 +87,15 @@ def add(server: Server) -> None:
             raise OSError(f"the rule for {server.address} has no effect: see `ip route show table local`")
 
 
-def remove(server: Server) -> None:
+def remove_rule(server: Server) -> None:
     for priority in (PRIORITY, FORMER_PRIORITY):
-        with _netlink(errno.ENOENT):
-            _rule("del", server, priority)
+        with _translate_netlink_errors(errno.ENOENT):
+            _change_rule("del", server, priority)
 
 
 def is_drained(server: Server) -> bool:
     """Return whether no data waits below the rule: for a neighbour's address, in a queue of the device, or in its driver."""
-    with _netlink(), DiagSocket() as diagnosis:
+    with _translate_netlink_errors(), DiagSocket() as diagnosis:
         diagnosis.bind()
         sockets = diagnosis.get_sock_stats(socket.AF_INET, SS_ALL & ~(1 << SS_SYN_SENT), extensions=MEMINFO)
     for each in sockets:
@@ -106,12 +106,12 @@ def is_drained(server: Server) -> bool:
     return True
 
 
-def rehearse(server: Server) -> None:
+def rehearse_on_unused_port(server: Server) -> None:
     """Try all of this on a port that NFS does not use. That also loads the kernel's modules."""
     refuse_earlier_rules()
     harmless = Server(server.address, DISCARD)
     try:
-        add(harmless)
+        add_rule(harmless)
         is_drained(harmless)
     finally:
-        remove(harmless)
+        remove_rule(harmless)

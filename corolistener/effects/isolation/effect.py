@@ -49,8 +49,8 @@ class IsolationEffect:
     def __init__(self, run: str, paths: Callable[[], Collection[str]]) -> None:
         self._record_file = Path(run, "isolation.json")
         self._ability_file = Path(run, "isolation-ability.json")
-        self.record = _load(self._record_file, Record)
-        self.ability = _load(self._ability_file, Ability) or Ability()
+        self.record = _read_json_file(self._record_file, Record)
+        self.ability = _read_json_file(self._ability_file, Ability) or Ability()
         self._paths = paths
         self._recovery = reconnection.LockRecovery(run)
         self._recovering: asyncio.Task[None] | None = None
@@ -61,25 +61,27 @@ class IsolationEffect:
     def open(self) -> None:
         """Finish the recovery that an earlier process has begun."""
         if self._recovery.allowed and self.record is None:
-            self._recovering = asyncio.create_task(self._recover())
+            self._recovering = asyncio.create_task(self._recover_nfs_locks())
 
     def close(self) -> None:
         """Leave an isolation in place."""
         self._stop_recovery()
 
-    async def examine(self, storages: Mapping[str, str], disk: str, uuids: Collection[str], mirrored: bool = False) -> bool:
+    async def refresh_ability(
+        self, storages: Mapping[str, str], disk: str, uuids: Collection[str], mirrored: bool = False
+    ) -> bool:
         """Renew `ability`, and return whether it has changed."""
         if self.record is not None:
             return False
-        found = await ability.examine(self.ability, storages, disk, uuids, mirrored)
+        found = await ability.examine_ability(self.ability, storages, disk, uuids, mirrored)
         if found == self.ability or self._record_file.exists():
             return False
         self.ability = found
         with contextlib.suppress(OSError):  # the next process then verifies again
-            _store(self._ability_file, found)
+            _write_json_file(self._ability_file, found)
         return True
 
-    async def bypass(self, disk: str) -> NfsCells | None:
+    async def update_heartbeat_bypass(self, disk: str) -> NfsCells | None:
         """Return the way to the heartbeat file while the kernel's is blocked. Call this between two beats."""
         heartbeat = self.ability.heartbeat
         if self.record is not None and heartbeat is not None and heartbeat[0].server in self.record.servers:
@@ -95,80 +97,83 @@ class IsolationEffect:
             match action:
                 case Isolate():
                     self._stop_recovery()
-                    await self._alone(partial(self._isolate, action.vms))
+                    await self._run_exclusively(partial(self._block_storage_and_freeze, action.vms))
                 case EndIsolation():
-                    await self._alone(self._end)
+                    await self._run_exclusively(self._unblock_storage_and_thaw)
                     self.open()
                 case PingHost():
-                    await life_signs.refuse_living(action.addresses)
+                    await life_signs.require_no_ping_answer(action.addresses)
                 case ReportRestart():
-                    await self._report(action)
+                    await self._report_restart_to_servers(action)
         except OSError as error:
             raise EffectError(type(action).__name__, error.strerror or str(error)) from None
         return Outcome(Result.DONE)
 
-    async def _alone(self, work: Callable[[], None]) -> None:
+    async def _run_exclusively(self, work: Callable[[], None]) -> None:
         """Work in a thread. An end that has timed out goes on there, and must not undo a later isolation."""
         if not self._working.acquire(blocking=False):
             raise OSError("the step before has not ended")
 
-        def run() -> None:
+        def work_and_unlock() -> None:
             try:
                 work()
             finally:
                 self._working.release()
 
-        await threads.shielded(asyncio.wrap_future(threads.started(run, urgent=True)))
+        await threads.shielded(asyncio.wrap_future(threads.started(work_and_unlock, urgent=True)))
 
     def _server_of(self, storage: str) -> Server:
         if storage not in self.ability.shares:
             raise OSError(f"{storage} is not a verified share on this node")
         return self.ability.shares[storage].server
 
-    def _isolate(self, vms: IsolatedVms) -> None:
+    def _block_storage_and_freeze(self, vms: IsolatedVms) -> None:
         if self.record is None:
             shares = set(vms.storages) - {mirrors.DIRECTORY}
             record = Record(vms, frozenset(map(self._server_of, shares)))
-            _store(self._record_file, record)
+            _write_json_file(self._record_file, record)
             self.record = record
         servers = self.record.servers
         for server in servers:
-            block.add(server)
-        pids = freezer.pids_of(dict(vms.generations))
+            block.add_rule(server)
+        pids = freezer.qemu_pids(dict(vms.generations))
         for pid in pids:
             freezer.freeze(pid)
         for pid in set(pids) - self._examined:
             freezer.refuse_other_writes(pid, [each.address for each in servers])
             self._examined.add(pid)
-        _confirm(lambda: all(map(freezer.is_still, pids)), "a frozen VM still executes")
-        _confirm(lambda: all(map(block.is_drained, servers)), "packets for the storage wait in a queue of the network device")
+        _wait_until_or_raise(lambda: all(map(freezer.has_no_running_thread, pids)), "a frozen VM still executes")
+        _wait_until_or_raise(
+            lambda: all(map(block.is_drained, servers)), "packets for the storage wait in a queue of the network device"
+        )
 
-    def _end(self) -> None:
+    def _unblock_storage_and_thaw(self) -> None:
         if (record := self.record) is None:
             return
         if record.vms.storages != (mirrors.DIRECTORY,):
-            self._recovery.allow()
+            self._recovery.enable()
         for server in record.servers:
-            block.remove(server)
-        threads.started(partial(reconnection.reconnect, record.servers))
-        for pid in freezer.pids_of(dict(record.vms.generations)):
+            block.remove_rule(server)
+        threads.started(partial(reconnection.reconnect_nfs_now, record.servers))
+        for pid in freezer.qemu_pids(dict(record.vms.generations)):
             freezer.thaw(pid)
         self._record_file.unlink(missing_ok=True)
         self.record = None
         self._examined.clear()
 
-    async def _recover(self) -> None:
+    async def _recover_nfs_locks(self) -> None:
         with contextlib.suppress(OSError):
             await Programs().run([sys.executable, "-I", "-S", storage_probe.__file__, "/", *self._paths()], {}, b"")
         await asyncio.sleep(RECOVERY_S)
-        self._recovery.restore()
+        self._recovery.disable_if_ours()
 
     def _stop_recovery(self) -> None:
         if self._recovering is not None:
             self._recovering.cancel()
-        self._recovery.restore()
+        self._recovery.disable_if_ours()
 
-    async def _report(self, action: ReportRestart) -> None:
+    async def _report_restart_to_servers(self, action: ReportRestart) -> None:
+        """End the NFS locks of a lost node, by presenting its client's name to each server as a restarted client."""
         for server, name in sorted({(self._server_of(storage), name) for storage, name in action.clients}):
             with contextlib.closing(Client(server, CALL_S)) as client:
                 if await client.knows(name):  # else another survivor was faster
@@ -176,7 +181,7 @@ class IsolationEffect:
                     await client.end()
 
 
-def _confirm(condition: Callable[[], bool], failure: str) -> None:
+def _wait_until_or_raise(condition: Callable[[], bool], failure: str) -> None:
     deadline = time.monotonic() + CONFIRM_S
     while not condition():
         if time.monotonic() >= deadline:
@@ -184,12 +189,13 @@ def _confirm(condition: Callable[[], bool], failure: str) -> None:
         time.sleep(POLL_S)
 
 
-def _store(file: Path, value: object) -> None:
+def _write_json_file(file: Path, value: object) -> None:
     files.put(file, msgspec.json.encode(value), files.Owner(0o600), file.with_suffix(".new"))
 
 
-def _load(file: Path, kind: type[T]) -> T | None:
-    """Raises EffectError: a daemon that ignored an isolation could feed the watchdog of a node that must be reset."""
+def _read_json_file(file: Path, kind: type[T]) -> T | None:
+    """Return the decoded file, or None if it is missing. Raises EffectError: a daemon that ignored an isolation could feed the
+    watchdog of a node that must be reset."""
     try:
         return msgspec.json.decode(file.read_bytes(), type=kind)
     except FileNotFoundError:

@@ -22,12 +22,12 @@ OF_A_VM = re.compile(r"^0::/(?P<group>.*(machine-qemu[^/]*\.scope(/libvirt)?|\.l
 GONE = (FileNotFoundError, ProcessLookupError)
 
 
-def pids_of(uuids: Collection[str]) -> list[int]:
+def qemu_pids(uuids: Collection[str]) -> list[int]:
     """Return the processes of those VMs that have one."""
-    return [pid for uuid, pid in leftovers.processes().items() if uuid in uuids]
+    return [pid for uuid, pid in leftovers.qemu_pids_by_uuid().items() if uuid in uuids]
 
 
-def _switch_of(pid: int) -> Path | None:
+def _freeze_file_of(pid: int) -> Path | None:
     """Return the freezer of the cgroup that libvirt has made for all threads of a process; None if there is no such group."""
     found = OF_A_VM.search(Path(f"/proc/{pid}/cgroup").read_text())
     if found is None:
@@ -38,7 +38,7 @@ def _switch_of(pid: int) -> Path | None:
 
 def freeze(pid: int, dry_run: bool = False) -> None:
     with contextlib.suppress(*GONE):
-        if (switch := _switch_of(pid)) is None:
+        if (switch := _freeze_file_of(pid)) is None:
             raise OSError(f"QEMU (pid {pid}) has no cgroup of its own: see cgroup_controllers in qemu.conf")
         if not dry_run:
             switch.write_text("1")
@@ -46,19 +46,19 @@ def freeze(pid: int, dry_run: bool = False) -> None:
 
 def thaw(pid: int) -> None:
     with contextlib.suppress(*GONE):
-        if (switch := _switch_of(pid)) is not None:
+        if (switch := _freeze_file_of(pid)) is not None:
             switch.write_text("0")
 
 
-def is_still(pid: int) -> bool:
+def has_no_running_thread(pid: int) -> bool:
     """Return whether no thread executes. One that waits in the kernel freezes before it returns, but the group does not count
     as frozen until then."""
     with contextlib.suppress(*GONE):
-        return not any(_runs(pid, thread) for thread in os.listdir(f"/proc/{pid}/task"))
+        return not any(_is_thread_running(pid, thread) for thread in os.listdir(f"/proc/{pid}/task"))
     return True
 
 
-def _runs(pid: int, thread: str) -> bool:
+def _is_thread_running(pid: int, thread: str) -> bool:
     with contextlib.suppress(*GONE):
         return Path(f"/proc/{pid}/task/{thread}/stat").read_bytes().rpartition(b") ")[2].startswith(b"R")
     return False
@@ -66,20 +66,20 @@ def _runs(pid: int, thread: str) -> bool:
 
 def refuse_other_writes(pid: int, addresses: Collection[str]) -> None:
     """Raise OSError if the process writes to a device or to another server, for example through a link on the share."""
-    for path in set(_written(pid)) - _mirrors():
+    for path in set(_paths_open_for_writing(pid)) - _mirror_devices():
         mount = storage_probe.mount_of(path)
         blocked = mount.kind in storage_probe.NFS and any(f"addr={each}" in mount.options for each in addresses)
         if (mount.remote and not blocked) or (storage_probe.names_devices(path) and Path(path).is_block_device()):
             raise OSError(f"QEMU (pid {pid}) writes to {printable(path)}, which cannot be blocked")
 
 
-def _mirrors() -> set[str]:
+def _mirror_devices() -> set[str]:
     """Return the devices of the mirrors that a VM can have open. Their writes need no block (safety rule 52)."""
     devices = map(os.path.realpath, glob.glob(f"{mirrors.DIRECTORY}/*"))
     return {each for each in devices if each.startswith("/dev/drbd")}
 
 
-def _written(pid: int) -> Iterator[str]:
+def _paths_open_for_writing(pid: int) -> Iterator[str]:
     with contextlib.suppress(*GONE):
         for number in os.listdir(f"/proc/{pid}/fd"):
             link = f"/proc/{pid}/fd/{number}"

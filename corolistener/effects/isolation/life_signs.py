@@ -15,15 +15,16 @@ ROUND_S = 0.1
 ANY_DEVICE = ""
 
 
-async def refuse_living(addresses: Collection[str]) -> None:
+async def require_no_ping_answer(addresses: Collection[str]) -> None:
     """Raise OSError if another machine answers at one of these addresses or names."""
-    targets = await detached(partial(_of_others, addresses))
+    targets = await detached(partial(_resolve_remote_addresses, addresses))
     for _ in range(ROUNDS):
-        if any(await asyncio.gather(*(echo.answers(each, ANY_DEVICE, ROUND_S) for each in targets))):
+        if any(await asyncio.gather(*(echo.answers_ping(each, ANY_DEVICE, ROUND_S) for each in targets))):
             raise OSError("the node answers a ping, so it may need its locks")
 
 
-def _of_others(addresses: Collection[str]) -> list[str]:
-    """A mount's `clientaddr` may be 0.0.0.0, which would reach this machine."""
+def _resolve_remote_addresses(addresses: Collection[str]) -> list[str]:
+    """Resolve the addresses, and leave out those of this machine. A mount's `clientaddr` may be 0.0.0.0, which would reach this
+    machine."""
     found = {each for known in resolved(addresses).values() for each in known}
     return [str(each) for each in found.difference(own_addresses()) if not each.is_unspecified]

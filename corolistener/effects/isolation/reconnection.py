@@ -10,7 +10,7 @@ TRANSPORTS = Path("/sys/kernel/sunrpc/xprt-switches")
 RECOVER = Path("/sys/module/nfs/parameters/recover_lost_locks")
 
 
-def reconnect(servers: Collection[Server]) -> None:
+def reconnect_nfs_now(servers: Collection[Server]) -> None:
     """End the back-off of the connections, which can last a minute. It needs Linux 5.14, and may block."""
     addresses = {each.address for each in servers}
     for file in TRANSPORTS.glob("*/xprt-*-tcp/dstaddr"):
@@ -32,19 +32,19 @@ class LockRecovery:
     def allowed(self) -> bool:
         return self._note.exists()
 
-    def is_foreign(self) -> bool:
+    def is_enabled_by_others(self) -> bool:
         """Return whether the recovery is on although the daemon has not switched it on."""
         with contextlib.suppress(OSError):
             return RECOVER.read_text().strip() == "Y" and not self.allowed
         return False
 
-    def allow(self) -> None:
+    def enable(self) -> None:
         with contextlib.suppress(OSError):
             if RECOVER.read_text().strip() == "N":
                 self._note.touch()
                 RECOVER.write_text("Y")
 
-    def restore(self) -> None:
+    def disable_if_ours(self) -> None:
         with contextlib.suppress(OSError):
             if self.allowed:
                 RECOVER.write_text("N")

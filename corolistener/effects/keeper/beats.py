@@ -32,21 +32,21 @@ BYTES_MOST = 4096
 def encode(beat: Beat) -> bytes:
     voters = beat.voters
     nodes = sorted(set[NodeId]().union(*(whole.nodes for whole in voters.wholes), *voters.without))
-    numbers = [beat.ring, beat.sent_at, _flags(beat), len(nodes)]
+    numbers = [beat.ring, beat.sent_at, _flag_bits(beat), len(nodes)]
     numbers += [node - former for former, node in pairwise([0, *nodes])]
     numbers.append(len(voters.wholes))
     for whole in voters.wholes:
         unusual = {node: votes for node, votes in sorted(whole.votes) if votes != 1}
-        numbers += [whole.device, _mask(nodes, whole.nodes), _mask(nodes, unusual), *unusual.values()]
+        numbers += [whole.device, _nodes_to_mask(nodes, whole.nodes), _nodes_to_mask(nodes, unusual), *unusual.values()]
     numbers.append(len(voters.without))
-    numbers += [_mask(nodes, each) for each in voters.without]
+    numbers += [_nodes_to_mask(nodes, each) for each in voters.without]
     if beat.drift is not None:
         for tags in (beat.drift.changed, beat.drift.astray, beat.drift.stopped):
             numbers += [len(tags), *sorted(tags)]
-    return MAGIC + b"".join(map(_bytes, numbers))
+    return MAGIC + b"".join(map(_encode_leb128, numbers))
 
 
-def _flags(beat: Beat) -> int:
+def _flag_bits(beat: Beat) -> int:
     flags = HOLDS if beat.holds else 0
     if beat.drift is not None:
         flags |= HAS_DRIFT
@@ -59,44 +59,44 @@ def decode(message: bytes) -> Beat | None:
     """Return None if the message is no beat of this version."""
     if not message.startswith(MAGIC):
         return None
-    numbers = _numbers(message[len(MAGIC) : BYTES_MOST])
+    numbers = _decode_leb128(message[len(MAGIC) : BYTES_MOST])
     try:
         ring = next(numbers)
         sent_at = Instant(next(numbers))
         flags = next(numbers)
         differences = [next(numbers) for _ in range(next(numbers))]
         nodes = [NodeId(node) for node in accumulate(differences)]
-        wholes = [_whole(nodes, numbers) for _ in range(next(numbers))]
-        without = [frozenset(_chosen(nodes, next(numbers))) for _ in range(next(numbers))]
+        wholes = [_decode_whole(nodes, numbers) for _ in range(next(numbers))]
+        without = [frozenset(_mask_to_nodes(nodes, next(numbers))) for _ in range(next(numbers))]
         drift = None
         if flags & HAS_DRIFT:
-            drift = Drift(_tags(numbers), _tags(numbers), _tags(numbers), bool(flags & DRIFT_UNKNOWN))
+            drift = Drift(_decode_tags(numbers), _decode_tags(numbers), _decode_tags(numbers), bool(flags & DRIFT_UNKNOWN))
     except StopIteration:
         return None
     return Beat(ring, sent_at, bool(flags & HOLDS), Voters(tuple(wholes), tuple(without)), drift)
 
 
-def _tags(numbers: Iterator[int]) -> frozenset[int]:
+def _decode_tags(numbers: Iterator[int]) -> frozenset[int]:
     return frozenset([next(numbers) for _ in range(next(numbers))])
 
 
-def _whole(nodes: list[NodeId], numbers: Iterator[int]) -> Whole:
+def _decode_whole(nodes: list[NodeId], numbers: Iterator[int]) -> Whole:
     device = next(numbers)
-    votes = dict.fromkeys(_chosen(nodes, next(numbers)), 1)
-    for node in _chosen(nodes, next(numbers)):
+    votes = dict.fromkeys(_mask_to_nodes(nodes, next(numbers)), 1)
+    for node in _mask_to_nodes(nodes, next(numbers)):
         votes[node] = next(numbers)
     return Whole.from_votes(votes, device)
 
 
-def _mask(nodes: list[NodeId], chosen: Collection[NodeId]) -> int:
+def _nodes_to_mask(nodes: list[NodeId], chosen: Collection[NodeId]) -> int:
     return sum(1 << place for place, node in enumerate(nodes) if node in chosen)
 
 
-def _chosen(nodes: list[NodeId], mask: int) -> list[NodeId]:
+def _mask_to_nodes(nodes: list[NodeId], mask: int) -> list[NodeId]:
     return [node for place, node in enumerate(nodes) if mask >> place & 1]
 
 
-def _bytes(number: int) -> bytes:
+def _encode_leb128(number: int) -> bytes:
     found = bytearray()
     while number > 0x7F:
         found.append(number & 0x7F | 0x80)
@@ -105,7 +105,7 @@ def _bytes(number: int) -> bytes:
     return bytes(found)
 
 
-def _numbers(data: bytes) -> Iterator[int]:
+def _decode_leb128(data: bytes) -> Iterator[int]:
     number = shift = 0
     for byte in data:
         number |= (byte & 0x7F) << shift

@@ -14,7 +14,7 @@ import time
 from typing import Any
 
 from corolistener.effects.keeper import files
-from corolistener.effects.keeper.output import say
+from corolistener.effects.keeper.output import log_line
 from corolistener.effects.service import processes
 from corolistener.host import kernel, realtime
 
@@ -26,7 +26,7 @@ NOT_RUNNING = 3
 DESCRIPTORS_MOST = 256
 
 
-def child(run: str, held: bytes, deadline: int) -> None:
+def end_service_and_exit(run: str, held: bytes, deadline: int) -> None:
     """End the service and exit, with status 0 if this node holds nothing any more."""
     status = 1
     try:
@@ -34,42 +34,43 @@ def child(run: str, held: bytes, deadline: int) -> None:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # only the keeper itself may hold its lock
         realtime.assign(0, realtime.PRIORITY)  # hooks and `let-go` must be on time, but must not delay a feed
         _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGIO,))
-        processes.kill(run, KILL_S / 8)
+        processes.kill_marked(run, KILL_S / 8)
         plan = json.loads(held)
-        if _killed(run, plan):
-            record(run, files.KILLED, deadline)
-        status = _let_go(held, deadline, plan["orderly_ms"])
-        if status and plan.get("address") and files.read(run, files.DEADLINE) == deadline:
+        if _run_kill_hooks(run, plan):
+            write_number_or_log(run, files.KILLED, deadline)
+        status = _run_let_go_command(held, deadline, plan["orderly_ms"])
+        if status and plan.get("address") and files.read_number(run, files.DEADLINE) == deadline:
             _drop_address(plan)
     except Exception as error:  # noqa: BLE001 - the child must never return into the keeper's loop
-        say(f"not released: {error!r}")
+        log_line(f"not released: {error!r}")
     finally:
         os._exit(status)
 
 
-def record(run: str, name: str, number: int) -> None:
+def write_number_or_log(run: str, name: str, number: int) -> None:
     """Write a number, or log why that failed."""
     try:
-        files.write(run, name, number)
+        files.write_number(run, name, number)
     except OSError as error:
-        say(f"cannot write {name}: {error.strerror}")
+        log_line(f"cannot write {name}: {error.strerror}")
 
 
-def _killed(run: str, plan: dict[str, Any]) -> bool:
-    """Run the hooks' `kill`, and judge the result as effects/service does. Without such calls, the service must be stopped."""
+def _run_kill_hooks(run: str, plan: dict[str, Any]) -> bool:
+    """Return whether service and database are certainly stopped. Run the hooks' `kill`, and judge the result as effects/service
+    does. Without such calls, the service must be stopped."""
     if not plan.get("kills"):
         return False
-    service, *databases = _exit_codes(plan["kills"])
-    if processes.kill(run, KILL_S / 8) or any(code != 0 for code in databases):
+    service, *databases = _run_hooks_in_parallel(plan["kills"])
+    if processes.kill_marked(run, KILL_S / 8) or any(code != 0 for code in databases):
         return False
     if service != 0 and plan.get("status"):
-        return _exit_codes([plan["status"]]) == [NOT_RUNNING]
+        return _run_hooks_in_parallel([plan["status"]]) == [NOT_RUNNING]
     return service == 0
 
 
-def _exit_codes(calls: list[dict[str, Any]]) -> list[int | None]:
+def _run_hooks_in_parallel(calls: list[dict[str, Any]]) -> list[int | None]:
     """Run hooks in parallel. The code is None if a hook cannot run or takes too long."""
-    hooks = [_start(call) for call in calls]
+    hooks = [_start_hook(call) for call in calls]
     end = time.monotonic() + KILL_S
     for hook in filter(None, hooks):
         try:
@@ -79,17 +80,17 @@ def _exit_codes(calls: list[dict[str, Any]]) -> list[int | None]:
     return [None if hook is None else hook.returncode for hook in hooks]
 
 
-def _start(call: dict[str, Any]) -> subprocess.Popen[bytes] | None:
+def _start_hook(call: dict[str, Any]) -> subprocess.Popen[bytes] | None:
     try:
         text = kernel.memory_file("input")
         os.pwrite(text, call["input"].encode(), 0)
         return subprocess.Popen(call["command"], env=call["environment"], stdin=text, cwd="/")
     except OSError as error:
-        say(f"{call['command'][0]}: {error.strerror}")
+        log_line(f"{call['command'][0]}: {error.strerror}")
         return None
 
 
-def _let_go(held: bytes, deadline: int, orderly_ms: int) -> int:
+def _run_let_go_command(held: bytes, deadline: int, orderly_ms: int) -> int:
     words = [*PYTHON, f"{TOP}/corolistener/__main__.py", "let-go", "--overdue", str(deadline)]
     return subprocess.run(words, input=held, timeout=orderly_ms / 1000 + LET_GO_S, check=False).returncode
 

@@ -25,12 +25,12 @@ with open("/proc/sys/kernel/random/boot_id", "rb") as _file:
     BOOT = _file.read().strip()
 
 
-def now() -> int:
+def now_ms() -> int:
     """Return the time of the daemon's clock."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
 
 
-def content(run: str, name: str) -> bytes:
+def read_content(run: str, name: str) -> bytes:
     """Return the content of a file; b'' if it is missing, unreadable or belongs to another user."""
     try:
         descriptor = os.open(f"{run}/{name}", os.O_RDONLY | FLAGS)
@@ -44,31 +44,31 @@ def content(run: str, name: str) -> bytes:
         os.close(descriptor)
 
 
-def read(run: str, name: str) -> int | None:
+def read_number(run: str, name: str) -> int | None:
     """Return the number in a file; None if the file is missing, damaged, from an earlier boot, or is just being written."""
     try:
-        boot, number, again = content(run, name).split()
+        boot, number, again = read_content(run, name).split()
         return int(number) if boot == BOOT and number == again else None
     except ValueError:
         return None
 
 
-def write(run: str, name: str, number: int) -> None:
+def write_number(run: str, name: str, number: int) -> None:
     """Store a number. Raises OSError."""
     descriptor = os.open(f"{run}/{name}", os.O_WRONLY | os.O_CREAT | FLAGS, 0o600)
     try:
-        if os.fstat(descriptor).st_size > store(descriptor, number):
-            os.ftruncate(descriptor, store(descriptor, number))
+        if os.fstat(descriptor).st_size > overwrite_number(descriptor, number):
+            os.ftruncate(descriptor, overwrite_number(descriptor, number))
     finally:
         os.close(descriptor)
 
 
-def store(descriptor: int, number: int) -> int:
+def overwrite_number(descriptor: int, number: int) -> int:
     """Overwrite the number in place, which needs no free space. It stands twice, so that a reader notices a torn write."""
     return os.pwrite(descriptor, b"%s %020d %020d\n" % (BOOT, number, number), 0)
 
 
-def lock(run: str, name: str) -> int | None:
+def try_lock(run: str, name: str) -> int | None:
     """Return the locked descriptor of a keeper's file; None if another process has the lock. Raises OSError."""
     descriptor = os.open(f"{run}/{name}", os.O_RDWR | os.O_CREAT | FLAGS, 0o600)
     try:
@@ -79,10 +79,10 @@ def lock(run: str, name: str) -> int | None:
     return descriptor
 
 
-def alive(run: str, name: str) -> bool:
+def is_keeper_alive(run: str, name: str) -> bool:
     """Return whether the keeper with this file runs and does not hang."""
-    pulse = read(run, name)
-    if pulse is None or now() > pulse + SILENT_MS:
+    pulse = read_number(run, name)
+    if pulse is None or now_ms() > pulse + SILENT_MS:
         return False
     try:
         with open(f"{run}/{name}", "rb") as file:
@@ -92,7 +92,7 @@ def alive(run: str, name: str) -> bool:
     return False
 
 
-def sync(directory: str) -> None:
+def sync_directory(directory: str) -> None:
     """Write a directory's entries to the disk. Raises OSError."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

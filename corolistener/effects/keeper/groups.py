@@ -14,7 +14,8 @@ MARKER = "corolistener-holds"
 
 
 class Connection:
-    """The keeper's membership in KEEPERS. All methods raise CsError. The constructor, `mixed` and `close` wait for corosync."""
+    """The keeper's membership in KEEPERS. All methods raise CsError. The constructor, `may_have_daemon_without_holds` and
+    `close` wait for corosync."""
 
     def __init__(self) -> None:
         self._handle = cpg.Cpg()
@@ -33,7 +34,7 @@ class Connection:
     def close(self) -> None:
         self._handle.close()
 
-    def events(self) -> list[cpg.Value]:
+    def receive_events(self) -> list[cpg.Value]:
         """Return the new events. A ring that corosync reports before the join is held back, because no beat is heard yet."""
         found: list[cpg.Value] = []
         for value in self._handle.dispatch():
@@ -41,34 +42,34 @@ class Connection:
                 found.append(value)
             elif isinstance(value, cpg.RingChanged):
                 self._early_ring = [value]
-            elif isinstance(value, cpg.GroupChanged) and any(map(self.is_own, value.members)):
+            elif isinstance(value, cpg.GroupChanged) and any(map(self.is_own_process, value.members)):
                 self._joined = True
                 found += self._early_ring
         return found
 
-    def is_own(self, sender: cpg.Process | cpg.Delivered) -> bool:
+    def is_own_process(self, sender: cpg.Process | cpg.Delivered) -> bool:
         return sender.node == self.me and sender.pid == os.getpid()
 
-    def send(self, message: bytes) -> bool:
-        """Return False if corosync takes no message now."""
+    def try_send(self, message: bytes) -> bool:
+        """Multicast a message to the keepers. Return False if corosync takes no message now."""
         with contextlib.suppress(TryAgain):
             self._handle.mcast(message)
             return True
         return False
 
-    def mixed(self) -> bool:
+    def may_have_daemon_without_holds(self) -> bool:
         """Return whether a daemon without holds may run in this ring.
 
         corosync answers from its own list, which has every join that precedes the last delivered message. The daemons are read
         first, so that a daemon that joins meanwhile is not taken for an older one. The second look does that for a leave.
         """
         try:
-            return bool(self._unmarked() and self._unmarked())
+            return bool(self._daemons_without_marker() and self._daemons_without_marker())
         except TryAgain:
             return True
 
-    def _unmarked(self) -> set[tuple[int, int]]:
-        return self._members(DAEMONS) - self._members(MARKER)
+    def _daemons_without_marker(self) -> set[tuple[int, int]]:
+        return self._group_members(DAEMONS) - self._group_members(MARKER)
 
-    def _members(self, group: str) -> set[tuple[int, int]]:
+    def _group_members(self, group: str) -> set[tuple[int, int]]:
         return {(each.node, each.pid) for each in self._handle.membership(group)}

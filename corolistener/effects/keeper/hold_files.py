@@ -27,7 +27,7 @@ REPORT = f"{FOLDER}/report"
 BEATING = f"{FOLDER}/beating"
 """Locked by the one keeper that beats for this node."""
 FED = f"{FOLDER}/fed"
-"""The time at which a keeper last fed the watchdog, for `files.read`."""
+"""The time at which a keeper last fed the watchdog, for `files.read_number`."""
 FEEDING = f"{FOLDER}/feeding"
 LAST_RESET = f"{FOLDER}/last-reset"
 STATE = f"{FOLDER}/state"
@@ -65,7 +65,7 @@ class Reset(NamedTuple):
 
 
 def write_permit(run: str, permit: Permit) -> None:
-    """Raises OSError."""
+    """Write the daemon's permit. Raises OSError."""
     fields = {
         "wholes": [{"votes": whole.votes, "device": whole.device} for whole in permit.voters.wholes],
         "without": [sorted(nodes) for nodes in permit.voters.without],
@@ -77,28 +77,28 @@ def write_permit(run: str, permit: Permit) -> None:
         "serves_until": permit.serves_until,
         "watchdog_ms": permit.watchdog_ms,
     }
-    _write(run, PERMIT, fields)
+    _write_both_slots(run, PERMIT, fields)
 
 
 def read_permit(run: str) -> Permit | None:
     """Return the permit; None if there is none of this boot, or if a daemon without holds has taken this node over."""
-    permit = _permit(_read(run, PERMIT))
-    return None if permit is None or taken_over(run) else permit
+    permit = _parse_permit(_read_intact_slot(run, PERMIT))
+    return None if permit is None or has_old_daemon_taken_over(run) else permit
 
 
 def remove_permit(run: str) -> None:
-    """Raises OSError if a permit stays."""
-    if _read(run, PERMIT):
+    """Remove a permit of this boot. Raises OSError if it stays."""
+    if _read_intact_slot(run, PERMIT):
         with contextlib.suppress(FileNotFoundError):
             os.unlink(f"{run}/{PERMIT}")
 
 
-def taken_over(run: str) -> bool:
+def has_old_daemon_taken_over(run: str) -> bool:
     """Return whether held.json is from a daemon without holds. Such a daemon changes the votes, and leaves the permit alone."""
-    held = files.content(run, files.HELD)
+    held = files.read_content(run, files.HELD)
     if b'"permits":' in held or not held.endswith(b"}"):
         return False
-    return held == files.content(run, files.HELD)  # otherwise the read was torn
+    return held == files.read_content(run, files.HELD)  # otherwise the read was torn
 
 
 def remove_doubtful_permit(run: str) -> None:
@@ -109,13 +109,13 @@ def remove_doubtful_permit(run: str) -> None:
     """
     report = read_report(run)
     watched_until = max(report.until, report.heard_upto + report.lease_ms)
-    unwatched = not files.content(run, files.HELD) and files.now() >= watched_until
-    if unwatched or taken_over(run):
+    unwatched = not files.read_content(run, files.HELD) and files.now_ms() >= watched_until
+    if unwatched or has_old_daemon_taken_over(run):
         remove_permit(run)
 
 
 def write_report(run: str, report: HoldReport) -> None:
-    """Raises OSError."""
+    """Write the keeper's report. Raises OSError."""
     fields = {
         "until": report.until,
         "lease_ms": report.lease_ms,
@@ -129,149 +129,152 @@ def write_report(run: str, report: HoldReport) -> None:
             {"node": each.node, "after": each.after, "before": each.before, "has_drift": each.has_drift}
             for each in report.sightings
         ],
-        "drifts": _drift_fields(report.drifts),
+        "drifts": _drifts_to_json(report.drifts),
     }
-    _write(run, REPORT, fields)
+    _write_both_slots(run, REPORT, fields)
 
 
 def read_report(run: str) -> HoldReport:
     """Return the last report of a keeper of this boot, or NO_REPORT."""
-    return _report(_read(run, REPORT))
+    return _parse_report(_read_intact_slot(run, REPORT))
 
 
 def store_drifts(run: str, drifts: Drifts) -> None:
     """Keep the drifts for the next boot, if a daemon has named the state directory. Raises OSError."""
-    state = json.loads(_read(run, STATE) or b"null")
-    if state is None or drifts == _stored_drifts(state):
+    state = json.loads(_read_intact_slot(run, STATE) or b"null")
+    if state is None or drifts == _read_stored_drifts(state):
         return
     with open(f"{state}/{DRIFTS}.new", "wb") as file:
-        file.write(json.dumps(_drift_fields(drifts)).encode())
+        file.write(json.dumps(_drifts_to_json(drifts)).encode())
         file.flush()
         os.fsync(file)
     os.replace(file.name, f"{state}/{DRIFTS}")
-    files.sync(state)
+    files.sync_directory(state)
 
 
-def recall_drifts(run: str, state: str) -> None:
+def restore_stored_drifts(run: str, state: str) -> None:
     """For a daemon, before its first permit: begin the report of this boot with the stored drifts. Raises OSError."""
-    drifts = _stored_drifts(state)
-    if drifts and not _read(run, REPORT):
+    drifts = _read_stored_drifts(state)
+    if drifts and not _read_intact_slot(run, REPORT):
         write_report(run, HoldReport(drifts=drifts))
-    _write(run, STATE, state)
+    _write_both_slots(run, STATE, state)
 
 
-def _stored_drifts(state: str) -> Drifts:
+def _read_stored_drifts(state: str) -> Drifts:
     try:
-        return _drifts(json.loads(files.content(state, DRIFTS)))
+        return _parse_drifts(json.loads(files.read_content(state, DRIFTS)))
     except UNREADABLE:
         return ()
 
 
-def _drift_fields(drifts: Drifts) -> list[object]:
+def _drifts_to_json(drifts: Drifts) -> list[object]:
     bounded = ((node, drift.limited_to(SET_TAGS_MOST // len(drifts))) for node, drift in drifts)
     return [[node, sorted(each.changed), sorted(each.astray), sorted(each.stopped), each.unknown] for node, each in bounded]
 
 
-def _drifts(fields: Any) -> Drifts:
+def _parse_drifts(fields: Any) -> Drifts:
     return tuple(
-        (NodeId(int(node)), Drift(_tags(changed), _tags(astray), _tags(stopped), unknown is True))
+        (NodeId(int(node)), Drift(_parse_tags(changed), _parse_tags(astray), _parse_tags(stopped), unknown is True))
         for node, changed, astray, stopped, unknown, *_later in fields
     )
 
 
-def _tags(values: Any) -> frozenset[int]:
+def _parse_tags(values: Any) -> frozenset[int]:
     return frozenset(map(int, values))
 
 
 def write_feeding(run: str, feeding: Feeding) -> None:
-    """Raises OSError."""
-    _write(run, FEEDING, feeding._asdict())
+    """Record the daemon's last feed of the watchdog. Raises OSError."""
+    _write_both_slots(run, FEEDING, feeding._asdict())
 
 
 def read_feeding(run: str) -> Feeding | None:
-    """Return None as `read_permit` does."""
+    """Return the daemon's last feed; None if there is none of this boot, or if a daemon without holds has taken over."""
     try:
-        fields = json.loads(_read(run, FEEDING))
+        fields = json.loads(_read_intact_slot(run, FEEDING))
         feeding = Feeding(*(fields[name] for name in Feeding._fields))
     except UNREADABLE:
         return None
-    return None if taken_over(run) else feeding
+    return None if has_old_daemon_taken_over(run) else feeding
 
 
 def write_last_reset(run: str, reset: Reset) -> None:
-    """Raises OSError."""
-    _write(run, LAST_RESET, reset._asdict())
+    """Record the reset that has ended the last boot. Raises OSError."""
+    _write_both_slots(run, LAST_RESET, reset._asdict())
 
 
 def read_last_reset(run: str) -> Reset | None:
     """Return the reset that a daemon of this boot has logged."""
     try:
-        fields = json.loads(_read(run, LAST_RESET))
+        fields = json.loads(_read_intact_slot(run, LAST_RESET))
         return Reset(fields["at"], fields["why"])
     except UNREADABLE:
         return None
 
 
 def make_folder(run: str) -> None:
-    """Raises OSError, also if the run directory is gone."""
+    """Create FOLDER unless it exists. Raises OSError, also if the run directory is gone."""
     with contextlib.suppress(FileExistsError):
         os.mkdir(f"{run}/{FOLDER}", 0o700)
 
 
 @lru_cache(maxsize=1)
-def _permit(text: bytes) -> Permit | None:
+def _parse_permit(text: bytes) -> Permit | None:
     try:
         fields = json.loads(text)
         without = tuple(frozenset(NodeId(int(node)) for node in nodes) for nodes in fields["without"])
         return Permit(
-            voters=Voters(tuple(map(_whole, fields["wholes"])), without),
+            voters=Voters(tuple(map(_parse_whole, fields["wholes"])), without),
             lease_ms=int(fields["lease_ms"]),
             beat_ms=int(fields["beat_ms"]),
             granted=fields["granted"] is True,
-            leased_until=_time(fields["leased_until"]),
+            leased_until=_parse_instant(fields["leased_until"]),
             most_ms=None if fields["most_ms"] is None else int(fields["most_ms"]),
-            serves_until=None if fields["serves_until"] is None else _time(fields["serves_until"]),
+            serves_until=None if fields["serves_until"] is None else _parse_instant(fields["serves_until"]),
             watchdog_ms=int(fields["watchdog_ms"]),
         )
     except UNREADABLE:
         return None
 
 
-def _whole(fields: dict[str, Any]) -> Whole:
+def _parse_whole(fields: dict[str, Any]) -> Whole:
     return Whole.from_votes({NodeId(int(node)): int(votes) for node, votes in fields["votes"]}, int(fields["device"]))
 
 
 @lru_cache(maxsize=1)
-def _report(text: bytes) -> HoldReport:
+def _parse_report(text: bytes) -> HoldReport:
     try:
         fields = json.loads(text)
         return HoldReport(
-            until=_time(fields["until"]),
+            until=_parse_instant(fields["until"]),
             lease_ms=int(fields["lease_ms"]),
-            leased_until=_time(fields["leased_until"]),
-            serves_until=_time(fields["serves_until"]),
+            leased_until=_parse_instant(fields["leased_until"]),
+            serves_until=_parse_instant(fields["serves_until"]),
             ring=int(fields["ring"]),
-            heard_from=_time(fields["heard_from"]),
-            heard_upto=_time(fields["heard_upto"]),
-            sightings=tuple(map(_sighting, fields["sightings"])),
+            heard_from=_parse_instant(fields["heard_from"]),
+            heard_upto=_parse_instant(fields["heard_upto"]),
+            sightings=tuple(map(_parse_sighting, fields["sightings"])),
             barred=fields["barred"] is True,
-            drifts=_drifts(fields.get("drifts", ())),
+            drifts=_parse_drifts(fields.get("drifts", ())),
         )
     except UNREADABLE:
         return NO_REPORT
 
 
-def _sighting(fields: dict[str, Any]) -> Sighting:
+def _parse_sighting(fields: dict[str, Any]) -> Sighting:
     return Sighting(
-        NodeId(int(fields["node"])), _time(fields["after"]), _time(fields["before"]), fields.get("has_drift") is True
+        NodeId(int(fields["node"])),
+        _parse_instant(fields["after"]),
+        _parse_instant(fields["before"]),
+        fields.get("has_drift") is True,
     )
 
 
-def _time(value: Any) -> Instant:
+def _parse_instant(value: Any) -> Instant:
     return Instant(int(value))
 
 
-def _write(run: str, name: str, fields: object) -> None:
+def _write_both_slots(run: str, name: str, fields: object) -> None:
     text = json.dumps(fields, separators=(",", ":")).encode()
     line = b"%08x %s %s\n" % (binascii.crc32(text), files.BOOT, text)
     if len(line) > SLOT_BYTES:
@@ -288,10 +291,10 @@ def _write(run: str, name: str, fields: object) -> None:
         os.close(descriptor)
 
 
-def _read(run: str, name: str) -> bytes:
+def _read_intact_slot(run: str, name: str) -> bytes:
     """Return the JSON of the first slot that is whole; b'' if the file is missing, damaged or from an earlier boot."""
     for _ in range(READS_MOST):
-        content = files.content(run, name)
+        content = files.read_content(run, name)
         if not content:
             break
         for offset in (0, SLOT_BYTES):

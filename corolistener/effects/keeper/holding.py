@@ -11,7 +11,7 @@ from corolistener.core.model.hold.rule import Hold, Surroundings
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError, TryAgain
 from corolistener.effects.keeper import beats, files, hold_files
-from corolistener.effects.keeper.feeder import Feeder, in_time
+from corolistener.effects.keeper.feeder import Feeder, require_before_deadline
 from corolistener.effects.keeper.groups import Connection
 from corolistener.effects.keeper.notices import Notices
 from corolistener.effects.keeper.output import Changes
@@ -48,59 +48,59 @@ class Holding:
         self._notices = Notices(run)
         self._problem = Changes()
 
-    def start(self) -> None:
+    def start_threads(self) -> None:
         """Start the threads. Raises OSError or RuntimeError."""
         hold_files.remove_doubtful_permit(self.run)
         _thread.stack_size(STACK_BYTES)
-        _thread.start_new_thread(self.feeder.run, ())
-        _thread.start_new_thread(self.surveyor.run, ())
-        _thread.start_new_thread(self.surveyor.store, ())
-        _thread.start_new_thread(self._live, ())
+        _thread.start_new_thread(self.feeder.serve_forever, ())
+        _thread.start_new_thread(self.surveyor.compare_forever, ())
+        _thread.start_new_thread(self.surveyor.store_forever, ())
+        _thread.start_new_thread(self._hold_forever, ())
 
-    def permit(self) -> Permit | None:
+    def load_permit(self) -> Permit | None:
         """Read the permit. Remove it after an older daemon has taken over, because that daemon's leave removes the evidence."""
         permit = hold_files.read_permit(self.run)
-        if permit is None and hold_files.taken_over(self.run):
+        if permit is None and hold_files.has_old_daemon_taken_over(self.run):
             hold_files.remove_permit(self.run)
         return permit
 
-    def _live(self) -> None:
+    def _hold_forever(self) -> None:
         while True:
             try:
-                permit = self.permit()
+                permit = self.load_permit()
                 if permit is not None and permit.beat_ms:
-                    self._beat_alone()
+                    self._beat_if_lock_is_free()
             except Exception as error:  # noqa: BLE001 - the next attempt continues from the report, like a new keeper
-                self._problem.say(f"cannot hold the VMs: {error!r}")
+                self._problem.log_if_new(f"cannot hold the VMs: {error!r}")
             time.sleep(TURN_MS / 1000)
 
-    def _beat_alone(self) -> None:
+    def _beat_if_lock_is_free(self) -> None:
         """Beat until corosync is gone, unless another keeper beats for this node."""
-        lock = files.lock(self.run, hold_files.BEATING)
+        lock = files.try_lock(self.run, hold_files.BEATING)
         if lock is None:
             return
         try:
-            self._beat(lock)
+            self._connect_and_beat(lock)
         except TryAgain:
             pass  # corosync synchronises a ring, and takes no new member
         except CsError:
             hold = Hold(UNKNOWN, hold_files.read_report(self.run))
             hold.on_corosync_lost()
             hold_files.write_report(self.run, hold.report)
-            self._notices.follow(self.permit(), hold.report, files.now())
+            self._notices.log_state_change(self.load_permit(), hold.report, files.now_ms())
         finally:
             os.close(lock)
 
-    def _beat(self, lock: int) -> None:
+    def _connect_and_beat(self, lock: int) -> None:
         connection = Connection()
         try:
             turns = Turns(self, connection, self._notices)
             while os.fstat(lock).st_nlink:  # in a new run directory, another keeper could get the lock
-                pause_ms = turns.turn()
+                pause_ms = turns.take_turn()
                 time.sleep(REST_MS / 1000)
                 select.select([connection], [], [], max(0, pause_ms - REST_MS) / 1000)
         finally:
-            self.feeder.request(lambda: False)
+            self.feeder.request_feed(lambda: False)
             connection.close()
 
 
@@ -113,38 +113,39 @@ class Turns:
         self._notices = notices
         self._published: HoldReport = hold_files.read_report(holding.run)
         self._hold = Hold(connection.me, self._published)
-        self._mixed = connection.mixed()
+        self._mixed = connection.may_have_daemon_without_holds()
         self._unsent: Beat | None = None
         self._feed_at = 0
 
-    def turn(self) -> int:
+    def take_turn(self) -> int:
         """Take one turn, in the order that the rule demands. Return the ms until the next turn."""
-        events = self._connection.events()
-        self._look_at_daemons(events)
-        read_at = files.now()
-        permit = self._holding.permit()
+        events = self._connection.receive_events()
+        self._check_for_old_daemons(events)
+        read_at = files.now_ms()
+        permit = self._holding.load_permit()
         around = Surroundings(permit, self._mixed, self._holding.serving())
-        now = _now()
+        now = _current_instant()
         self._hold.update_surroundings(around)
-        self._hold.on_survey_result(self._holding.surveyor.found(), now)
+        self._hold.on_survey_result(self._holding.surveyor.latest_drift(), now)
         for event in events:
-            self._take(event, permit, now)
-        self._send(now)
-        self._publish()
-        self._feed(read_at, now)
-        self._holding.surveyor.request(self._hold.drift_to_survey(now), self._hold.report.drifts)
-        self._notices.follow(permit, self._hold.report, now)
-        return self._pause_ms(now)
+            self._on_cpg_event(event, permit, now)
+        self._send_due_beat(now)
+        self._write_report_if_changed()
+        self._request_feed_if_due(read_at, now)
+        self._holding.surveyor.request_survey_and_store(self._hold.drift_to_survey(now), self._hold.report.drifts)
+        self._notices.log_state_change(permit, self._hold.report, now)
+        return self._ms_until_next_turn(now)
 
-    def _look_at_daemons(self, events: list[cpg.Value]) -> None:
-        """Ask only when a beat of this keeper is back, because corosync hardly synchronises then (lease.md#synchronisation).
+    def _check_for_old_daemons(self, events: list[cpg.Value]) -> None:
+        """Ask corosync whether a daemon without holds may run in this ring. Ask only when a beat of this keeper is back,
+        because corosync hardly synchronises then (lease.md#synchronisation).
 
         That is enough: an older daemon that joins later counts its timeouts from after the sending of that beat.
         """
-        if any(isinstance(event, cpg.Delivered) and self._connection.is_own(event) for event in events):
-            self._mixed = self._connection.mixed()
+        if any(isinstance(event, cpg.Delivered) and self._connection.is_own_process(event) for event in events):
+            self._mixed = self._connection.may_have_daemon_without_holds()
 
-    def _take(self, event: cpg.Value, permit: Permit | None, now: Instant) -> None:
+    def _on_cpg_event(self, event: cpg.Value, permit: Permit | None, now: Instant) -> None:
         if isinstance(event, cpg.RingChanged):
             self._unsent = None
             self._hold.on_new_ring(event.ring.seq, now)
@@ -153,27 +154,29 @@ class Turns:
             if beat.holds and permit is not None:
                 self._holding.needed_until = now + 2 * permit.lease_ms
 
-    def _send(self, now: Instant) -> None:
+    def _send_due_beat(self, now: Instant) -> None:
         self._unsent = self._unsent or self._hold.take_due_beat(now)
-        if self._unsent is not None and self._connection.send(beats.encode(self._unsent)):
+        if self._unsent is not None and self._connection.try_send(beats.encode(self._unsent)):
             self._unsent = None
 
-    def _publish(self) -> None:
+    def _write_report_if_changed(self) -> None:
         if self._hold.report != self._published:
             hold_files.write_report(self._holding.run, self._hold.report)
             self._published = self._hold.report
 
-    def _feed(self, read_at: int, now: Instant) -> None:
+    def _request_feed_if_due(self, read_at: int, now: Instant) -> None:
         if now >= self._feed_at and self._hold.may_feed_watchdog(now):
             self._feed_at = now + FEED_MS
-            self._holding.feeder.request(lambda: in_time(read_at + FRESH_MS) and self._hold.may_feed_watchdog(_now()))
+            self._holding.feeder.request_feed(
+                lambda: require_before_deadline(read_at + FRESH_MS) and self._hold.may_feed_watchdog(_current_instant())
+            )
 
-    def _pause_ms(self, now: Instant) -> int:
+    def _ms_until_next_turn(self, now: Instant) -> int:
         if self._unsent is not None:
             return AGAIN_MS
         due = self._hold.next_beat_at()
         return TURN_MS if due is None else min(TURN_MS, due - now)
 
 
-def _now() -> Instant:
-    return Instant(files.now())
+def _current_instant() -> Instant:
+    return Instant(files.now_ms())

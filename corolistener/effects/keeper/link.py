@@ -40,35 +40,35 @@ class Keeper:
         self._unpermitted = ""
         self._misses = 0
         self._needed = asyncio.Event()
-        self._report = files.read(run, files.REPORT)
+        self._report = files.read_number(run, files.REPORT)
         self._child: subprocess.Popen[bytes] | None = None
 
     def open(self) -> Instant | None:
         """Start a keeper if none runs. Return the deadline of the previous daemon process, as in `HoldingsFound`."""
         with contextlib.suppress(OSError):  # `set_permit` fails in the same way
             hold_files.remove_doubtful_permit(self._run)
-        self._look()
-        found = files.read(self._run, files.DEADLINE)
+        self._ensure_keeper_runs()
+        found = files.read_number(self._run, files.DEADLINE)
         self.deadline = Instant(0 if found in (None, self._report) else found or 0)
         return None if found is None else self.deadline
 
-    def recall_drifts(self, state: str) -> None:
+    def restore_stored_drifts(self, state: str) -> None:
         """Pass on what the keeper of the last boot has stored in this directory. Call this before the first permit."""
         with contextlib.suppress(OSError):  # `set_permit` fails in the same way
-            hold_files.recall_drifts(self._run, state)
+            hold_files.restore_stored_drifts(self._run, state)
 
-    def set(self, deadline: Instant) -> None:
+    def set_deadline(self, deadline: Instant) -> None:
         """Write the deadline. If that fails, the keeper enforces the previous deadline."""
         first, self.deadline = not self.deadline, deadline
         self._needed.set()
         try:
-            files.write(self._run, files.DEADLINE, deadline)
+            files.write_number(self._run, files.DEADLINE, deadline)
             self._unwritten = ""
         except OSError as error:
             self._unwritten = f"keeper: cannot write {self._run}/{files.DEADLINE}: {error.strerror}"
-        if first and not self._alive():
-            self._spawn()
-        self._tell()
+        if first and not self._is_keeper_alive():
+            self._spawn_keeper()
+        self._report_problem_if_changed()
 
     def set_permit(self, permit: Permit) -> None:
         """Write the permit. If that fails, remove the old permit, which silences the keeper. Raises OSError if it stays."""
@@ -80,47 +80,47 @@ class Keeper:
             hold_files.remove_permit(self._run)
             if permit.beat_ms:
                 self._unpermitted = f"keeper: cannot write {self._run}/{hold_files.PERMIT}: {error.strerror}"
-        self._tell()
+        self._report_problem_if_changed()
 
-    def hold_report(self) -> HoldReport:
+    def read_hold_report(self) -> HoldReport:
         return hold_files.read_report(self._run)
 
-    def guarding(self, perform: Perform) -> Perform:
+    def with_deadline_guard(self, perform: Perform) -> Perform:
         """Return an effect that starts nothing without a deadline. The core hears of a failed write only after this action."""
 
-        async def guarded(action: TicketedAction) -> Outcome:
+        async def perform_guarded(action: TicketedAction) -> Outcome:
             if self.problem and isinstance(action, StartService | TakeDatabase):
                 raise EffectError(type(action).__name__, self.problem)
             return await perform(action)
 
-        return guarded
+        return perform_guarded
 
-    def due_by(self, at: int) -> bool:
+    def would_end_service_by(self, at: int) -> bool:
         """Return whether the keeper would end the service by this time."""
         return 0 < self.deadline <= at
 
-    async def prolonged(self, beyond: int) -> None:
+    async def wait_for_later_deadline(self, beyond: int) -> None:
         """Wait until the deadline is later than `beyond`, but at most PROLONGING_S."""
         for _ in range(PROLONGING_S * 100):
-            if self.due_by(beyond):
+            if self.would_end_service_by(beyond):
                 await asyncio.sleep(0.01)
 
-    async def watch(self) -> None:
+    async def supervise_forever(self) -> None:
         """Look at the keeper until cancelled."""
         while True:
             keeper_beats = self._permit is not None and self._permit.beat_ms > 0
-            if self.deadline or self._misses or keeper_beats or await self._needed_soon():
+            if self.deadline or self._misses or keeper_beats or await self._wait_for_new_deadline():
                 await tick(LOOK_S)
             if self._unwritten:
-                self.set(self.deadline)
-            self._look()
+                self.set_deadline(self.deadline)
+            self._ensure_keeper_runs()
             if self._permit is not None and hold_files.read_permit(self._run) is None:
                 self.set_permit(self._permit)
-            if (report := files.read(self._run, files.REPORT)) not in (None, self._report):
+            if (report := files.read_number(self._run, files.REPORT)) not in (None, self._report):
                 self._report = report
                 self._observe(KeeperActed())
 
-    async def _needed_soon(self) -> bool:
+    async def _wait_for_new_deadline(self) -> bool:
         """Wait for a deadline, at most IDLE_S. Return whether one was set."""
         self._needed = asyncio.Event()
         with contextlib.suppress(TimeoutError):
@@ -133,27 +133,27 @@ class Keeper:
         if self._child is not None and self._child.poll() is None:
             self._child.returncode = 0  # otherwise Python warns of a child that still runs
 
-    def _alive(self) -> bool:
-        return files.alive(self._run, files.SUPERVISED) or files.alive(self._run, files.SPAWNED)
+    def _is_keeper_alive(self) -> bool:
+        return files.is_keeper_alive(self._run, files.SUPERVISED) or files.is_keeper_alive(self._run, files.SPAWNED)
 
-    def _look(self) -> None:
+    def _ensure_keeper_runs(self) -> None:
         if self._child is not None and self._child.poll() is not None:
             self._child = None
-        if self._alive():
+        if self._is_keeper_alive():
             self._misses, self._unstarted = 0, ""
         else:
             self._misses += 1
-            self._spawn()
-        self._tell()
+            self._spawn_keeper()
+        self._report_problem_if_changed()
 
-    def _spawn(self) -> None:
+    def _spawn_keeper(self) -> None:
         """Start a keeper, unless a keeper that is starting or hangs has the lock."""
         try:
             os.makedirs(self._run, 0o755, exist_ok=True)
-            if (descriptor := files.lock(self._run, files.SPAWNED)) is None:
+            if (descriptor := files.try_lock(self._run, files.SPAWNED)) is None:
                 return
             with open(descriptor, "rb") as locked:
-                words = process.command(self._run, os.getpid())
+                words = process.keeper_command(self._run, os.getpid())
                 environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
                 self._child = subprocess.Popen(words, stdin=locked, cwd="/", env=environment, start_new_session=True)
         except OSError as error:
@@ -161,7 +161,7 @@ class Keeper:
             return
         realtime.assign(self._child.pid, realtime.PRIORITY)  # on a busy host, even the start of Python takes seconds
 
-    def _tell(self) -> None:
+    def _report_problem_if_changed(self) -> None:
         silent = f"keeper: the process {process.NAME} hangs or keeps failing" if self._misses > MISSES_MOST else ""
         problem = self._unwritten or self._unpermitted or self._unstarted or silent
         if problem != self.problem:

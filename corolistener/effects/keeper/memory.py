@@ -11,16 +11,16 @@ USED = ("python", "libc.", "libc-", "libpthread", "ld-", "cpg", "libqb", "libffi
 MADV_DONTNEED = 4
 
 
-def lock() -> None:
+def lock_used_pages() -> None:
     """Lock the code that the keeper runs, and every other page from its next use on. Raises OSError."""
-    for start, length in _code(used=False):
+    for start, length in _executable_mappings(used=False):
         kernel.call("madvise", start, length, MADV_DONTNEED)
     kernel.call("mlockall", LOCK_USED_PAGES)
-    for start, length in _code(used=True):
+    for start, length in _executable_mappings(used=True):
         kernel.call("mlock", start, length)
 
 
-def _code(used: bool) -> list[tuple[ctypes.c_void_p, ctypes.c_size_t]]:
+def _executable_mappings(used: bool) -> list[tuple[ctypes.c_void_p, ctypes.c_size_t]]:
     """Return the executable mappings of the files that match USED, or of the other files."""
     found = []
     with open("/proc/self/maps", "rb") as maps:

@@ -3,7 +3,7 @@
 import os
 
 
-def say(text: str) -> None:
+def log_line(text: str) -> None:
     """Write a line to standard error, which may be a pipe without a reader."""
     try:
         os.write(2, f"keeper: {text}\n".encode())
@@ -17,9 +17,9 @@ class Changes:
     def __init__(self) -> None:
         self._last = ""
 
-    def say(self, text: str) -> None:
+    def log_if_new(self, text: str) -> None:
         if text != self._last:
-            say(text)
+            log_line(text)
         self._last = text
 
     def clear(self) -> None:

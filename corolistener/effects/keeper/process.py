@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from corolistener.effects.keeper import ending, files
 from corolistener.effects.keeper.ending import PYTHON, TOP
-from corolistener.effects.keeper.output import say
+from corolistener.effects.keeper.output import log_line
 from corolistener.host import realtime
 
 NAME = "corokeeper"
@@ -24,7 +24,7 @@ LOOK_MS, IDLE_MS = 200, 1000
 RETRY_FIRST_MS, RETRY_MOST_MS = 250, 30_000
 
 
-def command(run: str, daemon: int = 0) -> list[str]:
+def keeper_command(run: str, daemon: int = 0) -> list[str]:
     """Return the keeper's command line. Its standard input must be its locked file. `daemon`: the pid of a daemon that starts
     the keeper, or 0 if systemd does."""
     code = f"import sys; sys.path.append(sys.argv[1]); from {__name__} import main; main(sys.argv[2], int(sys.argv[3]))"
@@ -40,7 +40,7 @@ class Watch:
     def __init__(self, run: str) -> None:
         self.run = run
         self.deadline, self.held = 0, b""
-        self.met = files.read(run, files.REPORT)
+        self.met = files.read_number(run, files.REPORT)
         self.child = self.attempted = self.retry_at = 0
         self.pause_ms = RETRY_FIRST_MS
 
@@ -48,31 +48,31 @@ class Watch:
     def armed(self) -> bool:
         return self.deadline not in (0, self.met)
 
-    def look(self) -> int:
+    def enforce_deadline(self) -> int:
         """Do what is due, and return the ms until the next look."""
-        self._reap()
-        now = files.now()  # before the deadline is read: a deadline that was renewed in time is never taken for expired
-        deadline = files.read(self.run, files.DEADLINE)
+        self._reap_child()
+        now = files.now_ms()  # before the deadline is read: a deadline that was renewed in time is never taken for expired
+        deadline = files.read_number(self.run, files.DEADLINE)
         if deadline not in (None, self.deadline):
             self.deadline, self.retry_at, self.pause_ms = deadline or 0, 0, RETRY_FIRST_MS
         if not self.armed or self.child:
             return LOOK_MS
-        self.held = files.content(self.run, files.HELD) or self.held
+        self.held = files.read_content(self.run, files.HELD) or self.held
         if self.held.endswith(b"}") and b'"kills"' not in self.held:
-            say("a daemon of an earlier release has taken over, and will not renew the deadline")
+            log_line("a daemon of an earlier release has taken over, and will not renew the deadline")
             self.met = self.deadline
-            self._report(self.met)
+            self._write_report(self.met)
             return LOOK_MS
         if (left_ms := max(self.deadline, self.retry_at) - now) > 0:
             return min(left_ms, LOOK_MS)
         what = "giving up the master's role" if b'"serves":false' in self.held else "ending the service"
-        say(f"the daemon's deadline passed {now - self.deadline} ms ago: {what}")
+        log_line(f"the daemon's deadline passed {now - self.deadline} ms ago: {what}")
         self.attempted, self.child = self.deadline, os.fork()
         if not self.child:
-            ending.child(self.run, self.held, self.deadline)
+            ending.end_service_and_exit(self.run, self.held, self.deadline)
         return LOOK_MS
 
-    def _reap(self) -> None:
+    def _reap_child(self) -> None:
         pid, status = os.waitpid(self.child, os.WNOHANG) if self.child else (0, 0)
         if not pid:
             return
@@ -80,39 +80,39 @@ class Watch:
         if status == 0:
             self.met = self.attempted
         elif self.attempted == self.deadline:
-            self.retry_at, self.pause_ms = files.now() + self.pause_ms, min(2 * self.pause_ms, RETRY_MOST_MS)
-        self._report(-files.now() if status else self.attempted)
+            self.retry_at, self.pause_ms = files.now_ms() + self.pause_ms, min(2 * self.pause_ms, RETRY_MOST_MS)
+        self._write_report(-files.now_ms() if status else self.attempted)
 
-    def _report(self, number: int) -> None:
-        ending.record(self.run, files.REPORT, number)
+    def _write_report(self, number: int) -> None:
+        ending.write_number_or_log(self.run, files.REPORT, number)
 
-    def serving(self) -> bool:
+    def may_service_run(self) -> bool:
         """For the thread that holds: return whether the service may run here."""
-        deadline = files.read(self.run, files.DEADLINE)
+        deadline = files.read_number(self.run, files.DEADLINE)
         if deadline is None:
             deadline = self.deadline
-        return deadline not in (0, self.met) and deadline != files.read(self.run, files.KILLED)
+        return deadline not in (0, self.met) and deadline != files.read_number(self.run, files.KILLED)
 
 
 def main(run: str, daemon: int) -> None:
     """Keep the deadline in the directory `run` until this keeper is no longer needed."""
-    _prepare()
-    watch, notified = Watch(run), _follow(run)
-    if files.read(run, files.KILLED) is None:
-        ending.record(run, files.KILLED, 0)  # there may be no free space later
+    _set_name_and_priority()
+    watch, notified = Watch(run), _watch_run_directory(run)
+    if files.read_number(run, files.KILLED) is None:
+        ending.write_number_or_log(run, files.KILLED, 0)  # there may be no free space later
     holds = _start_holding(watch)
     _lock_memory()
     while True:
         try:
-            files.store(0, files.now())
+            files.overwrite_number(0, files.now_ms())
             _signal.sigtimedwait((_signal.SIGIO,), 0)  # this write is no news
-            pause_ms = watch.look()
+            pause_ms = watch.enforce_deadline()
         except OSError as error:  # such as a fork without free memory
-            say(str(error))
+            log_line(str(error))
             pause_ms = LOOK_MS
-        if not watch.child and _needless(watch, daemon, holds()):
+        if not watch.child and _may_exit(watch, daemon, holds()):
             os._exit(0)  # an orderly exit would free what the other threads use
-        _feed_systemd()
+        _feed_systemd_watchdog()
         if notified and not watch.armed and not watch.child:
             _signal.sigtimedwait((_signal.SIGIO,), IDLE_MS / 1000)
         else:
@@ -120,7 +120,10 @@ def main(run: str, daemon: int) -> None:
 
 
 def load() -> None:
-    """Import what the hold needs. Raises whatever a broken installation raises."""
+    """Import what the hold needs. Raises whatever a broken installation raises.
+
+    The name must stay: the daemon of another release may call it (`LOAD` in daemon/node/keeper_renewal).
+    """
     if TOP.startswith("/usr/lib/"):  # installed as a Debian package, so cffi is one too
         sys.path.append("/usr/lib/python3/dist-packages")
     try:
@@ -138,25 +141,25 @@ def _start_holding(watch: Watch) -> Callable[[], bool]:
         from corolistener.effects.keeper import resets
         from corolistener.effects.keeper.holding import Holding
 
-        holding = Holding(watch.run, watch.serving)
-        holding.start()
+        holding = Holding(watch.run, watch.may_service_run)
+        holding.start_threads()
         resets.Announcer(watch.run).start()
     except Exception as error:  # noqa: BLE001 - nothing may keep the keeper from ending the service
-        say(f"cannot hold the VMs, and only keeps the service's deadline: {error!r}")
+        log_line(f"cannot hold the VMs, and only keeps the service's deadline: {error!r}")
         return lambda: False
-    return lambda: files.now() < holding.needed_until or resets.may_come(watch.run)
+    return lambda: files.now_ms() < holding.needed_until or resets.reset_may_come(watch.run)
 
 
 def _lock_memory() -> None:
     try:
         from corolistener.effects.keeper import memory
 
-        memory.lock()
+        memory.lock_used_pages()
     except Exception as error:  # noqa: BLE001 - as above
-        say(f"cannot lock its memory: {error!r}")
+        log_line(f"cannot lock its memory: {error!r}")
 
 
-def _follow(run: str) -> bool:
+def _watch_run_directory(run: str) -> bool:
     """Ask for SIGIO, blocked, after each change in the run directory. Return False if the kernel has no dnotify."""
     _signal.pthread_sigmask(_signal.SIG_BLOCK, (_signal.SIGIO,))
     try:
@@ -167,17 +170,17 @@ def _follow(run: str) -> bool:
     return True
 
 
-def _needless(watch: Watch, daemon: int, holds: bool) -> bool:
+def _may_exit(watch: Watch, daemon: int, holds: bool) -> bool:
     """Return whether this keeper may exit. systemd starts its keeper again, with a new run directory if that was removed."""
     if os.fstat(0).st_nlink == 0:
         return not watch.armed or watch.attempted == watch.deadline
     if not daemon:
         return False
     needed = watch.armed or holds or os.getppid() == daemon
-    return not needed or files.alive(watch.run, files.SUPERVISED)
+    return not needed or files.is_keeper_alive(watch.run, files.SUPERVISED)
 
 
-def _prepare() -> None:
+def _set_name_and_priority() -> None:
     """Name the process, and take the real-time priority that its threads inherit."""
     realtime.assign(0, realtime.KEEPER_PRIORITY)
     try:
@@ -187,7 +190,7 @@ def _prepare() -> None:
         pass
 
 
-def _feed_systemd() -> None:
+def _feed_systemd_watchdog() -> None:
     """Feed systemd's watchdog (sd_notify(3)), so that a keeper that hangs is replaced."""
     if address := os.environ.get("NOTIFY_SOCKET"):
         sender = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

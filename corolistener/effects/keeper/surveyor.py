@@ -27,7 +27,7 @@ class Survey:
 
 
 class Surveyor:
-    """No method but `run` and `store` blocks."""
+    """No method but `run` and `store_forever` blocks."""
 
     def __init__(self, run: str) -> None:
         self._run = run
@@ -40,13 +40,13 @@ class Surveyor:
         self._unchanged.acquire()
         self._problem = Changes()
 
-    def request(self, before: Drift | None, drifts: Drifts) -> None:
+    def request_survey_and_store(self, before: Drift | None, drifts: Drifts) -> None:
         """Have `drifts` stored, and ask for a comparison unless `before` is None (`Hold.drift_to_survey`)."""
         self._drifts = drifts
         if before is None:
             self._survey = None
         elif self._survey is None:
-            self._survey = Survey(before, files.now(), Comparison(self._run))
+            self._survey = Survey(before, files.now_ms(), Comparison(self._run))
         else:
             self._survey.before = before
         if before is not None and self._idle.locked():
@@ -54,31 +54,31 @@ class Surveyor:
         if drifts != self._stored and self._unchanged.locked():
             self._unchanged.release()
 
-    def found(self) -> Drift | None:
+    def latest_drift(self) -> Drift | None:
         """Return the newest result; None if there is none yet."""
         survey = self._survey
         if survey is None:
             return None
-        if files.now() > survey.at + LATE_MS:
+        if files.now_ms() > survey.at + LATE_MS:
             return replace(survey.before, unknown=True)
         return survey.found
 
-    def run(self) -> None:
+    def compare_forever(self) -> None:
         """Compare on request, for ever."""
         while self._idle.acquire():
             began = time.thread_time()
             if (survey := self._survey) is not None:
                 survey.found = survey.comparison.drift(survey.before)
-                survey.at = files.now()
+                survey.at = files.now_ms()
             time.sleep(max(REST_S, REST_FACTOR * (time.thread_time() - began)))
 
-    def store(self) -> None:
+    def store_forever(self) -> None:
         """Store on request, for ever. A slow fsync must not make a comparison late."""
         while self._unchanged.acquire():
-            self._store()
+            self._store_changed_drifts()
             time.sleep(REST_S)
 
-    def _store(self) -> None:
+    def _store_changed_drifts(self) -> None:
         drifts = self._drifts
         if drifts is None or drifts == self._stored:
             return
@@ -87,4 +87,4 @@ class Surveyor:
             self._stored = drifts
             self._problem.clear()
         except OSError as error:
-            self._problem.say(f"cannot store which VMs have changed on held nodes: {error.strerror or error}")
+            self._problem.log_if_new(f"cannot store which VMs have changed on held nodes: {error.strerror or error}")

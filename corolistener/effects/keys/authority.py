@@ -31,13 +31,13 @@ class Authority:
         self._key = ec.derive_private_key(int.from_bytes(seed[:SCALAR_BYTES], "big") + 1, ec.SECP256R1())
         # Each CA needs a unique name: two CAs are trusted during a key rotation, and TLS libraries find a CA by name.
         which = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()).digest.hex()[:16]
-        self._name = _name(f"corolistener {purpose} CA {which}")
+        self._name = _x509_name(f"corolistener {purpose} CA {which}")
 
-    def certificate(self) -> bytes:
+    def make_ca_certificate(self) -> bytes:
         """Return the CA's own certificate as PEM. Each call returns different bytes, with the same name and key."""
-        return self._signed(self._builder(self._name, self._key, ca=True))
+        return self._sign_as_pem(self._certificate_builder(self._name, self._key, ca=True))
 
-    def issue(self, addresses: Sequence[str]) -> tuple[bytes, bytes]:
+    def issue_key_and_certificate(self, addresses: Sequence[str]) -> tuple[bytes, bytes]:
         """Return a new private key and a certificate for the given IP addresses or names, both as PEM.
 
         The certificate is valid for both a TLS server and a TLS client.
@@ -45,11 +45,13 @@ class Authority:
         key = ec.generate_private_key(ec.SECP256R1())
         names = [x509.DNSName(each) if (ip := address_of(each)) is None else x509.IPAddress(ip) for each in addresses]
         uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
-        builder = self._builder(_name(addresses[0]), key, ca=False)
+        builder = self._certificate_builder(_x509_name(addresses[0]), key, ca=False)
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False).add_extension(uses, critical=False)
-        return key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()), self._signed(builder)
+        return key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()), self._sign_as_pem(
+            builder
+        )
 
-    def _builder(self, name: x509.Name, key: ec.EllipticCurvePrivateKey, ca: bool) -> x509.CertificateBuilder:
+    def _certificate_builder(self, name: x509.Name, key: ec.EllipticCurvePrivateKey, ca: bool) -> x509.CertificateBuilder:
         usage = x509.KeyUsage(
             digital_signature=not ca,
             key_encipherment=not ca,  # libvirt and QEMU require this flag, although TLS does not use it with EC keys
@@ -69,9 +71,9 @@ class Authority:
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)
         )
 
-    def _signed(self, builder: x509.CertificateBuilder) -> bytes:
+    def _sign_as_pem(self, builder: x509.CertificateBuilder) -> bytes:
         return builder.sign(self._key, hashes.SHA256()).public_bytes(PEM)
 
 
-def _name(text: str) -> x509.Name:
+def _x509_name(text: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])

@@ -40,7 +40,7 @@ class Credentials(NamedTuple):
         """Return the paths of the CA file, both certificates and both keys."""
         return [PKI / name for name in (self.ca, *self.certificates, *self.keys)]
 
-    def foreign(self) -> Path | None:
+    def first_foreign_file(self) -> Path | None:
         """Return the first file that corolistener did not create, or None if there is no such file."""
         return next((path for path in self.paths() if _is_foreign(path)), None)
 
@@ -59,12 +59,12 @@ libvirt accepted that key, the guest could become root on every node."""
 ALL = (LIBVIRT, QEMU)
 
 
-def ours() -> list[Credentials]:
+def managed_credentials() -> list[Credentials]:
     """Return the programs whose certificates on this node were created by corolistener."""
-    return [each for each in ALL if each.foreign() is None and any(path.exists() for path in each.paths())]
+    return [each for each in ALL if each.first_foreign_file() is None and any(path.exists() for path in each.paths())]
 
 
-def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str] = ()) -> None:
+def write_tls_files(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str] = ()) -> None:
     """Write the TLS files for libvirt or QEMU. Each valid shared key has its own CA, and the files trust all these CAs.
 
     If `addresses` (this node's ring addresses) is given, also write a new private key and a certificate. The certificate is
@@ -72,39 +72,39 @@ def write(which: Credentials, key_paths: Sequence[Path], addresses: Sequence[str
     """
     from corolistener.effects.keys.authority import Authority
 
-    authorities = [Authority(secret, which.program) for secret in keys.valid(key_paths)]
+    authorities = [Authority(secret, which.program) for secret in keys.read_valid_keys(key_paths)]
     public = files.Owner(0o644)
-    _put(PKI / which.ca, b"".join(each.certificate() for each in authorities), public)
+    _write_marked_pem(PKI / which.ca, b"".join(each.make_ca_certificate() for each in authorities), public)
     if addresses:
-        key, certificate = authorities[0].issue(addresses)
+        key, certificate = authorities[0].issue_key_and_certificate(addresses)
         for key_name, name in zip(which.keys, which.certificates, strict=True):
-            _put(PKI / key_name, key, _for_qemu() if which == QEMU else files.Owner(0o600))
-            _put(PKI / name, certificate, public)
+            _write_marked_pem(PKI / key_name, key, _qemu_key_owner() if which == QEMU else files.Owner(0o600))
+            _write_marked_pem(PKI / name, certificate, public)
 
 
-def listen() -> str:
+def enable_libvirt_tls_port() -> str:
     """Make libvirt serve its TLS port with the current certificates, now and after a reboot. VMs keep running.
 
     Returns the name of the socket unit if this call enabled the unit and restarted libvirt, otherwise "". Raises EffectError.
     """
-    daemon = _listener()
+    daemon = _tls_daemon_name()
     unit = f"{daemon}-tls.socket"
     before = systemd.observe([unit])
     if before.active and before.enabled:
-        reload()
+        reload_in_libvirt()
         return ""
     systemd.add_socket(f"{daemon}.service", unit)
     return unit
 
 
-def reload() -> None:
+def reload_in_libvirt() -> None:
     """Make a running libvirt reload its certificates. A restart would abort migrations. Raises EffectError.
 
     Only the server needs a reload: QEMU and the libvirt client read their certificates for each migration.
     """
     if not systemd.systemd():
         return
-    daemon = _listener()
+    daemon = _tls_daemon_name()
     needed = {f"{daemon}.service", f"{daemon}-tls.socket"}
     if systemd.observe(sorted(needed)).active != needed:
         return
@@ -117,20 +117,20 @@ def reload() -> None:
         raise EffectError("virt-admin", " ".join(done.stderr.split()))
 
 
-def stop_listening() -> None:
+def disable_libvirt_tls_port() -> None:
     """Disable libvirt's TLS port, so that libvirt can start without certificates. Raises EffectError."""
-    daemon = _listener()
+    daemon = _tls_daemon_name()
     systemd.remove_socket(f"{daemon}.service", f"{daemon}-tls.socket")
 
 
-def remove() -> list[Path]:
+def remove_tls_files() -> list[Path]:
     """Delete the TLS files that corolistener created, and return their paths. Raises EffectError.
 
     The other nodes then have no access to this node's libvirt.
     """
-    made = ours()
+    made = managed_credentials()
     if LIBVIRT in made and systemd.systemd():
-        stop_listening()
+        disable_libvirt_tls_port()
     paths = [path for each in made for path in each.paths()]
     try:
         for path in paths:
@@ -140,19 +140,20 @@ def remove() -> list[Path]:
     return paths
 
 
-def objection(address: str, port: int, timeout_s: float) -> str:
+def why_handshake_fails(address: str, port: int, timeout_s: float) -> str:
     """Test the TLS handshake with libvirt at `address`, and return the reason if either side refuses a certificate.
 
     Returns "" if the handshake succeeds, or if libvirt does not answer in time.
     """
     try:
         with socket.create_connection((address, port), timeout_s) as plain:
-            return _handshake(plain, address)
+            return _try_handshake(plain, address)
     except OSError:
         return ""
 
 
-def _handshake(plain: socket.socket, address: str) -> str:
+def _try_handshake(plain: socket.socket, address: str) -> str:
+    """Return why a certificate is refused, or ''."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(PKI / LIBVIRT.ca)
@@ -169,7 +170,7 @@ def _handshake(plain: socket.socket, address: str) -> str:
     return "" if accepted else "it refuses this node's certificate"
 
 
-def _listener() -> str:
+def _tls_daemon_name() -> str:
     proxy, whole = LISTENERS
     return proxy if systemd.observe(["virtqemud.socket", "virtxend.socket"]).active else whole
 
@@ -183,7 +184,7 @@ def _is_foreign(path: Path) -> bool:
         return True
 
 
-def _for_qemu() -> files.Owner:
+def _qemu_key_owner() -> files.Owner:
     """Return the mode and owner for a private key that QEMU must read. QEMU does not run as root."""
     named = libvirt_conf.string(QEMU_CONF, "group").removeprefix("+")
     for name in (named, *QEMU_GROUPS):
@@ -192,7 +193,7 @@ def _for_qemu() -> files.Owner:
     return files.Owner(0o600)
 
 
-def _put(path: Path, pem: bytes, owner: files.Owner) -> None:
+def _write_marked_pem(path: Path, pem: bytes, owner: files.Owner) -> None:
     try:
         for directory in reversed(path.parents):
             if not directory.exists():

@@ -33,7 +33,7 @@ MODES = {"key": 0o600, "authkey": 0o400}
 def load_keys(paths: Sequence[Path] = KEY_PATHS) -> tuple[Key, ...]:
     """Return all existing keys, the key in use first. Raises ConfigError if no key exists, or if a key is invalid or accessible
     to other users."""
-    found = tuple(Key(role(path), key) for path in paths if (key := _loaded(path)) is not None)
+    found = tuple(Key(key_role(path), key) for path in paths if (key := _read_checked_key(path)) is not None)
     if not found:
         others = "".join(f", nor {path}" for path in paths[1:])
         why = f"there is no shared key{others}: make one with `corolistener config keygen` and copy it to every node"
@@ -46,14 +46,14 @@ def load_key(paths: Sequence[Path] = KEY_PATHS) -> bytes:
     return load_keys(paths)[0].secret
 
 
-def keygen(path: Path = OWN_KEY, force: bool = False) -> None:
+def generate_key(path: Path = OWN_KEY, force: bool = False) -> None:
     """Create a new key, readable only by its owner. Raises RequestRefused (exists), EffectError.
 
     `force` replaces the existing key. After that, `config pull` fails between nodes that have different keys.
     """
     try:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        _put(path, secrets.token_bytes(KEY_BYTES[role(path)]), MODES[role(path)], replace=force)
+        _write_key_file(path, secrets.token_bytes(KEY_BYTES[key_role(path)]), MODES[key_role(path)], replace=force)
     except FileExistsError:
         raise RequestRefused(
             "exists", f"{path}: there is a key already; --rotate replaces it on all nodes, --force only here"
@@ -67,82 +67,85 @@ def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tupl
 
     Returns the paths written. Raises EffectError.
     """
-    places = {role(path): path for path in paths}
+    places = {key_role(path): path for path in paths}
     wanted = [(places[key.name], key) for key in keys if key.name in places]
     for path, _ in wanted:
-        retire(path)  # remove leftover keys, in case this machine left a cluster during a key rotation
-    with _changing(paths[0]):
-        return tuple(path for path, key in wanted if _installed(path, key))
+        retire_other_keys(path)  # remove leftover keys, in case this machine left a cluster during a key rotation
+    with _translate_os_errors(paths[0]):
+        return tuple(path for path, key in wanted if _install_if_different(path, key))
 
 
-def next_of(path: Path) -> Path:
+def next_key_path(path: Path) -> Path:
     """Return the path of the new key during a rotation."""
     return path.with_name(f"{path.name}.next")
 
 
-def _previous_of(path: Path) -> Path:
+def _previous_key_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.previous")
 
 
-def offered(path: Path) -> bytes | None:
+def read_offered_key(path: Path) -> bytes | None:
     """The new key of an unfinished rotation, or None. Raises ConfigError."""
-    return _loaded(next_of(path))
+    return _read_checked_key(next_key_path(path))
 
 
-def rotating(paths: Sequence[Path]) -> bool:
+def is_rotating(paths: Sequence[Path]) -> bool:
     """Whether a key rotation is in progress on this node."""
-    return any(next_of(path).exists() for path in paths)
+    return any(next_key_path(path).exists() for path in paths)
 
 
-def valid(paths: Sequence[Path]) -> tuple[bytes, ...]:
+def read_valid_keys(paths: Sequence[Path]) -> tuple[bytes, ...]:
     """Return the valid keys: the key in use, and during a rotation also the new or previous key. Raises ConfigError."""
     used = load_key(paths)
     path = next(each for each in paths if each.exists())
-    others = (offered(path), _loaded(_previous_of(path))) if rotating([path]) else ()
+    others = (read_offered_key(path), _read_checked_key(_previous_key_path(path))) if is_rotating([path]) else ()
     return (used, *(each for each in others if each is not None and each != used))
 
 
-def successors(paths: Sequence[Path]) -> tuple[Key, ...]:
+def make_replacement_keys(paths: Sequence[Path]) -> tuple[Key, ...]:
     """Return a replacement for each existing key, for a key rotation. Raises ConfigError.
 
     If a rotation is unfinished, its new key is reused. Otherwise the new key is random.
     """
     load_keys(paths)
     present = [path for path in paths if path.exists()]
-    return tuple(Key(role(path), offered(path) or secrets.token_bytes(KEY_BYTES[role(path)])) for path in present)
+    return tuple(
+        Key(key_role(path), read_offered_key(path) or secrets.token_bytes(KEY_BYTES[key_role(path)])) for path in present
+    )
 
 
-def offer(path: Path, key: Key) -> None:
+def offer_new_key(path: Path, key: Key) -> None:
     """Store a new key as FILE.next, so that it is accepted in addition to the key at `path`. Raises EffectError."""
-    with _changing(path):
-        _put(next_of(path), key.secret, MODES[key.name], replace=True)
+    with _translate_os_errors(path):
+        _write_key_file(next_key_path(path), key.secret, MODES[key.name], replace=True)
 
 
-def switch(path: Path, key: Key) -> None:
-    """Switch to the new key that `offer` has stored. The old key stays valid. Raises ConfigError or EffectError."""
+def switch_to_new_key(path: Path, key: Key) -> None:
+    """Switch to the new key that `offer_new_key` has stored. The old key stays valid. Raises ConfigError or EffectError."""
     if (old := load_key([path])) != key.secret:
-        with _changing(path):
-            _put(_previous_of(path), old, MODES[key.name], replace=True)
-            _put(path, key.secret, MODES[key.name], replace=True)
+        with _translate_os_errors(path):
+            _write_key_file(_previous_key_path(path), old, MODES[key.name], replace=True)
+            _write_key_file(path, key.secret, MODES[key.name], replace=True)
 
 
-def retire(path: Path) -> None:
+def retire_other_keys(path: Path) -> None:
     """Finish a rotation: remove all keys except the key at `path`. Raises EffectError."""
-    with _changing(path), contextlib.suppress(FileNotFoundError):
-        _previous_of(path).unlink(missing_ok=True)
-        next_of(path).unlink(missing_ok=True)
+    with _translate_os_errors(path), contextlib.suppress(FileNotFoundError):
+        _previous_key_path(path).unlink(missing_ok=True)
+        next_key_path(path).unlink(missing_ok=True)
         files.sync_directory(path.parent)
 
 
 @contextlib.contextmanager
-def _changing(path: Path) -> Iterator[None]:
+def _translate_os_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
         raise EffectError("key", files.words(error, path)) from None
 
 
-def _installed(path: Path, key: Key) -> bool:
+def _install_if_different(path: Path, key: Key) -> bool:
+    """Install the key and keep the former one as `.old`. Return False if the file has this key already."""
     with contextlib.suppress(FileNotFoundError):
         if files.read(path, KEY_MOST)[0] == key.secret:
             return False
@@ -151,21 +154,22 @@ def _installed(path: Path, key: Key) -> bool:
             old.unlink()
         os.link(path, old)
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    _put(path, key.secret, MODES[key.name], replace=True)
+    _write_key_file(path, key.secret, MODES[key.name], replace=True)
     return True
 
 
-def _put(path: Path, key: bytes, mode: int, replace: bool) -> None:
+def _write_key_file(path: Path, key: bytes, mode: int, replace: bool) -> None:
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     files.put(path, key, files.Owner(mode), temporary, replace)
 
 
-def role(path: Path) -> str:
+def key_role(path: Path) -> str:
     """Return the role of a key file: "authkey" is corosync's key, and any other file name is corolistener's key."""
     return "authkey" if path.name == "authkey" else "key"
 
 
-def _loaded(path: Path) -> bytes | None:
+def _read_checked_key(path: Path) -> bytes | None:
+    """Return the key, or None if the file is missing. Raises ConfigError if it is too short, or open to other users."""
     try:
         key, look = files.read(path, KEY_MOST)
     except FileNotFoundError:

@@ -22,7 +22,7 @@ KEYFILE = "totem.keyfile"
 AGAIN = "`corolistener config keygen --rotate`"
 
 
-def ring_key(document: Document) -> Path | None:
+def corosync_key_path(document: Document) -> Path | None:
     """Return the file from which corosync reads its key; None if it needs no key."""
     return None if crypto(document) == ("none", "none") else Path(document.get(KEYFILE) or keys.AUTHKEY)
 
@@ -39,52 +39,52 @@ class Keyring:
     def __init__(self, paths: Sequence[Path], conf: Path, me: NodeId) -> None:
         self._paths, self._conf, self._me = paths, conf, me
         self._turn = threading.Lock()
-        self._load()
+        self._load_keys()
 
-    def _load(self) -> None:
+    def _load_keys(self) -> None:
         self.keys: tuple[Key, ...] = keys.load_keys(self._paths)
-        self.valid = keys.valid(self._paths)
-        self.rotating = keys.rotating(self._paths)
+        self.valid = keys.read_valid_keys(self._paths)
+        self.rotating = keys.is_rotating(self._paths)
 
-    def take(self, rotation: Rotation) -> None:
+    def perform_rotation_step(self, rotation: Rotation) -> None:
         """Perform one step of a key rotation.
 
         Raises RequestRefused if this node's files are in the wrong state for the step. Also raises ConfigError or EffectError.
         """
         with self._turn:
             try:
-                self._take(rotation)
+                self._check_and_apply_step(rotation)
             finally:
-                self._load()
+                self._load_keys()
 
-    def _take(self, rotation: Rotation) -> None:
-        document, made = parse(Versions(self._conf).read(), str(self._conf)), certificates.ours()
-        new = {path: key for path in self._paths for key in rotation.keys if key.name == keys.role(path) and path.exists()}
+    def _check_and_apply_step(self, rotation: Rotation) -> None:
+        document, made = parse(Versions(self._conf).read(), str(self._conf)), certificates.managed_credentials()
+        new = {path: key for path in self._paths for key in rotation.keys if key.name == keys.key_role(path) and path.exists()}
         for path, key in new.items():
-            if why := _objection(rotation.step, path, key, ring_key(document)):
+            if why := _why_step_is_rejected(rotation.step, path, key, corosync_key_path(document)):
                 raise RequestRefused("rotation", why)
         if rotation.step is Step.CHECK:
             return
         for path, key in new.items():
             if rotation.step is Step.OFFER:
-                keys.offer(path, key)
+                keys.offer_new_key(path, key)
             elif rotation.step is Step.SWITCH:
-                keys.switch(path, key)
+                keys.switch_to_new_key(path, key)
             else:
-                keys.retire(path)
+                keys.retire_other_keys(path)
         me = read_facts(document).node(self._me)
-        self._renew(made, me.addresses if me is not None and rotation.step is Step.SWITCH else ())
+        self._renew_certificates(made, me.addresses if me is not None and rotation.step is Step.SWITCH else ())
 
-    def _renew(self, made: Sequence[certificates.Credentials], addresses: Sequence[str]) -> None:
+    def _renew_certificates(self, made: Sequence[certificates.Credentials], addresses: Sequence[str]) -> None:
         for each in made:
-            certificates.write(each, self._paths, addresses)
+            certificates.write_tls_files(each, self._paths, addresses)
         if certificates.LIBVIRT in made:
-            certificates.reload()
+            certificates.reload_in_libvirt()
 
 
-def _objection(step: Step, path: Path, key: Key, ring: Path | None) -> str:
+def _why_step_is_rejected(step: Step, path: Path, key: Key, ring: Path | None) -> str:
     """Return why this rotation step is rejected for the key at `path`, or "". `ring` is the key file that corosync reads."""
-    offered = keys.offered(path)
+    offered = keys.read_offered_key(path)
     if offered not in (None, key.secret):
         return f"another rotation is not finished there: type {AGAIN} on that node"
     switched = keys.load_key([path]) == key.secret
@@ -98,6 +98,6 @@ def _objection(step: Step, path: Path, key: Key, ring: Path | None) -> str:
         case Step.RETIRE:
             if not switched:
                 return "it still uses the old key"
-            return f"its corosync.conf still names {ring}" if ring == keys.next_of(path) else ""
+            return f"its corosync.conf still names {ring}" if ring == keys.next_key_path(path) else ""
         case _:
             assert_never(step)

@@ -46,21 +46,21 @@ class Definitions:
         self._directory = directory
         self._thread = ThreadPoolExecutor(1, "definitions")
 
-    async def recall(self) -> DefinitionsListed:
+    async def list_intact(self) -> DefinitionsListed:
         """The intact definitions in the store. Raises EffectError if the directory cannot be read."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, self._recall)
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._scan_directory)
 
     async def perform(self, action: KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
         """Carry out one action. Raises EffectError with the system's error message."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform, action)
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform_blocking, action)
 
     async def close(self) -> None:
         """Stop accepting calls. Pending writes are still completed."""
         self._thread.shutdown(wait=False)
 
-    def text(self, name: VmName, definition: str) -> bytes:
+    def read_definition(self, name: VmName, definition: str) -> bytes:
         """Return the text of a definition. Raises EffectError if the definition is missing or damaged."""
-        path = self._path(name, definition)
+        path = self._definition_path(name, definition)
         try:
             text, _ = files.read(path, TEXT_MOST, follow=False)
         except OSError as error:
@@ -69,16 +69,16 @@ class Definitions:
             raise EffectError("definition", f"{path}: damaged")
         return text
 
-    def keep(self, name: VmName, text: bytes) -> None:
+    def store_definition(self, name: VmName, text: bytes) -> None:
         """Store a definition that the hypervisor is about to replace. Blocks. Raises EffectError."""
-        self._keep(name, checksum(text), text)
+        self._verify_and_write(name, checksum(text), text)
 
-    def _recall(self) -> DefinitionsListed:
+    def _scan_directory(self) -> DefinitionsListed:
         found = []
         try:
             for vm in sorted(self._directory.iterdir()) if self._directory.exists() else ():
                 if vm.name.startswith(PREFIX) and vm.is_dir():
-                    name = _name_of(vm)
+                    name = _vm_name_of_directory(vm)
                     found += [(name, each.stem) for each in sorted(vm.iterdir()) if each.suffix == SUFFIX]
         except OSError as error:
             raise EffectError("definitions", files.words(error, self._directory)) from None
@@ -86,27 +86,27 @@ class Definitions:
 
     def _is_intact(self, key: Key) -> bool:
         try:
-            self.text(*key)
+            self.read_definition(*key)
         except EffectError:
             return False
         return True
 
-    def _perform(self, action: KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
+    def _perform_blocking(self, action: KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
         match action:
             case KeepDefinitions(texts=texts):
                 for each in texts:
-                    self._keep(each.name, each.definition, each.text)
+                    self._verify_and_write(each.name, each.definition, each.text)
                 return Outcome(Result.DONE)
             case ReadDefinition(name=name, definition=definition):
-                return Outcome(Result.DONE, text=self.text(name, definition))
+                return Outcome(Result.DONE, text=self.read_definition(name, definition))
             case SweepDefinitions(needed=needed):
-                self._sweep(needed)
+                self._delete_unneeded(needed)
                 return Outcome(Result.DONE, facts=tuple(key for key in needed if not self._is_intact(key)))
 
-    def _keep(self, name: VmName, definition: str, text: bytes) -> None:
+    def _verify_and_write(self, name: VmName, definition: str, text: bytes) -> None:
         if checksum(text) != definition:
             raise EffectError("definition", f"the checksum of the definition of {name} does not match the expected value")
-        path = self._path(name, definition)
+        path = self._definition_path(name, definition)
         try:
             new = [each for each in (path.parent, *path.parents) if not each.exists()]
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -114,13 +114,15 @@ class Definitions:
                 files.sync_directory(directory.parent)
             if path.parent.name != PREFIX + quote(name, safe=""):
                 files.put(path.parent / NAME, name.encode(), files.Owner(0o600), path.parent / f"{NAME}.new")
-            forgetting.remember(path.parent)
+            forgetting.mark_in_use(path.parent)
             files.put(path, text, files.Owner(0o600), path.with_suffix(".new"))
         except OSError as error:
             raise EffectError("definition", files.words(error, path)) from None
 
-    def _sweep(self, needed: Collection[Key]) -> None:
-        paths = {self._path(*key) for key in needed}
+    def _delete_unneeded(self, needed: Collection[Key]) -> None:
+        """Delete all but the KEPT newest definitions of each VM that are not `needed`, and the folders of long-forgotten
+        VMs."""
+        paths = {self._definition_path(*key) for key in needed}
         used = {path.parent for path in paths}
         for folder in self._directory.glob(f"{PREFIX}*"):
             with contextlib.suppress(OSError):  # the next sweep tries again
@@ -128,21 +130,21 @@ class Definitions:
                 for old in sorted(others, key=os.path.getmtime, reverse=True)[KEPT:]:
                     old.unlink()
                 if folder in used:
-                    forgetting.remember(folder)
+                    forgetting.mark_in_use(folder)
                 else:
-                    forgetting.forget(folder)
+                    forgetting.mark_unused_or_remove(folder)
 
-    def _path(self, name: VmName, definition: str) -> Path:
-        return self._directory / _directory_of(name) / (quote(definition, safe="") + SUFFIX)
+    def _definition_path(self, name: VmName, definition: str) -> Path:
+        return self._directory / _directory_name_for_vm(name) / (quote(definition, safe="") + SUFFIX)
 
 
-def _directory_of(name: VmName) -> str:
+def _directory_name_for_vm(name: VmName) -> str:
     """Return the directory name for a VM. A long name is truncated, and a checksum is appended to keep the result unique."""
     whole = PREFIX + quote(name, safe="")
     return whole if len(whole) <= LONG else f"{whole[: LONG - 65]}~{checksum(name.encode())}"
 
 
-def _name_of(directory: Path) -> VmName:
+def _vm_name_of_directory(directory: Path) -> VmName:
     """Return the name of the VM that owns a directory. If the directory name was truncated, read the file NAME inside it."""
     if "~" in directory.name and (directory / NAME).exists():
         return VmName((directory / NAME).read_text(encoding="utf-8"))

@@ -24,7 +24,7 @@ class Reserve:
         self._ledger, self._path = ledger, ledger.with_name(NAME)
         self.in_use = False
 
-    def fill(self) -> None:
+    def refill(self) -> None:
         """Bring the reserve to its size if the disk has room. Errors are ignored, because the ledger works without it."""
         with contextlib.suppress(OSError), files.opened(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CREAT) as descriptor:
             size = max(SIZE, 2 * self._ledger.stat().st_size)
@@ -36,7 +36,7 @@ class Reserve:
                 os.posix_fallocate(descriptor, 0, size)
             self.in_use = False
 
-    def give_back(self) -> bool:
+    def free_one_step(self) -> bool:
         """Free one step. Return False if the reserve is used up, or cannot be changed."""
         with contextlib.suppress(OSError), files.opened(self._path, os.O_WRONLY | os.O_NOFOLLOW) as descriptor:
             if size := os.fstat(descriptor).st_size:

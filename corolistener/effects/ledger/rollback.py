@@ -44,7 +44,7 @@ class Marks(NamedTuple):
     serial: str = ""
 
 
-def marks_of(path: Path, serial: str) -> Marks:
+def read_marks(path: Path, serial: str) -> Marks:
     """The current marks of the file at `path`. Raises OSError.
 
     Do not call this function while the process has the file locked: closing any descriptor of a file drops the process's locks
@@ -56,12 +56,12 @@ def marks_of(path: Path, serial: str) -> Marks:
         with contextlib.suppress(OSError):  # not every file system has inode generations
             found = fcntl.ioctl(descriptor, GET_GENERATION, bytes(struct.calcsize("l")))
             generation = f".{struct.unpack('l', found)[0] & 0xFFFFFFFF}"
-        return Marks(f"{os.fstat(descriptor).st_ino}{generation}", machine(), serial)
+        return Marks(f"{os.fstat(descriptor).st_ino}{generation}", machine_id_hash(), serial)
     finally:
         os.close(descriptor)
 
 
-def machine() -> str:
+def machine_id_hash() -> str:
     """Return a hash of this machine's ids, or '' if it has no ids. The ids are hashed because they are private."""
     known = []
     for path in MACHINE:
@@ -70,16 +70,16 @@ def machine() -> str:
     return hashlib.sha256(f"corolistener {known}".encode()).hexdigest()[:32] if known else ""
 
 
-def encode(marks: Marks) -> str:
+def encode_marks(marks: Marks) -> str:
     return json.dumps(marks)
 
 
-def decode(text: str) -> Marks:
-    """The inverse of `encode`. Raises ValueError, TypeError."""
+def decode_marks(text: str) -> Marks:
+    """The inverse of `encode_marks`. Raises ValueError, TypeError."""
     return Marks(*map(str, json.loads(text)))
 
 
-def difference(was: Marks, now: Marks) -> str:
+def describe_mark_mismatch(was: Marks, now: Marks) -> str:
     """Compare the stored and the current identity of a ledger file. Returns '' if they match, otherwise the difference."""
     if was.machine and now.machine and was.machine != now.machine:
         return "it was written on another machine"
@@ -120,7 +120,7 @@ class Counter:
                 return COUNTED.decode(body)
         return "", Version()
 
-    def contradicts(self, version: Version, serial: str) -> str:
+    def describe_mismatch(self, version: Version, serial: str) -> str:
         """Compare a ledger's version and serial with the counter file. Returns a description of the mismatch, or ''."""
         known, newest = self.read()
         if known and serial and known != serial:

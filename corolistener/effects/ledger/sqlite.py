@@ -1,7 +1,7 @@
 """Stores this node's replica of the ledger in an SQLite file. All calls block, and must come from the same thread.
 
 One table contains rows by kind and key, each with a checksum. The ledger version is also a row, and is updated in the same
-transaction as the data. Each `write` is atomic, even if the power fails.
+transaction as the data. Each `write_ledger` is atomic, even if the power fails.
 
 We use journal_mode WAL with synchronous FULL, so a durable commit needs only one append and one fsync. In SQLite's
 default mode, DELETE, a transaction commits by removing the journal, and FULL does not sync that removal. A power loss soon
@@ -81,7 +81,7 @@ class LedgerFile:
         self._place = (0, 0)
         self._version = Version()
 
-    def recall(self) -> LedgerRecalled:
+    def load_ledger(self) -> LedgerRecalled:
         """Read the ledger. Returns an empty ledger if there is no file, or if the file was damaged and has been set aside.
 
         A node that has lost its replica gets the ledger from the other nodes. That is safe as long as a majority of the
@@ -93,26 +93,26 @@ class LedgerFile:
         discard valid data.
         """
         try:
-            return self._guarded("recall", self._recall)
+            return self._run_or_close_on_error("recall", self._read_ledger)
         except EffectError:
-            if self._absent():
+            if self._is_certainly_absent():
                 return LedgerRecalled()  # the directory cannot be written; each write will report that
             raise
 
-    def _recall(self) -> LedgerRecalled:
+    def _read_ledger(self) -> LedgerRecalled:
         if os.path.exists(self.path) and not os.access(self.directory, os.W_OK):
-            return self._recall_from_copy()
-        db = self._opened()
-        self._version, content = rows.whole(_content(db))
-        found, heard = _beside(db)
+            return self._read_ledger_from_copy()
+        db = self._ensure_open()
+        self._version, content = rows.whole(_read_rows(db))
+        found, heard = _read_metadata_table(db)
         self._serial = found.serial
         doubt = ""
         if self._version != Version():
-            doubt = rollback.difference(found, self._marks) if found.file else ""
-            doubt = doubt or self._counter.contradicts(self._version, found.serial)
+            doubt = rollback.describe_mark_mismatch(found, self._marks) if found.file else ""
+            doubt = doubt or self._counter.describe_mismatch(self._version, found.serial)
         return LedgerRecalled(self._version, content, heard, doubt)
 
-    def _recall_from_copy(self) -> LedgerRecalled:
+    def _read_ledger_from_copy(self) -> LedgerRecalled:
         """Read the ledger from a temporary copy, because SQLite cannot read a WAL file without write access.
 
         The database is closed first, because the copy operation closes a descriptor of the file, which drops SQLite's locks.
@@ -123,14 +123,14 @@ class LedgerFile:
                 with contextlib.suppress(FileNotFoundError):
                     shutil.copyfile(f"{self.path}{companion}", f"{scratch}/{NAME}{companion}")
             copy = LedgerFile(Path(scratch), self.path)
-            recalled = copy.recall()
+            recalled = copy.load_ledger()
             copy.close()
         if copy.aside:
             raise EffectError("recall", f"{self.path}: {copy.aside[0][1]}, and it cannot be put aside")
         self._version, self._serial = recalled.version, copy._serial
         return recalled
 
-    def _absent(self) -> bool:
+    def _is_certainly_absent(self) -> bool:
         """Return True only if the file definitely does not exist."""
         try:
             os.lstat(self.path)
@@ -140,7 +140,7 @@ class LedgerFile:
             pass
         return False
 
-    def write(self, action: Record) -> None:
+    def write_ledger(self, action: Record) -> None:
         """Write a change, or the whole ledger, to the disk. If this raises EffectError, the file is unchanged.
 
         An incremental change is rejected unless the file contains the preceding ledger version. On a full disk, the write
@@ -148,22 +148,22 @@ class LedgerFile:
         """
         while True:
             try:
-                self._guarded("Record", lambda: self._write(action))
+                self._run_or_close_on_error("Record", lambda: self._write_transaction(action))
             except ConfigError as error:
                 raise EffectError("Record", str(error)) from None
             except EffectError as error:
-                if not (_is_full(error.__cause__) and self._reserve.give_back()):
+                if not (_is_disk_full(error.__cause__) and self._reserve.free_one_step()):
                     raise
             else:
-                self._reserve.fill()
+                self._reserve.refill()
                 return
 
-    def _write(self, action: Record) -> None:
-        db = self._opened()
+    def _write_transaction(self, action: Record) -> None:
+        db = self._ensure_open()
         db.execute(f"PRAGMA wal_autocheckpoint = {1 if self._reserve.in_use else WAL_PAGES}").fetchall()
-        self._keep_foreign(db, action)
+        self._back_up_foreign_ledger(db, action)
         db.execute("BEGIN IMMEDIATE")
-        found = _version(db)
+        found = _read_version(db)
         if not action.whole and found != self._version:
             raise EffectError(
                 "Record", f"{self.path} has version {found}, not {self._version}: the whole ledger must be rewritten"
@@ -173,28 +173,28 @@ class LedgerFile:
         _rename_first_kinds(db)
         db.executemany("DELETE FROM ledger WHERE kind = ? AND key = ?", rows.absent(action.rows))
         changed = [rows.encode(row) for row in (*rows.present(action.rows), action.version)]
-        db.executemany("INSERT OR REPLACE INTO ledger VALUES (?, ?, ?, ?)", [(*row, _sum(*row)) for row in changed])
-        self._write_beside(db, action)
+        db.executemany("INSERT OR REPLACE INTO ledger VALUES (?, ?, ?, ?)", [(*row, _row_checksum(*row)) for row in changed])
+        self._write_metadata_table(db, action)
         db.execute("COMMIT")
-        if not self._in_place():
+        if not self._is_still_at_its_path():
             raise EffectError("Record", f"{self.path} was moved or removed while it was in use")
         self._version = action.version
         self._counter.write(action.version, self._serial)
 
-    def _keep_foreign(self, db: sqlite3.Connection, action: Record) -> None:
+    def _back_up_foreign_ledger(self, db: sqlite3.Connection, action: Record) -> None:
         """Keep a copy of another cluster's ledger before it is replaced, because an administrator may need it."""
         found = db.execute("SELECT key, row FROM ledger WHERE kind = 'owner'").fetchone() if action.whole else None
         owner = rows.decode("owner", *found) if found is not None else None
         if isinstance(owner, rows.Owner) and owner.owned and owner.cluster != action.rows.cluster:
-            copy = self._free("other-cluster")
+            copy = self._unused_sibling_path("other-cluster")
             db.execute("VACUUM INTO ?", (str(copy),))
             self.aside.append((copy, "it belongs to another cluster"))
 
-    def _free(self, what: str) -> Path:
+    def _unused_sibling_path(self, what: str) -> Path:
         """Return an unused path in the same directory as the ledger file."""
         return next(path for n in range(1, 1 << 30) if not os.path.lexists(path := Path(f"{self.path}.{what}-{n}")))
 
-    def _write_beside(self, db: sqlite3.Connection, action: Record) -> None:
+    def _write_metadata_table(self, db: sqlite3.Connection, action: Record) -> None:
         """Write the metadata table: the ledger versions that other nodes have reported, and the file's identity marks.
 
         A restored or cloned file no longer matches its marks. The marks are updated only when the whole ledger is written, so
@@ -202,10 +202,10 @@ class LedgerFile:
         marks, and gets them at the first write.
         """
         db.execute(BESIDE)
-        if action.whole or not _beside(db)[0].file:
+        if action.whole or not _read_metadata_table(db)[0].file:
             self._serial = self._serial or secrets.token_hex(8)
-            _put_beside(db, "marks", rollback.encode(self._marks._replace(serial=self._serial)))
-        _put_beside(db, "heard", rows.HEARD.encode(action.heard).decode())
+            _write_metadata_row(db, "marks", rollback.encode_marks(self._marks._replace(serial=self._serial)))
+        _write_metadata_row(db, "heard", rows.HEARD.encode(action.heard).decode())
 
     def close(self) -> None:
         """Close the file. May be called twice."""
@@ -214,7 +214,7 @@ class LedgerFile:
             with contextlib.suppress(sqlite3.Error):
                 db.close()
 
-    def _guarded(self, action: str, work: Callable[[], T]) -> T:
+    def _run_or_close_on_error(self, action: str, work: Callable[[], T]) -> T:
         """Run `work` and convert system errors to EffectError.
 
         After a failure, the file is closed. The next call reopens the file, in case the problem has been fixed.
@@ -228,33 +228,33 @@ class LedgerFile:
             why = files.words(error, self.path) if isinstance(error, OSError) else f"{self.path}: {error}"
             raise EffectError(action, why) from error
 
-    def _opened(self) -> sqlite3.Connection:
+    def _ensure_open(self) -> sqlite3.Connection:
         """Return the open database.
 
         A damaged or foreign file is set aside first. Raises OSError, sqlite3.Error, EffectError.
         """
         if self._db is None:
             try:
-                self._db = self._open()
+                self._db = self._open_and_validate()
             except (Damaged, UnicodeError, sqlite3.DatabaseError) as error:
                 self.close()
                 if isinstance(error, sqlite3.DatabaseError) and not _is_damage(error):
                     raise
-                self._put_aside(str(error))
-                self._db = self._open()
+                self._rename_damaged_files(str(error))
+                self._db = self._open_and_validate()
         return self._db
 
-    def _open(self) -> sqlite3.Connection:
+    def _open_and_validate(self) -> sqlite3.Connection:
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not os.access(self.directory, os.W_OK):
             raise OSError(errno.EROFS, "cannot be written", str(self.directory))
         if not os.path.lexists(self.path):
-            self._create()
-        self._place = self._ours()
-        # Read the marks before SQLite locks the file: `marks_of` closes a descriptor, which drops all our locks on the file.
-        self._marks = rollback.marks_of(self._marked, "")
-        db = self._connected()
-        schema, application = _number(db, "user_version"), _number(db, "application_id")
+            self._create_empty_file()
+        self._place = self._check_owner_and_fix_mode()
+        # Read the marks before SQLite locks the file: `read_marks` closes a descriptor, which drops all our locks on the file.
+        self._marks = rollback.read_marks(self._marked, "")
+        db = self._ensure_connection()
+        schema, application = _read_integer_pragma(db, "user_version"), _read_integer_pragma(db, "application_id")
         if application != APPLICATION or schema < 1:
             raise Damaged("it belongs to another program, or is truncated")
         if schema > SCHEMA:
@@ -262,13 +262,13 @@ class LedgerFile:
             raise ConfigError(str(self.path), 0, why)
         db.execute(WAL).fetchall()
         try:
-            _examine(db)
+            _check_integrity(db)
         except Unknown as error:
             why = f"a newer corolistener wrote it ({error}): upgrade corolistener"
             raise ConfigError(str(self.path), 0, why) from None
         return db
 
-    def _create(self) -> None:
+    def _create_empty_file(self) -> None:
         """Create a file with an empty ledger.
 
         If the creation fails, the file is removed. So a file that exists but lacks the ledger table must be damaged.
@@ -277,7 +277,7 @@ class LedgerFile:
             pass
         try:
             made = f"PRAGMA user_version = {SCHEMA}; PRAGMA application_id = {APPLICATION}; {TABLE}"
-            self._connected().executescript(f"{WAL}; BEGIN; {made}; COMMIT")
+            self._ensure_connection().executescript(f"{WAL}; BEGIN; {made}; COMMIT")
             files.sync_directory(self.directory)
             files.sync_directory(self.directory.parent)
             self.close()
@@ -288,7 +288,7 @@ class LedgerFile:
                     os.unlink(f"{self.path}{companion}")
             raise
 
-    def _connected(self) -> sqlite3.Connection:
+    def _ensure_connection(self) -> sqlite3.Connection:
         if self._db is None:
             self._db = db = sqlite3.connect(self.path, timeout=LOCK_S, isolation_level=None, check_same_thread=False)
             # Tolerate invalid UTF-8 here. The checksum test detects a damaged row later.
@@ -297,7 +297,7 @@ class LedgerFile:
                 db.execute(f"PRAGMA {pragma}").fetchall()
         return self._db
 
-    def _ours(self) -> tuple[int, int]:
+    def _check_owner_and_fix_mode(self) -> tuple[int, int]:
         """Set the file's mode to 0600 and return its device and inode.
 
         Raises Damaged unless the file is a regular file that we own.
@@ -309,7 +309,7 @@ class LedgerFile:
             os.chmod(self.path, 0o600)
         return look.st_dev, look.st_ino
 
-    def _in_place(self) -> bool:
+    def _is_still_at_its_path(self) -> bool:
         """Whether the database and its WAL are still at their paths. The next daemon would not find files that were moved."""
         try:
             look = os.lstat(self.path)
@@ -318,9 +318,9 @@ class LedgerFile:
             return False
         return (look.st_dev, look.st_ino) == self._place
 
-    def _put_aside(self, why: str) -> None:
+    def _rename_damaged_files(self, why: str) -> None:
         """Rename the database and its companion files instead of deleting them, so that an administrator can inspect them."""
-        there = self._free("damaged")
+        there = self._unused_sibling_path("damaged")
         for companion in COMPANIONS:
             with contextlib.suppress(FileNotFoundError):
                 os.rename(f"{self.path}{companion}", f"{there}{companion}")
@@ -328,23 +328,23 @@ class LedgerFile:
         self.aside.append((there, why))
 
 
-def _examine(db: sqlite3.Connection) -> None:
+def _check_integrity(db: sqlite3.Connection) -> None:
     """Check the whole file. Raises Damaged if any part is corrupt, and Unknown."""
     told = db.execute("PRAGMA quick_check(1)").fetchone()[0]
     if told != "ok":
         raise Damaged(str(told).splitlines()[0])
-    _content(db)
-    _beside(db)
+    _read_rows(db)
+    _read_metadata_table(db)
 
 
-def _content(db: sqlite3.Connection) -> list[rows.Row]:
+def _read_rows(db: sqlite3.Connection) -> list[rows.Row]:
     """Return all rows of the ledger. Raises Damaged if a row is corrupt.
 
     Raises Unknown if a row with a correct checksum cannot be read. Every replica may have that row, so the file must be kept.
     """
     stored = db.execute("SELECT kind, key, row, sum FROM ledger").fetchall()
     for kind, key, text, total in stored:
-        if _sum(kind, key, text) != total:
+        if _row_checksum(kind, key, text) != total:
             raise Damaged(f"the row {kind} {key!r} has a wrong checksum")
     try:
         found = [rows.decode(kind, key, text) for kind, key, text, _ in stored]
@@ -360,31 +360,32 @@ def _rename_first_kinds(db: sqlite3.Connection) -> None:
     for first, kind in rows.FIRST_KINDS.items():
         for key, text in db.execute("SELECT key, row FROM ledger WHERE kind = ?", (first,)).fetchall():
             db.execute(
-                "UPDATE ledger SET kind = ?, sum = ? WHERE kind = ? AND key = ?", (kind, _sum(kind, key, text), first, key)
+                "UPDATE ledger SET kind = ?, sum = ? WHERE kind = ? AND key = ?",
+                (kind, _row_checksum(kind, key, text), first, key),
             )
 
 
-def _beside(db: sqlite3.Connection) -> tuple[rollback.Marks, tuple[tuple[NodeId, Version], ...]]:
+def _read_metadata_table(db: sqlite3.Connection) -> tuple[rollback.Marks, tuple[tuple[NodeId, Version], ...]]:
     """Return the stored marks and the ledger versions of other nodes. Both are empty in an older file. Raises Damaged."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'beside'").fetchall():
         return rollback.Marks(), ()
     found = {}
     for name, text, total in db.execute("SELECT name, row, sum FROM beside"):
-        if _sum("beside", name, text) != total:
+        if _row_checksum("beside", name, text) != total:
             raise Damaged(f"the metadata row {name!r} has a wrong checksum")
         found[name] = text
     try:
         heard = rows.HEARD.decode(found.get("heard", "[]"))
-        return rollback.decode(found["marks"]) if "marks" in found else rollback.Marks(), heard
+        return rollback.decode_marks(found["marks"]) if "marks" in found else rollback.Marks(), heard
     except (ValueError, TypeError, RecursionError) as error:
         raise Damaged(str(error)) from error
 
 
-def _put_beside(db: sqlite3.Connection, name: str, text: str) -> None:
-    db.execute("INSERT OR REPLACE INTO beside VALUES (?, ?, ?)", (name, text, _sum("beside", name, text)))
+def _write_metadata_row(db: sqlite3.Connection, name: str, text: str) -> None:
+    db.execute("INSERT OR REPLACE INTO beside VALUES (?, ?, ?)", (name, text, _row_checksum("beside", name, text)))
 
 
-def _version(db: sqlite3.Connection) -> Version:
+def _read_version(db: sqlite3.Connection) -> Version:
     found = db.execute("SELECT kind, key, row FROM ledger WHERE kind = 'version'").fetchone()
     version = rows.decode(*found) if found is not None else Version()
     assert isinstance(version, Version)
@@ -395,15 +396,15 @@ def _is_damage(error: sqlite3.DatabaseError) -> bool:
     return getattr(error, "sqlite_errorcode", 0) & 0xFF in DAMAGES
 
 
-def _is_full(error: BaseException | None) -> bool:
+def _is_disk_full(error: BaseException | None) -> bool:
     if isinstance(error, OSError):
         return error.errno in (errno.ENOSPC, errno.EDQUOT)
     return getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL
 
 
-def _sum(kind: str, key: str, text: str) -> int:
+def _row_checksum(kind: str, key: str, text: str) -> int:
     return zlib.crc32(f"{kind}\0{key}\0{text}".encode())
 
 
-def _number(db: sqlite3.Connection, pragma: str) -> int:
+def _read_integer_pragma(db: sqlite3.Connection, pragma: str) -> int:
     return int(db.execute(f"PRAGMA {pragma}").fetchone()[0])

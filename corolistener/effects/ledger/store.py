@@ -32,19 +32,19 @@ class Memory:
         self._file, self._aside = LedgerFile(Path(directory)), aside
         self._thread = ThreadPoolExecutor(1, "memory")
 
-    async def recall(self) -> LedgerRecalled:
-        """Load the ledger from disk. Raises ConfigError or EffectError if it cannot be read (see `LedgerFile.recall`)."""
-        return await self._in_thread(lambda: replace(self._file.recall(), abstains=os.path.lexists(self._note)))
+    async def load_ledger(self) -> LedgerRecalled:
+        """Load the ledger from disk. Raises ConfigError or EffectError if it cannot be read (see `LedgerFile.load_ledger`)."""
+        return await self._run_in_thread(lambda: replace(self._file.load_ledger(), abstains=os.path.lexists(self._note)))
 
     async def perform(self, action: Record | NoteAbstention) -> Outcome:
         """Carry out one action of lane `store`. Raises EffectError with the system's error message."""
         if isinstance(action, NoteAbstention):
-            self._abstain(action.abstains)  # not in the thread, which may hang on the disk
+            self._write_abstention_note(action.abstains)  # not in the thread, which may hang on the disk
         else:
-            await self._in_thread(lambda: self._file.write(action))
+            await self._run_in_thread(lambda: self._file.write_ledger(action))
         return Outcome(Result.DONE)
 
-    def _abstain(self, abstains: bool) -> None:
+    def _write_abstention_note(self, abstains: bool) -> None:
         try:
             if abstains:
                 self._note.touch(0o600)
@@ -55,10 +55,10 @@ class Memory:
 
     async def close(self) -> None:
         """Complete the current write, then close the file and stop the thread."""
-        await self._in_thread(self._file.close)
+        await self._run_in_thread(self._file.close)
         self._thread.shutdown(wait=False)
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _run_in_thread(self, work: Callable[[], T]) -> T:
         try:
             return await asyncio.get_running_loop().run_in_executor(self._thread, work)
         finally:

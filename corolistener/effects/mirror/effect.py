@@ -12,7 +12,7 @@ from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, Mirror
 from corolistener.effects.mirror import names, run_files
 from corolistener.effects.mirror.pace import Pace
 from corolistener.effects.mirror.steps import Site, Steps
-from corolistener.effects.mirror.tools import Tools, failure
+from corolistener.effects.mirror.tools import Tools, mirror_error
 from corolistener.effects.mirror.watch import AGAIN_S, Watch
 from corolistener.errors import EffectError
 from corolistener.host import files
@@ -37,15 +37,26 @@ class MirrorEffect:
         """Begin to watch. Raises EffectError."""
         watch = self._watch
         try:
-            run_files.prepare()
+            run_files.create_directories()
             run_files.remove_stale_permits()
-            watch.records = run_files.records()
+            watch.records = run_files.read_records()
         except OSError as error:
-            raise failure(files.words(error, names.RUN)) from None
+            raise mirror_error(files.words(error, names.RUN)) from None
         self._inherited = set(watch.records)
-        watching = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, watch.follow_latency)
-        tending = (self._revive_handlers, self._adopt_all, self._pace.keep, watch.idle_disks.keep_testing)
-        self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*watching, *tending)]
+        watching = (
+            watch.post_listings_forever,
+            watch.watch_drbd_events,
+            watch.poll_volume_group,
+            watch.poll_address_and_ports,
+            watch.poll_write_latency,
+        )
+        tending = (
+            self._retry_lost_handler_calls,
+            self._adopt_inherited_resources,
+            self._pace.adjust_rates_forever,
+            watch.idle_disks.keep_testing,
+        )
+        self._tasks = [asyncio.create_task(self._run_and_restart_on_error(job)) for job in (*watching, *tending)]
 
     async def close(self) -> None:
         """Stop watching. Devices and permits stay."""
@@ -57,29 +68,29 @@ class MirrorEffect:
     async def perform(self, action: ChangeMirror) -> Outcome:
         """Do a step, and post a listing, even after a failure. Raises EffectError."""
         if action.step is MirrorStep.DELETE:
-            with self._watch.volumes.abandoning(action.mirror):
-                return await self._perform(action, MirrorStep.MAKE.lane)
-        return await self._perform(action, action.step.lane)
+            with self._watch.volumes.abort_zeroing_meanwhile(action.mirror):
+                return await self._perform_in_lane(action, MirrorStep.MAKE.lane)
+        return await self._perform_in_lane(action, action.step.lane)
 
-    async def _perform(self, action: ChangeMirror, lane: str) -> Outcome:
+    async def _perform_in_lane(self, action: ChangeMirror, lane: str) -> Outcome:
         async with self._lanes[lane, action.mirror.name]:
             outcome = Outcome(Result.DONE)
             try:
                 if self._watch.no_listing and lane != MirrorStep.PERMIT.lane:
-                    await self._watch.listed()
+                    await self._watch.await_fresh_listing()
                 if action.step is MirrorStep.CONNECT:
-                    await self._adopt(action.mirror.name)
+                    await self._adopt_if_inherited(action.mirror.name)
                 if action.repairs:
-                    await self._steps.forget_failure(action.mirror)
-                await self._step(action)
+                    await self._steps.remove_failed_source_note(action.mirror)
+                await self._dispatch_step(action)
             except EffectError as error:
                 outcome = Outcome(Result.FAILED, error.why)
             except OSError as error:
                 outcome = Outcome(Result.FAILED, files.words(error, names.RUN))
-            await self._watch.listed()
+            await self._watch.await_fresh_listing()
             return outcome
 
-    async def _step(self, action: ChangeMirror) -> None:
+    async def _dispatch_step(self, action: ChangeMirror) -> None:
         match action.step:
             case MirrorStep.VERIFY:
                 await self._steps.verify(action.mirror, action.offset)
@@ -88,7 +99,7 @@ class MirrorEffect:
             case _:
                 await getattr(self._steps, action.step.value)(action.mirror)
 
-    async def _lasting(self, job: Callable[[], Awaitable[None]]) -> None:
+    async def _run_and_restart_on_error(self, job: Callable[[], Awaitable[None]]) -> None:
         while True:
             try:
                 return await job()
@@ -96,38 +107,39 @@ class MirrorEffect:
                 self._bug(traceback.format_exc())
                 await asyncio.sleep(AGAIN_S)
 
-    async def _adopt_all(self) -> None:
+    async def _adopt_inherited_resources(self) -> None:
         """Adopt the resources of an earlier daemon. A listing comes first, because the handler needs its marks."""
         while self._inherited:
             for name in sorted(self._inherited):
                 with contextlib.suppress(EffectError, OSError):  # the next round tries again, and so does the step CONNECT
                     async with self._lanes[MirrorStep.CONNECT.lane, name]:
-                        await self._adopt(name)
+                        await self._adopt_if_inherited(name)
             await asyncio.sleep(AGAIN_S)
 
-    async def _adopt(self, name: str) -> None:
+    async def _adopt_if_inherited(self, name: str) -> None:
         if name in self._inherited and name in self._watch.records:
-            await self._watch.listed()
-            await self._steps.adopt(self._watch.records[name])
+            await self._watch.await_fresh_listing()
+            await self._steps.adopt_resource(self._watch.records[name])
         self._inherited.discard(name)
 
-    async def _revive_handlers(self) -> None:
-        """DRBD calls its handler once. A primary that stays frozen in spite of its permit has lost that call."""
+    async def _retry_lost_handler_calls(self) -> None:
+        """Make DRBD call the handler again for each mirror that is stuck for STUCK_S, until cancelled. DRBD calls its handler
+        once. A primary that stays frozen in spite of its permit has lost that call."""
         while True:
-            suspects = list(filter(self._is_stuck, self._watch.records))
+            suspects = list(filter(self._is_frozen_despite_permit, self._watch.records))
             await asyncio.sleep(STUCK_S)
             for name in suspects:
                 with contextlib.suppress(EffectError):  # the next round tries again
-                    await self._revive(name)
+                    await self._call_handler_if_stuck(name)
 
-    async def _revive(self, name: str) -> None:
+    async def _call_handler_if_stuck(self, name: str) -> None:
         lane = self._lanes[MirrorStep.DISCONNECT.lane, name]
-        if self._is_stuck(name) and not lane.locked():
+        if self._is_frozen_despite_permit(name) and not lane.locked():
             async with lane:
-                await self._steps.call_handler(self._watch.records[name])
-                await self._watch.listed()
+                await self._steps.trigger_fence_handler(self._watch.records[name])
+                await self._watch.await_fresh_listing()
 
-    def _is_stuck(self, name: str) -> bool:
-        state = self._watch.resource(name)
+    def _is_frozen_despite_permit(self, name: str) -> bool:
+        state = self._watch.resource_state(name)
         waits = state.primary and state.awaits_handler and state.link is not Link.CONNECTED
-        return waits and state.disk is Disk.UP_TO_DATE and names.permit(name).exists()
+        return waits and state.disk is Disk.UP_TO_DATE and names.permit_path(name).exists()

@@ -31,7 +31,7 @@ class Volume:
     origin: str = ""
 
 
-def parse(text: str) -> dict[str, Volume]:
+def parse_volumes(text: str) -> dict[str, Volume]:
     """Return the volumes in a report of `lvs`, by name."""
     found = {}
     for line in text.splitlines():
@@ -48,13 +48,13 @@ def meta_size(size: int) -> int:
     return (size // BYTES_PER_BITMAP_BYTE // SIZE_UNIT + 2) * SIZE_UNIT
 
 
-def largest(free: int, extent: int) -> int:
+def largest_mirror_size(free: int, extent: int) -> int:
     """Return the size of the largest mirror that fits into `free` bytes."""
     data = (free - meta_size(free)) // extent * extent
     return max(0, data // SIZE_UNIT * SIZE_UNIT)
 
 
-def overrides(configured: str) -> str:
+def lvm_config_overrides(configured: str) -> str:
     """Return LVM's settings for our calls, given the output of `lvmconfig`.
 
     LVM would hang on a frozen DRBD device. The user's filters stay in force. A filter passes a device if it accepts any of its
@@ -70,7 +70,7 @@ def overrides(configured: str) -> str:
     return f"devices {{ {key}=[{patterns}] issue_discards=0 }}"
 
 
-def _sectors(devices: list[str]) -> set[int]:
+def _read_sector_sizes(devices: list[str]) -> set[int]:
     """Return the logical sector sizes of the devices that exist. No device is opened."""
     found = set()
     for device in devices:
@@ -100,7 +100,7 @@ class Group:
         self._unused = 0
         self._extent = SIZE_UNIT
 
-    def complete(self) -> dict[str, Volume]:
+    def complete_volumes(self) -> dict[str, Volume]:
         """Return the data volumes that have a serial and their metadata, by the mirror's id."""
         found = {}
         for name, volume in self.volumes.items():
@@ -111,34 +111,34 @@ class Group:
 
     def room_without(self, removed: list[str]) -> int:
         """Return the size of the largest mirror that would fit if these volumes were removed."""
-        return largest(self._unused + sum(self.volumes[name].size for name in removed), self._extent)
+        return largest_mirror_size(self._unused + sum(self.volumes[name].size for name in removed), self._extent)
 
-    async def call(self, verb: str, *words: str) -> str:
+    async def run_lvm(self, verb: str, *words: str) -> str:
         return await self._tools.run("lvm", verb, "--config", f"{self._overrides} {volume_groups.PLAIN_REPORTS}", *words)
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Ask LVM. Raises EffectError."""
         async with self._lock:
-            await self._read()
+            await self._read_from_lvm()
 
     @contextlib.asynccontextmanager
-    async def changing(self) -> AsyncIterator[None]:
+    async def exclusive_change(self) -> AsyncIterator[None]:
         """Keep our other calls away, and look before and after. Raises EffectError."""
         async with self._lock:
-            await self._read()
+            await self._read_from_lvm()
             try:
                 yield
             finally:
-                await self._read()
+                await self._read_from_lvm()
 
-    async def _read(self) -> None:
+    async def _read_from_lvm(self) -> None:
         try:
             if self.why:
-                self._overrides = overrides(await self._tools.run("lvm", "lvmconfig"))
-            summary = await self.call("vgs", *REPORT, SUMMARY, self.name)
+                self._overrides = lvm_config_overrides(await self._tools.run("lvm", "lvmconfig"))
+            summary = await self.run_lvm("vgs", *REPORT, SUMMARY, self.name)
             if summary != self._summary:
-                reports = [await self.call(verb, *REPORT, fields, self.name) for verb, fields in volume_groups.IDENTIFYING]
-                self.volumes = parse(await self.call("lvs", *REPORT, "name,size,origin,tags", self.name))
+                reports = [await self.run_lvm(verb, *REPORT, fields, self.name) for verb, fields in volume_groups.IDENTIFYING]
+                self.volumes = parse_volumes(await self.run_lvm("lvs", *REPORT, "name,size,origin,tags", self.name))
                 self.fingerprint = volume_groups.fingerprint(*reports)
                 self._summary = summary
         except EffectError as error:
@@ -149,8 +149,8 @@ class Group:
         finally:
             self._changed()
         self._unused, self._extent, missing = (int(each.split()[0]) for each in summary.split("|")[-3:])
-        self.free = largest(self._unused, self._extent)
-        self.sectors = _sectors([line.partition("|")[0].strip() for line in summary.splitlines()])
+        self.free = largest_mirror_size(self._unused, self._extent)
+        self.sectors = _read_sector_sizes([line.partition("|")[0].strip() for line in summary.splitlines()])
         self.why = ""
         if len(self.sectors) > 1:
             self.why = f"the disks of the volume group {self.name} differ in their sector size; see `lsblk -t` and vgreduce"

@@ -5,7 +5,7 @@ from pathlib import Path
 PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
 
 
-def objection(program: str) -> str:
+def why_helper_is_unusable(program: str) -> str:
     """Return why mirrors cannot work with this helper, or ''."""
     if program.endswith("/drbdadm"):
         return ""
@@ -13,7 +13,7 @@ def objection(program: str) -> str:
     return f"DRBD's usermode_helper is {program!r}, not drbdadm: {mend}"
 
 
-def present() -> str | None:
+def loaded_helper_path() -> str | None:
     """Return the helper of the loaded module; None if it is not loaded."""
     try:
         return PARAMETER.read_text(errors="replace").removesuffix("\n")
@@ -21,7 +21,7 @@ def present() -> str | None:
         return None
 
 
-def present_objection() -> str:
-    """Like `objection`, for the loaded module."""
-    program = present()
-    return "" if program is None else objection(program)
+def why_loaded_helper_is_unusable() -> str:
+    """Like `why_helper_is_unusable`, for the loaded module."""
+    program = loaded_helper_path()
+    return "" if program is None else why_helper_is_unusable(program)

@@ -12,8 +12,9 @@ import threading
 MESSAGE_MOST = 4096
 
 
-def _works(path: str) -> bool:
-    """A missing link or a lack of memory says nothing about the disk."""
+def _passes_read_test(path: str) -> bool:
+    """Return False if a direct read of the volume's first page fails. A missing link or a lack of memory says nothing about the
+    disk."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECT)
     except OSError:
@@ -26,13 +27,13 @@ def _works(path: str) -> bool:
         os.close(descriptor)
 
 
-def _answer(name: str, paths: list[str]) -> None:
-    os.write(0, json.dumps([name, any(map(_works, paths))]).encode())
+def _test_volumes_and_reply(name: str, paths: list[str]) -> None:
+    os.write(0, json.dumps([name, any(map(_passes_read_test, paths))]).encode())
 
 
 def main() -> None:
     while request := os.read(0, MESSAGE_MOST):
-        threading.Thread(target=_answer, args=json.loads(request), daemon=True).start()
+        threading.Thread(target=_test_volumes_and_reply, args=json.loads(request), daemon=True).start()
 
 
 if __name__ == "__main__":

@@ -38,12 +38,12 @@ class IdleDisks:
         """The idle mirrors whose last test has failed, or is overdue."""
         return self._bad & self._idle
 
-    def follow(self, idle: Set[str], attached: Set[str]) -> None:
+    def set_mirrors_to_test(self, idle: Set[str], attached: Set[str]) -> None:
         """Test the idle mirrors until the next call. `attached` are the mirrors that have a disk here."""
         inherited = set(filter(run_files.is_failing, attached - self._attached))
         self._idle = idle
         self._attached = attached
-        self._set_bad(self._bad | inherited)
+        self._set_failing_disks(self._bad | inherited)
         if idle or self._bad:
             self._needed.set()
         else:
@@ -54,33 +54,35 @@ class IdleDisks:
             await self._needed.wait()
             try:
                 with contextlib.suppress(OSError):  # without a worker, no verdict changes
-                    await self._use_worker()
+                    await self._test_with_new_worker()
             finally:
                 self._asked_at.clear()
             await asyncio.sleep(EVERY_S)
 
-    async def _use_worker(self) -> None:
-        """The worker stays while a read hangs, so each mirror has at most one in flight."""
+    async def _test_with_new_worker(self) -> None:
+        """Start a worker, and run tests until no mirror needs one. The worker stays while a read hangs, so each mirror has at
+        most one in flight."""
         line, worker = await detached(partial(workers.spawn, [idle_disk_worker.__file__], ()))
         started(worker.wait)
         with line:
             while self._idle or self._bad or self._asked_at:
-                await self._ask(line)
-                await self._listen(line)
+                await self._send_test_requests(line)
+                await self._collect_answers(line)
                 overdue = {name for name, at in self._asked_at.items() if time.monotonic() >= at + SILENCE_S}
-                self._set_bad(self._bad | overdue)
+                self._set_failing_disks(self._bad | overdue)
 
-    async def _ask(self, line: socket.socket) -> None:
-        """Both volumes must fail, because one may only have a bad sector."""
+    async def _send_test_requests(self, line: socket.socket) -> None:
+        """Ask the worker to read each idle or bad mirror that has no request in flight. Both volumes must fail, because one may
+        only have a bad sector."""
         for name in (self._idle | self._bad) - self._asked_at.keys():
             paths = [names.meta_path(self._group, name), names.volume_path(self._group, name)]
             await asyncio.get_running_loop().sock_sendall(line, json.dumps([name, paths]).encode())
             self._asked_at[name] = time.monotonic()
 
-    async def _listen(self, line: socket.socket) -> None:
+    async def _collect_answers(self, line: socket.socket) -> None:
         """Take answers for EVERY_S. A timeout around `sock_recv` could drop one, and its disk would count as failing."""
         loop = asyncio.get_running_loop()
-        loop.add_reader(line, self._hear, line)
+        loop.add_reader(line, self._on_worker_answer, line)
         try:
             await asyncio.sleep(EVERY_S)
         finally:
@@ -88,16 +90,16 @@ class IdleDisks:
         if not has_worker:
             raise ConnectionResetError
 
-    def _hear(self, line: socket.socket) -> None:
+    def _on_worker_answer(self, line: socket.socket) -> None:
         try:
             name, works = json.loads(line.recv(idle_disk_worker.MESSAGE_MOST))
         except (OSError, ValueError):  # the worker has ended
             asyncio.get_running_loop().remove_reader(line)
             return
         del self._asked_at[name]
-        self._set_bad(self._bad - {name} if works else self._bad | {name})
+        self._set_failing_disks(self._bad - {name} if works else self._bad | {name})
 
-    def _set_bad(self, bad: Set[str]) -> None:
+    def _set_failing_disks(self, bad: Set[str]) -> None:
         before = self._bad
         self._bad = bad & self._attached
         for name in before ^ self._bad:

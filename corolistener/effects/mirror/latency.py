@@ -26,8 +26,8 @@ class Counters(NamedTuple):
     sectors: int
 
 
-def counters(volume: str) -> Counters:
-    """Read them as in the kernel's Documentation/block/stat. Raises OSError."""
+def read_counters(volume: str) -> Counters:
+    """Read a volume's counters as in the kernel's Documentation/block/stat. Raises OSError."""
     number = os.stat(volume).st_rdev
     text = (DEVICES / f"{os.major(number)}:{os.minor(number)}" / "stat").read_text()
     reads, _, read_sectors, _, writes, _, write_sectors, write_ms = map(int, text.split()[:8])
@@ -43,28 +43,28 @@ class Latency:
         self._periods: deque[int] = deque(maxlen=LOOKS)
         self._idle = 0
 
-    def note(self, now: Counters) -> None:
+    def record_counters(self, now: Counters) -> None:
         """Record the counters, every LOOK_S."""
         period = Counters(*(new - old for new, old in zip(now, self._last or now, strict=True)))
         self._last = now
         if period.writes <= 0:
-            self._note_idle()
+            self._count_idle_period()
             return
         self._idle = 0
-        self._periods.append(_slow_ms(period))
+        self._periods.append(_mean_write_ms_if_slow(period))
         if len(self._periods) == LOOKS and all(self._periods):
             self.slow_ms = round(sum(self._periods) // LOOKS, -2)
         elif not any(self._periods):
             self.slow_ms = 0
 
-    def _note_idle(self) -> None:
+    def _count_idle_period(self) -> None:
         self._idle += 1
         if self._idle >= IDLE_LOOKS:
             self._periods.clear()
             self.slow_ms = 0
 
 
-def _slow_ms(period: Counters) -> int:
+def _mean_write_ms_if_slow(period: Counters) -> int:
     mean_ms = period.write_ms // period.writes
     is_busy = period.requests >= BUSY_REQUESTS or period.sectors >= BUSY_SECTORS
     return 0 if is_busy or mean_ms < SLOW_MS else mean_ms

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.model.mirrors import Disk, Link
-from corolistener.effects.mirror.tools import failure
+from corolistener.effects.mirror.tools import mirror_error
 
 END = "exists -"
 DISKS = {
@@ -42,7 +42,7 @@ class Resource:
         return self.disk is Disk.UP_TO_DATE and self.peer_disk is Disk.UP_TO_DATE
 
 
-def parse(text: str) -> dict[str, Resource]:
+def parse_resources(text: str) -> dict[str, Resource]:
     """Return all resources by name. Raises EffectError if the listing is incomplete."""
     found: dict[str, Resource] = {}
     for line in text.splitlines():
@@ -51,11 +51,11 @@ def parse(text: str) -> dict[str, Resource]:
         words = line.split()
         values = dict(word.split(":", 1) for word in words if ":" in word)
         if "name" in values and words[0] == "exists":
-            _note(found.setdefault(values["name"], Resource()), words[1], values)
-    raise failure("`drbdsetup events2 --now` has ended before its last line; run it by hand")
+            _apply_line_to_resource(found.setdefault(values["name"], Resource()), words[1], values)
+    raise mirror_error("`drbdsetup events2 --now` has ended before its last line; run it by hand")
 
 
-def _note(resource: Resource, kind: str, values: dict[str, str]) -> None:
+def _apply_line_to_resource(resource: Resource, kind: str, values: dict[str, str]) -> None:
     match kind:
         case "resource":
             resource.primary = values.get("role") == "Primary"

@@ -14,48 +14,48 @@ RUN = Path("/run/corolistener-mirror")
 STATE = Path("/var/lib/drbd")
 
 
-def minor(slot: int) -> int:
+def drbd_minor(slot: int) -> int:
     return FIRST + slot
 
 
-def port(slot: int) -> int:
+def tcp_port(slot: int) -> int:
     return FIRST + slot
 
 
 def device(slot: int) -> str:
-    return f"/dev/drbd{minor(slot)}"
+    return f"/dev/drbd{drbd_minor(slot)}"
 
 
-def resource(name: str) -> str:
+def drbd_resource(name: str) -> str:
     return PREFIX + name
 
 
-def volume(name: str) -> str:
+def data_volume(name: str) -> str:
     """Return the name of the logical volume that holds exactly the raw disk."""
     return PREFIX + name
 
 
 def meta_volume(name: str) -> str:
-    return volume(name) + META_SUFFIX
+    return data_volume(name) + META_SUFFIX
 
 
 def spare_volume(name: str) -> str:
     """Return the name of the volume that is zeroed while a mirror grows."""
-    return volume(name) + ".more"
+    return data_volume(name) + ".more"
 
 
 def volume_path(group: str, name: str) -> str:
-    return f"/dev/{group}/{volume(name)}"
+    return f"/dev/{group}/{data_volume(name)}"
 
 
 def meta_path(group: str, name: str) -> str:
     return f"/dev/{group}/{meta_volume(name)}"
 
 
-def permit(name: str) -> Path:
-    return RUN / f"{resource(name)}.permit"
+def permit_path(name: str) -> Path:
+    return RUN / f"{drbd_resource(name)}.permit"
 
 
-def failed_source(name: str) -> Path:
+def failed_source_path(name: str) -> Path:
     """Return the handler's note that the disk has failed while it fed a resync. It outlasts a boot."""
-    return STATE / f"{resource(name)}.failed-source"
+    return STATE / f"{drbd_resource(name)}.failed-source"

@@ -6,14 +6,14 @@ from pathlib import Path
 
 from corolistener.core.model.mirrors import MIRRORS_MOST
 from corolistener.effects.mirror import names
-from corolistener.effects.mirror.tools import failure
+from corolistener.effects.mirror.tools import mirror_error
 from corolistener.host import local_node, resolver
 
 ESTABLISHED = "01"
 LISTENING = "0A"
 
 
-def address(network: str, ring: str, cloud: str) -> str:
+def find_mirror_address(network: str, ring: str, cloud: str) -> str:
     """Return this host's address in `network`, or else that of its ring. The cloud IP never counts. Raises EffectError."""
     own = local_node.own_addresses() - {resolver.address_of(cloud)}
     of_ring = resolver.resolved([ring])[ring]
@@ -24,11 +24,11 @@ def address(network: str, ring: str, cloud: str) -> str:
         found = [each for each in own & of_ring if not each.is_loopback]
         why = f"no interface has the ring address {ring}; bring it up, or set [vms] mirror_network"
     if not found:
-        raise failure(why)
+        raise mirror_error(why)
     return str(min(found, key=lambda each: (each not in of_ring, each.version, int(each))))
 
 
-def interface(own: str) -> tuple[str, int]:
+def interface_name_and_mtu(own: str) -> tuple[str, int]:
     """Return the name and the MTU of the interface that has this address; '' and 0 if there is none."""
     for device in local_node.devices_with(own):
         name = device.partition(":")[0]  # an alias has no directory
@@ -37,7 +37,7 @@ def interface(own: str) -> tuple[str, int]:
     return "", 0
 
 
-def busy_slots() -> set[int]:
+def slots_with_busy_port() -> set[int]:
     """Return the slots whose TCP port is in use."""
     ports = set()
     for table in ("tcp", "tcp6"):
@@ -46,4 +46,4 @@ def busy_slots() -> set[int]:
                 _, local, _, state, *_ = line.split()
                 if state in (ESTABLISHED, LISTENING):
                     ports.add(int(local.rpartition(":")[2], 16))
-    return {slot for slot in range(MIRRORS_MOST) if names.port(slot) in ports}
+    return {slot for slot in range(MIRRORS_MOST) if names.tcp_port(slot) in ports}

@@ -34,10 +34,10 @@ class Rates(NamedTuple):
 
     @property
     def is_paced(self) -> bool:
-        """Return whether `paced` has made these rates. The peer's may have replaced all but `c_min_rate`."""
+        """Return whether `rates_for_share` has made these rates. The peer's may have replaced all but `c_min_rate`."""
         return self.c_min_rate == 0 or self.resync_rate == self.c_max_rate
 
-    def words(self) -> list[str]:
+    def as_drbdsetup_options(self) -> list[str]:
         return [f"--{name.replace('_', '-')}={value}" for name, value in self._asdict().items()]
 
 
@@ -61,7 +61,7 @@ class Wish(NamedTuple):
     disk: Disk
 
 
-def paced(share: int) -> Rates:
+def rates_for_share(share: int) -> Rates:
     """Return the rates with which a resync reaches its share within about ten seconds, and never exceeds it.
 
     DRBD speeds up in steps that grow with the fill target, here the data of 10 ms. Any `c_min_rate` but 0 would hold the
@@ -71,14 +71,14 @@ def paced(share: int) -> Rates:
     return Rates(resync_rate=share, c_fill_target=max(sectors, UNPACED.c_fill_target), c_min_rate=0, c_max_rate=share)
 
 
-def share_of(limit_mib: int, count: int) -> int:
+def bandwidth_share_kib(limit_mib: int, count: int) -> int:
     """Return the KiB per second of each of `count` resyncs. A count above 8 is rounded up, which saves calls."""
     step = 1 << max(count.bit_length() - 3, 0)
     parts = max(count + -count % step, 1)
     return max((limit_mib << 10) // parts, LEAST_KIB)
 
 
-def parse(text: str) -> dict[str, Options]:
+def parse_options(text: str) -> dict[str, Options]:
     """Read `drbdsetup show --show-defaults`. Return the options of each resource that has a disk."""
     found = {}
     for name, body in re.findall(r'^resource "?([^\s"]+)"? \{(.*?)^\}', text, re.MULTILINE | re.DOTALL):
@@ -97,15 +97,15 @@ class Pace:
         self._limit_mib = limit_mib
         self._granted: dict[str, Wish] = {}
 
-    async def keep(self) -> None:
+    async def adjust_rates_forever(self) -> None:
         while True:
             try:
-                await self.adjust()
+                await self.adjust_rates()
             except (EffectError, OSError):  # a disk or a connection has gone since the listing
                 await asyncio.sleep(AGAIN_S)
             await asyncio.sleep(EVERY_S)
 
-    async def adjust(self) -> None:
+    async def adjust_rates(self) -> None:
         """Give each mirror its share. Raises EffectError and OSError."""
         limit = self._limit_mib()
         mark = names.RUN / "paced"
@@ -114,59 +114,61 @@ class Pace:
         if is_nine():
             return  # DRBD 9 has these options for each peer
         mark.touch()
-        wishes = self._wishes(limit)
+        wishes = self._wanted_shares(limit)
         self._granted = {name: wish for name, wish in self._granted.items() if wishes.get(name) == wish}
         watched = limit is not None and any(each.running for each in wishes.values())
         if self._granted == wishes and not watched:
             return
-        shown = parse(await self._tools.run("drbdsetup", "show", "all", "--show-defaults"))
-        found = {name: shown[names.resource(name)] for name in wishes if names.resource(name) in shown}
-        for name in sorted(found, key=lambda name: not _exceeds(found[name], wishes[name])):  # make room first
-            await self._grant(name, wishes[name], found[name])
+        shown = parse_options(await self._tools.run("drbdsetup", "show", "all", "--show-defaults"))
+        found = {name: shown[names.drbd_resource(name)] for name in wishes if names.drbd_resource(name) in shown}
+        for name in sorted(found, key=lambda name: not _exceeds_share(found[name], wishes[name])):  # make room first
+            await self._apply_share(name, wishes[name], found[name])
 
-    def _wishes(self, limit: int | None) -> dict[str, Wish]:
-        """An idle mirror gets the share that it would have if all began a resync at once."""
-        states = {name: self._watch.resource(name) for name in self._watch.records}
+    def _wanted_shares(self, limit: int | None) -> dict[str, Wish]:
+        """Return the share of each mirror that is attached and not frozen. An idle mirror gets the share that it would have if
+        all began a resync at once."""
+        states = {name: self._watch.resource_state(name) for name in self._watch.records}
         running = {name for name, state in states.items() if state.resyncing or state.verifying}
         wishes = {}
         for name, state in states.items():
             count = len(running) if name in running else len(states)
-            share = None if limit is None else share_of(limit, count)
+            share = None if limit is None else bandwidth_share_kib(limit, count)
             if state.disk in ATTACHED and not state.frozen:
                 wishes[name] = Wish(share, name in running, state.link, state.disk)
         return wishes
 
-    async def _grant(self, name: str, wish: Wish, found: Options) -> None:
+    async def _apply_share(self, name: str, wish: Wish, found: Options) -> None:
         is_new = name not in self._granted
         if wish.share is None:
             rates = UNPACED
             sets_rates = is_new and found.rates.is_paced
             buffers = resource_file.BUFFERS
-            is_settled = wish.running or self._watch.resource(name).peer_disk is Disk.UP_TO_DATE  # no handler awaits a permit
+            # no handler awaits a permit
+            is_settled = wish.running or self._watch.resource_state(name).peer_disk is Disk.UP_TO_DATE
             sets_buffers = is_new and is_settled and found.buffers > buffers
         else:
-            rates = paced(wish.share)
-            sets_rates = _exceeds(found, wish) or (is_new and wish.running and found.rates != rates)
+            rates = rates_for_share(wish.share)
+            sets_rates = _exceeds_share(found, wish) or (is_new and wish.running and found.rates != rates)
             buffers = wish.share // KIB_PER_BUFFER
             sets_buffers = wish.running and found.buffers < buffers
         if sets_rates:
-            if not self._holds(name, wish):
+            if not self._is_still_wanted(name, wish):
                 return
             # This call suspends no I/O, and waits for no handler.
-            minor = names.minor(self._watch.records[name].slot)
-            await self._tools.run("drbdsetup", "disk-options", str(minor), *rates.words())
+            minor = names.drbd_minor(self._watch.records[name].slot)
+            await self._tools.run("drbdsetup", "disk-options", str(minor), *rates.as_drbdsetup_options())
         if sets_buffers and wish.link is Link.CONNECTED:
-            if not self._holds(name, wish):
+            if not self._is_still_wanted(name, wish):
                 return
             # This call holds DRBD's lock while it waits for the thread that runs handlers (safety rule 52). So it is rare.
             endpoints = resource_file.endpoints(self._watch.records[name])
             await self._tools.run("drbdsetup", "net-options", *endpoints, f"--max-buffers={buffers}")
         self._granted[name] = wish
 
-    def _holds(self, name: str, wish: Wish) -> bool:
+    def _is_still_wanted(self, name: str, wish: Wish) -> bool:
         """Return whether the latest listing still calls for this wish."""
-        return self._wishes(self._limit_mib()).get(name) == wish
+        return self._wanted_shares(self._limit_mib()).get(name) == wish
 
 
-def _exceeds(found: Options, wish: Wish) -> bool:
+def _exceeds_share(found: Options, wish: Wish) -> bool:
     return wish.share is not None and found.rates.c_max_rate > wish.share

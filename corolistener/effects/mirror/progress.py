@@ -15,7 +15,7 @@ class Progress:
         self._total = 1
         self._samples: deque[tuple[float, int]] = deque(maxlen=SAMPLES)
 
-    def note(self, left: int, now_s: float) -> None:
+    def record_bytes_left(self, left: int, now_s: float) -> None:
         """Record how many bytes are left."""
         if self._samples and now_s < self._samples[-1][0] + EVERY_S:
             return

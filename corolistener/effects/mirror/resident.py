@@ -39,32 +39,33 @@ exec "$original" "$@"
 """
 
 
-def _program() -> Path:
-    """`helper.objection` accepts this name, also in 0.6.0."""
+def _wrapper_path() -> Path:
+    """Return the path of the script that the kernel calls instead of drbdadm. `helper.why_helper_is_unusable` accepts this
+    name, also in 0.6.0."""
     return DIRECTORY / "drbdadm"
 
 
 def is_installed() -> bool:
-    return helper.present() == str(_program()) and _program().exists()
+    return helper.loaded_helper_path() == str(_wrapper_path()) and _wrapper_path().exists()
 
 
 def install(handler: str) -> None:
     """Make a copy of the handler the kernel's helper, until the next boot. Blocks, and raises OSError."""
-    present = helper.present()
-    if present is None or helper.objection(present) or not SHELL.exists():
+    present = helper.loaded_helper_path()
+    if present is None or helper.why_helper_is_unusable(present) or not SHELL.exists():
         return
     DIRECTORY.mkdir(exist_ok=True)
     if not os.path.ismount(DIRECTORY):
         kernel.call("mount", b"corolistener", os.fsencode(DIRECTORY), b"ramfs", MS_NOSUID | MS_NODEV, b"mode=755")
-    if present != str(_program()):
-        _put("original", f"{present}\n".encode())
+    if present != str(_wrapper_path()):
+        _write_executable("original", f"{present}\n".encode())
     elif not (DIRECTORY / "original").exists():  # the directory was unmounted
-        _put("original", f"{DEFAULT_HELPER}\n".encode())
-    _put("sh", SHELL.read_bytes())
-    _put("mirror", Path(handler).read_bytes())
-    _put(_program().name, SCRIPT.format(directory=DIRECTORY, run=names.RUN).encode())
-    helper.PARAMETER.write_text(str(_program()))
+        _write_executable("original", f"{DEFAULT_HELPER}\n".encode())
+    _write_executable("sh", SHELL.read_bytes())
+    _write_executable("mirror", Path(handler).read_bytes())
+    _write_executable(_wrapper_path().name, SCRIPT.format(directory=DIRECTORY, run=names.RUN).encode())
+    helper.PARAMETER.write_text(str(_wrapper_path()))
 
 
-def _put(name: str, data: bytes) -> None:
+def _write_executable(name: str, data: bytes) -> None:
     files.put(DIRECTORY / name, data, files.Owner(0o700), DIRECTORY / "new")

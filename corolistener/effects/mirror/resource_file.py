@@ -19,19 +19,19 @@ HERE = "_this_host"
 """drbdadm takes this name for the local host, so the handler still runs after the host's name or address has changed."""
 
 
-def secret_of(key: bytes, mirror_id: str) -> str:
+def derive_shared_secret(key: bytes, mirror_id: str) -> str:
     """Return a mirror's shared secret. DRBD takes at most 63 characters."""
     return hmac.new(key, f"corolistener mirror {mirror_id}".encode(), "sha256").hexdigest()[:48]
 
 
-def text(record: Record, group: str, handler: str, secret: str, nine: bool) -> str:
+def render_config(record: Record, group: str, handler: str, secret: str, nine: bool) -> str:
     """Return a whole configuration. `nine`: for DRBD 9."""
     options = OPTIONS
     disk = f"{DISK} size {record.size >> 10}K;"
     net = NET
     addresses = record.route.split()
-    own = _address(addresses[record.place], record.slot)
-    peer = _address(addresses[1 - record.place], record.slot)
+    own = _format_address_line(addresses[record.place], record.slot)
+    peer = _format_address_line(addresses[1 - record.place], record.slot)
     if secret:
         net += f' cram-hmac-alg sha256; shared-secret "{secret}";'
     if nine:
@@ -44,8 +44,8 @@ def text(record: Record, group: str, handler: str, secret: str, nine: bool) -> s
         disk += f" on-io-error {ON_IO_ERROR}; {FENCING}"
     # Without the `exit`, the shell may replace itself. drbdadm reports success for a child that a signal has killed.
     return f"""global {{ {GLOBAL} }}
-resource "{names.resource(record.name)}" {{
-    device minor {names.minor(record.slot)};
+resource "{names.drbd_resource(record.name)}" {{
+    device minor {names.drbd_minor(record.slot)};
     disk "{names.volume_path(group, record.name)}";
     meta-disk "{names.meta_path(group, record.name)}";
     options {{ {options} }}
@@ -65,11 +65,11 @@ resource "{names.resource(record.name)}" {{
 
 def endpoints(record: Record) -> tuple[str, str]:
     """Return this host's address and the peer's, by which drbdsetup 8.4 names the connection."""
-    port = names.port(record.slot)
+    port = names.tcp_port(record.slot)
     both = [f"ipv6:[{each}]:{port}" if ":" in each else f"ipv4:{each}:{port}" for each in record.route.split()]
     return both[record.place], both[1 - record.place]
 
 
-def _address(address: str, slot: int) -> str:
+def _format_address_line(address: str, slot: int) -> str:
     host = f"ipv6 [{address}]" if ":" in address else address
-    return f"address {host}:{names.port(slot)};"
+    return f"address {host}:{names.tcp_port(slot)};"

@@ -25,31 +25,32 @@ UNREADABLE_MOST = 128
 MEDIUM_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.ETIMEDOUT, errno.EREMOTEIO)
 
 
-def unreadable(path: Path, sector: int, progress: Progress, stop: Event) -> Sectors:
+def find_unreadable_sectors(path: Path, sector: int, progress: Progress, stop: Event) -> Sectors:
     """Return the first unreadable sectors. `sector`: the disk's logical sector size."""
     with files.naming(path), files.opened(path, os.O_RDONLY | os.O_DIRECT) as descriptor:
-        offsets = list(islice(_search(descriptor, sector, progress, stop), UNREADABLE_MOST))
-    return _runs(offsets, sector)
+        offsets = list(islice(_scan_for_bad_offsets(descriptor, sector, progress, stop), UNREADABLE_MOST))
+    return _merge_into_sector_runs(offsets, sector)
 
 
-def overwrite(path: Path, sector: int, sectors: Sectors) -> int:
+def zero_unreadable_sectors(path: Path, sector: int, sectors: Sectors) -> int:
     """Write zeros to those of these sectors that are still unreadable. Return how many bytes that were."""
     written = 0
     with files.naming(path), files.opened(path, os.O_RDWR | os.O_DIRECT) as descriptor:
         for first, count in sectors:
             still = list(_bad_offsets(descriptor, first * SECTOR, count * SECTOR, sector))
-            for start, length in _runs(still, sector):  # a disk cannot rewrite a part of a bad physical sector
+            # a disk cannot rewrite a part of a bad physical sector
+            for start, length in _merge_into_sector_runs(still, sector):
                 written += os.pwritev(descriptor, [mmap.mmap(-1, length * SECTOR)], start * SECTOR)
         os.fsync(descriptor)
     return written
 
 
-def _search(descriptor: int, sector: int, progress: Progress, stop: Event) -> Iterator[int]:
+def _scan_for_bad_offsets(descriptor: int, sector: int, progress: Progress, stop: Event) -> Iterator[int]:
     end = os.lseek(descriptor, 0, os.SEEK_END)
     for offset in range(0, end, CHUNK):
         if stop.is_set():
             raise OSError(errno.ECANCELED, "a later step has ended the reading")
-        progress.note(end - offset, time.monotonic())
+        progress.record_bytes_left(end - offset, time.monotonic())
         yield from _bad_offsets(descriptor, offset, min(CHUNK, end - offset), sector)
 
 
@@ -73,7 +74,7 @@ def _is_readable(descriptor: int, offset: int, length: int) -> bool:
         raise
 
 
-def _runs(offsets: list[int], sector: int) -> Sectors:
+def _merge_into_sector_runs(offsets: list[int], sector: int) -> Sectors:
     runs = list[tuple[int, int]]()
     count = sector // SECTOR
     for first in (each // SECTOR for each in offsets):

@@ -10,22 +10,22 @@ from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 
 
-async def down(tools: Tools, record: Record) -> None:
+async def take_resource_down(tools: Tools, record: Record) -> None:
     """DRBD refuses while the device is open. Raises EffectError and OSError."""
-    await tools.run("drbdsetup", "down", names.resource(record.name))
-    await detached(partial((names.STATE / f"drbd-minor-{names.minor(record.slot)}.lkbd").unlink, missing_ok=True))
-    run_files.forget(record.name)
+    await tools.run("drbdsetup", "down", names.drbd_resource(record.name))
+    await detached(partial((names.STATE / f"drbd-minor-{names.drbd_minor(record.slot)}.lkbd").unlink, missing_ok=True))
+    run_files.remove_resource_files(record.name)
 
 
-async def all_down() -> list[str]:
+async def take_all_resources_down() -> list[str]:
     """For a host that has left for good, and has no daemon. Return a line about each mirror that stays up."""
     lines = []
     with contextlib.closing(Tools()) as tools:
-        for name, record in sorted(run_files.records().items()):
+        for name, record in sorted(run_files.read_records().items()):
             try:
-                await down(tools, record)
-                run_files.forbid(name)
+                await take_resource_down(tools, record)
+                run_files.remove_permit(name)
             except (EffectError, OSError) as error:
-                mend = f"stop its VM, and run `drbdsetup down {names.resource(name)}`"
+                mend = f"stop its VM, and run `drbdsetup down {names.drbd_resource(name)}`"
                 lines.append(f"the mirror {name} stays up on this machine ({error}): {mend}")
     return lines

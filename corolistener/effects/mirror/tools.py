@@ -19,7 +19,7 @@ NOISE = ("Command '", "WARNING:", "additional info")
 """drbdadm repeats a failed command, with the shared secret in it."""
 
 
-def failure(why: str) -> EffectError:
+def mirror_error(why: str) -> EffectError:
     return EffectError("mirror", why)
 
 
@@ -38,14 +38,14 @@ class Tools:
             async with asyncio.timeout(LIMIT_S):
                 ended, output = await self._programs.output((program, verb, *words), stdin.encode())
         except TimeoutError:
-            raise failure(f"`{program} {verb}` hangs; look for a failing disk in `dmesg`") from None
+            raise mirror_error(f"`{program} {verb}` hangs; look for a failing disk in `dmesg`") from None
         except FileNotFoundError:
-            raise failure(f"{program} is missing; install {PACKAGES[program]}") from None
+            raise mirror_error(f"{program} is missing; install {PACKAGES[program]}") from None
         except OSError as error:
-            raise failure(f"{program} cannot be run: {error.strerror}") from None
+            raise mirror_error(f"{program} cannot be run: {error.strerror}") from None
         if ended.code:
             lines = [line for line in ended.lines() if not line.startswith(NOISE)]
-            raise failure(f"{program} {verb}: {' '.join(lines[:2]) or how(ended.code)}")
+            raise mirror_error(f"{program} {verb}: {' '.join(lines[:2]) or how(ended.code)}")
         return output
 
     def close(self) -> None:

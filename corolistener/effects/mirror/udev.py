@@ -17,30 +17,30 @@ CONTROL = Path("/run/udev/control")
 FLAGS = ("DM_UDEV_DISABLE_DISK_RULES_FLAG", "DM_UDEV_DISABLE_OTHER_RULES_FLAG", "UDEV_DISABLE_PERSISTENT_STORAGE_RULES_FLAG")
 
 
-async def hide(tools: Tools, group: str, row: Mirror) -> None:
+async def hide_mirror_from_rules(tools: Tools, group: str, row: Mirror) -> None:
     """Call this before a volume becomes active. Raises OSError."""
-    _write(group, row)
+    _write_rules_file(group, row)
     if CONTROL.exists():  # noqa: ASYNC240 - /run is in memory
         with contextlib.suppress(EffectError):  # udevd also finds new rules by itself, and no VM should wait for it
             await tools.run("udevadm", "control", "--reload")
 
 
-def forget(name: str) -> None:
-    _path(name).unlink(missing_ok=True)
+def remove_rules_file(name: str) -> None:
+    _rules_file_path(name).unlink(missing_ok=True)
 
 
-def _write(group: str, row: Mirror) -> None:
-    volumes = (names.volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name))
+def _write_rules_file(group: str, row: Mirror) -> None:
+    volumes = (names.data_volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name))
     mapped = "|".join(f"{group.replace('-', '--')}-{each.replace('-', '--')}" for each in volumes)
-    matches = (f'KERNEL=="dm-*", ATTR{{dm/name}}=="{mapped}"', f'KERNEL=="drbd{names.minor(row.slot)}"')
+    matches = (f'KERNEL=="dm-*", ATTR{{dm/name}}=="{mapped}"', f'KERNEL=="drbd{names.drbd_minor(row.slot)}"')
     flags = ", ".join(f'ENV{{{flag}}}="1"' for flag in FLAGS)
     RULES.mkdir(parents=True, exist_ok=True)
     temporary = RULES / ".corolistener.new"
     temporary.write_text("".join(f'{each}, {flags}, OPTIONS:="nowatch"\n' for each in matches))
     temporary.chmod(0o644)
-    temporary.replace(_path(row.name))
+    temporary.replace(_rules_file_path(row.name))
 
 
-def _path(name: str) -> Path:
+def _rules_file_path(name: str) -> Path:
     """The device mapper's rules run blkid at number 13, or at 60 on Debian."""
-    return RULES / f"12-corolistener-{names.resource(name)}.rules"
+    return RULES / f"12-corolistener-{names.drbd_resource(name)}.rules"

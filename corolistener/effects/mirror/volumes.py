@@ -15,7 +15,7 @@ from corolistener.core.model.mirrors import Mirror, Sectors
 from corolistener.effects.mirror import names, surface, udev
 from corolistener.effects.mirror.group import ID_TAG, REPORT, SERIAL_TAG, Group, meta_size
 from corolistener.effects.mirror.progress import Progress
-from corolistener.effects.mirror.tools import Tools, failure
+from corolistener.effects.mirror.tools import Tools, mirror_error
 from corolistener.host import files
 from corolistener.host.threads import detached
 
@@ -45,93 +45,101 @@ class Volumes:
         self._stops: dict[tuple[str, str], Event] = {}
         self._abandoned: set[str] = set()
 
-    def require_names(self, row: Mirror) -> None:
+    def require_free_names(self, row: Mirror) -> None:
         """Fail if another volume has one of the mirror's names."""
-        for name in (names.volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name)):
+        for name in (names.data_volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name)):
             volume = self._group.volumes.get(name)
             if volume is not None and volume.id != row.id:
-                raise failure(f"the volume {self._full(name)} is not this mirror's; rename it, or choose another name")
+                raise mirror_error(
+                    f"the volume {self._qualified_name(name)} is not this mirror's; rename it, or choose another name"
+                )
 
-    def require_sector(self, row: Mirror) -> None:
+    def require_matching_sector_size(self, row: Mirror) -> None:
         if others := self._group.sectors - {row.sector}:
             found = f"the volume group {self._group.name} has sectors of {max(others)} bytes"
-            raise failure(f"{found}, and the mirror has {row.sector}; use disks with that logical sector size")
+            raise mirror_error(f"{found}, and the mirror has {row.sector}; use disks with that logical sector size")
 
-    async def make(self, row: Mirror, zeros_from: int) -> None:
+    async def recreate_and_zero(self, row: Mirror, zeros_from: int) -> None:
         """Replace the volumes by new ones without a serial. The old ones stay if the new ones would not fit."""
-        async with self._alone(row, READING), self._alone(row, WRITING) as stop:
-            async with self._group.changing():
+        async with self._preempt_and_lock(row, READING), self._preempt_and_lock(row, WRITING) as stop:
+            async with self._group.exclusive_change():
                 self._require_room(row)
-                await self._remove(row)
-                await self._create(row, names.meta_volume(row.name), meta_size(row.size))
-                await self._create(row, names.volume(row.name), row.size)
-            await self._zero(row, names.meta_volume(row.name), 0, stop)
-            await self._zero(row, names.volume(row.name), zeros_from, stop)
+                await self._remove_own_volumes(row)
+                await self._create_volume(row, names.meta_volume(row.name), meta_size(row.size))
+                await self._create_volume(row, names.data_volume(row.name), row.size)
+            await self._zero_volume(row, names.meta_volume(row.name), 0, stop)
+            await self._zero_volume(row, names.data_volume(row.name), zeros_from, stop)
 
-    async def seal(self, row: Mirror, serial: int) -> None:
+    async def mark_complete(self, row: Mirror, serial: int) -> None:
         """Mark the volumes as complete."""
-        async with self._group.changing():
-            await self._group.call("lvchange", "--addtag", f"{SERIAL_TAG}={serial}", self._full(names.volume(row.name)))
+        async with self._group.exclusive_change():
+            await self._group.run_lvm(
+                "lvchange", "--addtag", f"{SERIAL_TAG}={serial}", self._qualified_name(names.data_volume(row.name))
+            )
 
-    async def extend(self, row: Mirror) -> None:
+    async def extend_with_zeros(self, row: Mirror) -> None:
         """Zero a spare volume, and hand its extents over. So DRBD never sees old data, and no zero hits a guest's data."""
         group = self._group
         spare = names.spare_volume(row.name)
-        async with self._alone(row, WRITING) as stop:
-            async with group.changing():
-                self.require_names(row)
-                if row.id not in group.complete():
-                    raise failure(f"the volume {self._full(names.volume(row.name))} is missing")
-                more = row.size - group.complete()[row.id].size
+        async with self._preempt_and_lock(row, WRITING) as stop:
+            async with group.exclusive_change():
+                self.require_free_names(row)
+                if row.id not in group.complete_volumes():
+                    raise mirror_error(f"the volume {self._qualified_name(names.data_volume(row.name))} is missing")
+                more = row.size - group.complete_volumes()[row.id].size
                 if spare in group.volumes:
-                    await group.call("lvremove", "--yes", self._full(spare))
+                    await group.run_lvm("lvremove", "--yes", self._qualified_name(spare))
                 if more <= 0:
                     return
-                self.require_sector(row)
-                self._require_no_snapshot([names.volume(row.name)])
+                self.require_matching_sector_size(row)
+                self._require_no_snapshot([names.data_volume(row.name)])
                 meta = names.meta_volume(row.name)
                 if group.volumes[meta].size < meta_size(row.size):
-                    await group.call("lvextend", "--size", f"{meta_size(row.size)}b", self._full(meta))
-                await self._create(row, spare, more)
-            await self._zero(row, spare, 0, stop)
-            async with group.changing():
-                await self._hand_over(row, spare)
+                    await group.run_lvm("lvextend", "--size", f"{meta_size(row.size)}b", self._qualified_name(meta))
+                await self._create_volume(row, spare, more)
+            await self._zero_volume(row, spare, 0, stop)
+            async with group.exclusive_change():
+                await self._move_extents_to_data_volume(row, spare)
 
-    async def _hand_over(self, row: Mirror, spare: str) -> None:
+    async def _move_extents_to_data_volume(self, row: Mirror, spare: str) -> None:
         group = self._group
-        extents = (await group.call("lvs", *REPORT, "seg_pe_ranges", self._full(spare))).split()
-        await group.call("lvremove", "--yes", self._full(spare))
-        await group.call("lvextend", "--size", f"+{group.volumes[spare].size}b", self._full(names.volume(row.name)), *extents)
+        extents = (await group.run_lvm("lvs", *REPORT, "seg_pe_ranges", self._qualified_name(spare))).split()
+        await group.run_lvm("lvremove", "--yes", self._qualified_name(spare))
+        await group.run_lvm(
+            "lvextend", "--size", f"+{group.volumes[spare].size}b", self._qualified_name(names.data_volume(row.name)), *extents
+        )
 
-    async def read(self, row: Mirror) -> None:
+    async def scan_for_bad_sectors(self, row: Mirror) -> None:
         """Search the data volume for unreadable sectors. One volume is read at a time, to spare the guests."""
-        path = Path("/dev", self._full(names.volume(row.name)))
+        path = Path("/dev", self._qualified_name(names.data_volume(row.name)))
         self.unreadable.pop(row.id, None)
         self.reading[row.id] = progress = Progress()
         self._changed()
         try:
-            async with self._reader, self._alone(row, READING) as stop:
-                if row.id not in self._group.complete() or row.id in self._abandoned:
-                    raise failure(f"the volume {self._full(names.volume(row.name))} is missing")
-                self.unreadable[row.id] = await detached(lambda: surface.unreadable(path, row.sector, progress, stop))
+            async with self._reader, self._preempt_and_lock(row, READING) as stop:
+                if row.id not in self._group.complete_volumes() or row.id in self._abandoned:
+                    raise mirror_error(f"the volume {self._qualified_name(names.data_volume(row.name))} is missing")
+                self.unreadable[row.id] = await detached(
+                    lambda: surface.find_unreadable_sectors(path, row.sector, progress, stop)
+                )
         finally:
             del self.reading[row.id]
 
     async def delete(self, row: Mirror) -> None:
-        async with self._alone(row, READING), self._alone(row, WRITING), self._group.changing():
-            await self._remove(row)
-            udev.forget(row.name)
+        async with self._preempt_and_lock(row, READING), self._preempt_and_lock(row, WRITING), self._group.exclusive_change():
+            await self._remove_own_volumes(row)
+            udev.remove_rules_file(row.name)
             self.unreadable.pop(row.id, None)
 
     async def activate(self, row: Mirror) -> None:
         """Make the volumes' devices. A boot skips them, because udev has no rule for them yet."""
-        wanted = [self._full(names.volume(row.name)), self._full(names.meta_volume(row.name))]
-        await udev.hide(self._tools, self._group.name, row)
+        wanted = [self._qualified_name(names.data_volume(row.name)), self._qualified_name(names.meta_volume(row.name))]
+        await udev.hide_mirror_from_rules(self._tools, self._group.name, row)
         if not all(Path("/dev", each).exists() for each in wanted):  # noqa: ASYNC240 - /dev is in memory
-            await self._group.call("lvchange", "--activate", "y", "--ignoreactivationskip", *wanted)
+            await self._group.run_lvm("lvchange", "--activate", "y", "--ignoreactivationskip", *wanted)
 
     @contextlib.contextmanager
-    def abandoning(self, row: Mirror) -> Iterator[None]:
+    def abort_zeroing_meanwhile(self, row: Mirror) -> Iterator[None]:
         """End the mirror's zeroing, even if that has yet to begin."""
         self._abandoned.add(row.id)
         if (row.id, WRITING) in self._stops:
@@ -142,7 +150,7 @@ class Volumes:
             self._abandoned.discard(row.id)
 
     @contextlib.asynccontextmanager
-    async def _alone(self, row: Mirror, kind: str) -> AsyncIterator[Event]:
+    async def _preempt_and_lock(self, row: Mirror, kind: str) -> AsyncIterator[Event]:
         """End other work of this kind on this mirror's volumes. Yield the event that ends this work."""
         key = (row.id, kind)
         if key in self._stops:
@@ -154,45 +162,47 @@ class Volumes:
             finally:
                 self._stops.pop(key).set()
 
-    def _full(self, volume: str) -> str:
+    def _qualified_name(self, volume: str) -> str:
         return f"{self._group.name}/{volume}"
 
     def _own_volumes(self, row: Mirror) -> list[str]:
         volumes = self._group.volumes
-        wanted = (names.volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name))
+        wanted = (names.data_volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name))
         return [name for name in wanted if name in volumes and volumes[name].id == row.id]
 
     def _require_room(self, row: Mirror) -> None:
         free = self._group.room_without(self._own_volumes(row))
         if free < row.size:
             room = f"has room for {free >> 20} MiB, and {row.size >> 20} MiB are needed"
-            raise failure(f"the volume group {self._group.name} {room}; add a disk with vgextend")
+            raise mirror_error(f"the volume group {self._group.name} {room}; add a disk with vgextend")
 
     def _require_no_snapshot(self, ours: list[str]) -> None:
         for name, volume in self._group.volumes.items():
             if volume.origin in ours:
-                raise failure(f"the volume {self._full(name)} is a snapshot of this mirror; remove it with lvremove")
+                raise mirror_error(
+                    f"the volume {self._qualified_name(name)} is a snapshot of this mirror; remove it with lvremove"
+                )
 
-    async def _create(self, row: Mirror, name: str, size: int) -> None:
-        await udev.hide(self._tools, self._group.name, row)
+    async def _create_volume(self, row: Mirror, name: str, size: int) -> None:
+        await udev.hide_mirror_from_rules(self._tools, self._group.name, row)
         marks = ("--addtag", f"{ID_TAG}={row.id}", "--setactivationskip", "y", "--ignoreactivationskip")
-        await self._group.call("lvcreate", "--yes", "--name", name, "--size", f"{size}b", *marks, self._group.name)
+        await self._group.run_lvm("lvcreate", "--yes", "--name", name, "--size", f"{size}b", *marks, self._group.name)
 
-    async def _remove(self, row: Mirror) -> None:
+    async def _remove_own_volumes(self, row: Mirror) -> None:
         """Remove the mirror's volumes. LVM would remove their snapshots too."""
         ours = self._own_volumes(row)
         self._require_no_snapshot(ours)
         if ours:
-            await self._group.call("lvremove", "--yes", *map(self._full, ours))
+            await self._group.run_lvm("lvremove", "--yes", *map(self._qualified_name, ours))
 
-    async def _zero(self, row: Mirror, name: str, start: int, stop: Event) -> None:
+    async def _zero_volume(self, row: Mirror, name: str, start: int, stop: Event) -> None:
         if row.id in self._abandoned:
             stop.set()
         progress = Progress()
         self.zeroing[row.id] = progress
         self._changed()
         try:
-            await detached(lambda: _write_zeros(Path("/dev", self._full(name)), start, progress, stop))
+            await detached(lambda: _write_zeros(Path("/dev", self._qualified_name(name)), start, progress, stop))
         finally:
             del self.zeroing[row.id]
 
@@ -203,7 +213,7 @@ def _write_zeros(path: Path, start: int, progress: Progress, stop: Event) -> Non
         end = os.lseek(descriptor, 0, os.SEEK_END)
         for offset in range(start, end, CHUNK):
             if stop.is_set():
-                raise failure("a later step has ended the zeroing")
-            progress.note(end - offset, time.monotonic())
+                raise mirror_error("a later step has ended the zeroing")
+            progress.record_bytes_left(end - offset, time.monotonic())
             fcntl.ioctl(descriptor, BLKZEROOUT, bytearray(struct.pack("QQ", offset, min(CHUNK, end - offset))))
         os.fsync(descriptor)

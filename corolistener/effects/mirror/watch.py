@@ -23,7 +23,7 @@ from corolistener.effects.mirror.idle_disks import IdleDisks
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.progress import EVERY_S, Progress
 from corolistener.effects.mirror.run_files import Record
-from corolistener.effects.mirror.tools import Tools, failure
+from corolistener.effects.mirror.tools import Tools, mirror_error
 from corolistener.effects.mirror.volumes import Volumes
 from corolistener.errors import EffectError
 from corolistener.host import drbd_kernel, files
@@ -39,7 +39,7 @@ AGAIN_S = 5.0
 FIRST_LOOK_S = 20.0
 
 
-def _is_loaded() -> bool:
+def _is_drbd_module_loaded() -> bool:
     return MODULE.exists()
 
 
@@ -73,20 +73,20 @@ class Watch:
         self._group_known = asyncio.Event()
         self._network_known = asyncio.Event()
 
-    def resource(self, name: str) -> Resource:
-        return self.resources.get(names.resource(name)) or Resource()
+    def resource_state(self, name: str) -> Resource:
+        return self.resources.get(names.drbd_resource(name)) or Resource()
 
-    async def listed(self) -> None:
+    async def await_fresh_listing(self) -> None:
         """Wait until a listing that begins after this call is posted. Raises EffectError."""
         done: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._waiting.append(done)
         self._due.set()
         if why := await shielded(done):
-            raise failure(why)
+            raise mirror_error(why)
 
     # -- tasks
 
-    async def keep_listing(self) -> None:
+    async def post_listings_forever(self) -> None:
         """List when that is due. The first listing waits for LVM, but only briefly if guests may be waiting."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(1 if self.records else FIRST_LOOK_S):
@@ -96,22 +96,22 @@ class Watch:
             self._due.clear()
             waiting = self._waiting
             self._waiting = []
-            await self._list()
+            await self._list_and_post_state()
             for each in waiting:
                 each.set_result(self.no_listing)
             await asyncio.sleep(SPACING_S)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._pause_s()):
+                async with asyncio.timeout(self._seconds_until_next_listing()):
                     await self._due.wait()
 
-    async def follow_events(self) -> None:
+    async def watch_drbd_events(self) -> None:
         """Keep `drbdsetup events2` running. It prints the whole state first, so no change is missed in between."""
         loop = asyncio.get_running_loop()
         ours, theirs = os.pipe()
-        loop.add_reader(ours, self._heard, ours)
+        loop.add_reader(ours, self._on_drbd_event, ours)
         try:
             while True:
-                if _is_loaded():
+                if _is_drbd_module_loaded():
                     with contextlib.suppress(OSError):  # the listing reports it
                         await Programs().run(("drbdsetup", "events2", "all"), {}, b"", stdout=theirs)
                 await asyncio.sleep(1)
@@ -120,129 +120,134 @@ class Watch:
             os.close(ours)
             os.close(theirs)
 
-    async def follow_group(self) -> None:
+    async def poll_volume_group(self) -> None:
         while True:
-            stamp = await detached(self._stamp)
+            stamp = await detached(self._lvm_backup_mtime)
             with contextlib.suppress(EffectError):  # the group keeps the reason
-                await self.group.look()
+                await self.group.refresh()
             self._group_known.set()
             looked = time.monotonic()
             while time.monotonic() < looked + (AGAIN_S if self.group.why else LOOK_S):  # a step may find the group gone
                 await asyncio.sleep(EVERY_S)
-                if stamp != await detached(self._stamp):
+                if stamp != await detached(self._lvm_backup_mtime):
                     break
 
-    async def follow_network(self) -> None:
+    async def poll_address_and_ports(self) -> None:
         while True:
-            self._ports = await detached(network.busy_slots) - {each.slot for each in self.records.values()}
+            self._ports = await detached(network.slots_with_busy_port) - {each.slot for each in self.records.values()}
             try:
                 self._address = await detached(self._find_address)
-                self._interface = await detached(partial(network.interface, self._address))
+                self._interface = await detached(partial(network.interface_name_and_mtu, self._address))
                 self._no_address = ""
             except EffectError as error:
                 self._no_address = error.why
             self._network_known.set()
-            if self._posted is None or self._host() != self._posted.host:
+            if self._posted is None or self._host_state() != self._posted.host:
                 self._due.set()
             await asyncio.sleep(AGAIN_S if self._no_address else LOOK_S)
 
-    async def follow_latency(self) -> None:
-        """A copy that is detached or kept apart gets no writes, so it is judged anew afterwards."""
+    async def poll_write_latency(self) -> None:
+        """Sample the counters of each volume that gets writes, and trigger a listing when a disk becomes slow or recovers. A
+        copy that is detached or kept apart gets no writes, so it is judged anew afterwards."""
         while True:
             await asyncio.sleep(latency.LOOK_S)
-            before = self._slow()
-            written = [each for each in self.records.values() if _gets_writes(self.resource(each.name))]
+            before = self._slow_disk_latencies()
+            written = [each for each in self.records.values() if _gets_writes(self.resource_state(each.name))]
             self._latencies = {each.id: self._latencies.get(each.id) or latency.Latency() for each in written}
             for record in written:
                 with contextlib.suppress(OSError):  # the volume has just gone
-                    self._latencies[record.id].note(latency.counters(names.volume_path(self.group.name, record.name)))
-            if self._slow() != before:
+                    self._latencies[record.id].record_counters(
+                        latency.read_counters(names.volume_path(self.group.name, record.name))
+                    )
+            if self._slow_disk_latencies() != before:
                 self._due.set()
 
-    def _slow(self) -> dict[str, int]:
+    def _slow_disk_latencies(self) -> dict[str, int]:
         return {key: each.slow_ms for key, each in self._latencies.items() if each.slow_ms}
 
-    def _heard(self, descriptor: int) -> None:
+    def _on_drbd_event(self, descriptor: int) -> None:
         os.read(descriptor, 1 << 16)
         self._due.set()
 
-    def _stamp(self) -> int:
+    def _lvm_backup_mtime(self) -> int:
         try:
             return (BACKUPS / self.group.name).stat().st_mtime_ns
         except OSError:
             return 0
 
-    def _pause_s(self) -> float | None:
-        """DRBD has no event for progress, or for a new size."""
+    def _seconds_until_next_listing(self) -> float | None:
+        """Return None if the next listing can wait for an event. DRBD has no event for progress, or for a new size."""
         if self.no_listing:
             return AGAIN_S
-        connected = (each for each in self.records.values() if self.resource(each.name).link is Link.CONNECTED)
-        grows = any(self.resource(each.name).size < each.size for each in connected)
+        connected = (each for each in self.records.values() if self.resource_state(each.name).link is Link.CONNECTED)
+        grows = any(self.resource_state(each.name).size < each.size for each in connected)
         return EVERY_S if grows or self._resyncs or self.volumes.zeroing or self.volumes.reading else None
 
     # -- one listing
 
-    async def _list(self) -> None:
+    async def _list_and_post_state(self) -> None:
         """Post the state. Without an answer of DRBD, our resources keep their last state."""
         try:
-            permits = run_files.permits()  # before DRBD is asked: safety rule 52
+            permits = run_files.read_permit_ids()  # before DRBD is asked: safety rule 52
             marks = {name: run_files.is_paired(name) for name in self.records}
             await self._load_module()
-            self.resources = listing.parse(await self._tools.run("drbdsetup", "events2", "--now", "--statistics", "all"))
-            self._mark(marks, permits | run_files.permits())
+            self.resources = listing.parse_resources(
+                await self._tools.run("drbdsetup", "events2", "--now", "--statistics", "all")
+            )
+            self._update_paired_marks(marks, permits | run_files.read_permit_ids())
         except EffectError as error:
             self.no_listing = error.why
         except OSError as error:
             self.no_listing = files.words(error, names.RUN)
         else:
             self.no_listing = ""
-            self._note_resyncs()
-            self._follow_disks()
-            self._tell(self._copies(permits))
+            self._update_resync_progress()
+            self._select_disks_to_test()
+            self._post_if_changed(self._copy_states(permits))
             return
         if not self.records:
-            self._tell(self._copies(set()))
+            self._post_if_changed(self._copy_states(set()))
         elif self._posted is not None:
-            self._tell(self._posted.copies)
+            self._post_if_changed(self._posted.copies)
 
-    def _mark(self, before: dict[str, bool], permits: set[str]) -> None:
+    def _update_paired_marks(self, before: dict[str, bool], permits: set[str]) -> None:
         """Update the marks "paired". Only changes are written, because the handler may know better by now."""
         for name in before.keys() & self.records.keys():
             record = self.records[name]
-            copy = self._with_device(CopyState(record.id, permit=record.id in permits), record)
+            copy = self._with_device_state(CopyState(record.id, permit=record.id in permits), record)
             paired = trust.may_rely_on_peer(copy, before[name])
             if paired != before[name]:
                 run_files.set_paired(name, paired)
 
     async def _load_module(self) -> None:
-        if not _is_loaded():
+        if not _is_drbd_module_loaded():
             try:
                 await self._tools.run("modprobe", "drbd")
             except EffectError:
-                raise failure("`modprobe drbd` fails; boot a kernel that has this module") from None
+                raise mirror_error("`modprobe drbd` fails; boot a kernel that has this module") from None
 
-    def _note_resyncs(self) -> None:
-        running = [name for name in self.records if self.resource(name).resyncing]
+    def _update_resync_progress(self) -> None:
+        running = [name for name in self.records if self.resource_state(name).resyncing]
         self._resyncs = {name: self._resyncs.get(name) or Progress() for name in running}
         for name, progress in self._resyncs.items():
-            progress.note(self.resource(name).behind, time.monotonic())
+            progress.record_bytes_left(self.resource_state(name).behind, time.monotonic())
 
-    def _follow_disks(self) -> None:
-        copies = {name: self._with_device(CopyState(record.id), record) for name, record in self.records.items()}
+    def _select_disks_to_test(self) -> None:
+        copies = {name: self._with_device_state(CopyState(record.id), record) for name, record in self.records.items()}
         idle = {name for name, copy in copies.items() if trust.needs_disk_test(copy)}
         attached = {name for name, copy in copies.items() if copy.disk in ATTACHED}
-        self.idle_disks.follow(idle, attached)
+        self.idle_disks.set_mirrors_to_test(idle, attached)
 
-    def _tell(self, copies: tuple[CopyState, ...]) -> None:
-        seen = MirrorsSeen(self._host(), copies)
+    def _post_if_changed(self, copies: tuple[CopyState, ...]) -> None:
+        seen = MirrorsSeen(self._host_state(), copies)
         if seen != self._posted:
             self._posted = seen
             self._post(seen)
 
-    def _host(self) -> MirrorHost:
+    def _host_state(self) -> MirrorHost:
         minors = {minor for each in self.resources.values() for minor in each.minors}
-        taken = tuple(slot for slot in range(MIRRORS_MOST) if slot in self._ports or names.minor(slot) in minors)
-        why = self.no_listing or self.group.why or self._no_address or helper.present_objection()
+        taken = tuple(slot for slot in range(MIRRORS_MOST) if slot in self._ports or names.drbd_minor(slot) in minors)
+        why = self.no_listing or self.group.why or self._no_address or helper.why_loaded_helper_is_unusable()
         if not why and not self._address:
             why = "the ring address is not resolved yet; try again"
         sector = max(self.group.sectors, default=SECTOR)
@@ -261,11 +266,11 @@ class Watch:
             fragile=self._fragile,
         )
 
-    def _copies(self, permits: set[str]) -> tuple[CopyState, ...]:
-        complete = self.group.complete()
+    def _copy_states(self, permits: set[str]) -> tuple[CopyState, ...]:
+        complete = self.group.complete_volumes()
         records = {each.id: each for each in self.records.values()}
         begun = {each.id for each in self.group.volumes.values()}
-        slow = self._slow()
+        slow = self._slow_disk_latencies()
         copies = []
         for key in sorted({*begun, *records, *permits} - {""}):
             copy = CopyState(key, permit=key in permits, write_ms=slow.get(key, 0))
@@ -273,21 +278,21 @@ class Watch:
                 copy = replace(copy, serial=complete[key].serial, volume_size=complete[key].size)
             progress = self.volumes.zeroing.get(key)
             if key in records:
-                copy = self._with_device(copy, records[key])
+                copy = self._with_device_state(copy, records[key])
                 progress = self._resyncs.get(records[key].name, progress)
             if progress is not None:
                 copy = replace(copy, percent=progress.percent, left_s=progress.left_s)
-            copies.append(self._with_reading(copy))
+            copies.append(self._with_scan_state(copy))
         return tuple(copies)
 
-    def _with_reading(self, copy: CopyState) -> CopyState:
+    def _with_scan_state(self, copy: CopyState) -> CopyState:
         progress = self.volumes.reading.get(copy.id)
         if progress is None:
             return replace(copy, unreadable=self.volumes.unreadable.get(copy.id, ()))
         return replace(copy, read_percent=progress.percent, read_left_s=progress.left_s)
 
-    def _with_device(self, copy: CopyState, record: Record) -> CopyState:
-        resource = self.resource(record.name)
+    def _with_device_state(self, copy: CopyState, record: Record) -> CopyState:
+        resource = self.resource_state(record.name)
         if not copy.serial and resource.disk not in (Disk.DOWN, Disk.DISKLESS):
             copy = replace(copy, serial=record.serial, volume_size=record.volume_size)
         return replace(
@@ -300,7 +305,7 @@ class Watch:
             peer_primary=resource.peer_primary,
             frozen=resource.frozen,
             awaits_handler=resource.awaits_handler,
-            published=run_files.is_published(record.name),
+            published=run_files.has_device_link(record.name),
             resyncing=resource.resyncing,
             failing=record.name in self.idle_disks.failing,
             verifying=resource.verifying,

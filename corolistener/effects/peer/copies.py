@@ -6,19 +6,19 @@ from dataclasses import replace
 from corolistener.core.protocol.actions import FetchCopy
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.effects.peer.pull import REACH_S, Pull, compare
+from corolistener.effects.peer.pull import REACH_S, Pull, query_other_nodes
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Versions
 
 
-def fetch(asking: Pull, action: FetchCopy) -> bytes:
+def fetch_copy(asking: Pull, action: FetchCopy) -> bytes:
     """Return the copy from the first source that has it. Blocks. Raises EffectError."""
     why = "no member has it"
     asking = replace(asking, copy=(action.uuid, action.sha256), connect_s=REACH_S)
     try:
         nodes = read_facts(parse(Versions(asking.conf).read(), str(asking.conf))).nodes
         for addresses in (node.addresses for source in action.sources for node in nodes if node.nodeid == source):
-            found = compare(replace(asking, nodes=(addresses,)))
+            found = query_other_nodes(replace(asking, nodes=(addresses,)))
             for answer in found.answers:
                 if hashlib.sha256(answer.shared).hexdigest() == action.sha256:
                     return answer.shared

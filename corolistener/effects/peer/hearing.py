@@ -8,7 +8,7 @@ from typing import NamedTuple
 from corolistener.coroconf.facts import LINKS
 from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import NotExist
-from corolistener.effects.peer.links import PREFIX, QUERIES_MOST, patiently
+from corolistener.effects.peer.links import PREFIX, QUERIES_MOST, retry_while_corosync_busy
 from corolistener.host.threads import ThreadLimit
 from corolistener.ids import NodeId
 
@@ -31,7 +31,7 @@ class Traffic(NamedTuple):
     until: float
 
 
-def traffic(node: NodeId) -> Traffic:
+def read_traffic_counters(node: NodeId) -> Traffic:
     """Read the counters. Without knet, no link is connected. Blocks. Raises CsError."""
     since, connected, received, pings, interval_ms = time.monotonic(), False, 0, 0, 0
     with Cmap(Map.STATS) as counters, Cmap() as settings:
@@ -49,7 +49,7 @@ def traffic(node: NodeId) -> Traffic:
     return Traffic(connected, received, pings, period_ms / 1000, since, time.monotonic())
 
 
-def silent(first: Traffic, last: Traffic) -> bool:
+def was_silent_between(first: Traffic, last: Traffic) -> bool:
     """Return whether nothing has arrived between two readings, although this node has pinged and the other had to."""
     return first.received == last.received and first.pings < last.pings and last.since - first.until >= last.period_s
 
@@ -61,9 +61,9 @@ class Hearing:
         self._first: dict[NodeId, Traffic] = {}
         self._threads = ThreadLimit(QUERIES_MOST)
 
-    async def hears(self, node: NodeId) -> bool:
+    async def is_node_heard(self, node: NodeId) -> bool:
         """Return False if the node's links are down or silent. Raises EffectError if corosync does not report their state."""
-        last = await self._threads.detached(partial(patiently, partial(traffic, node)))
+        last = await self._threads.detached(partial(retry_while_corosync_busy, partial(read_traffic_counters, node)))
         if node not in self._first or self._first[node].received != last.received:
             self._first[node] = last
-        return last.connected and not silent(self._first[node], last)
+        return last.connected and not was_silent_between(self._first[node], last)

@@ -49,7 +49,7 @@ class Tokens:
         self._path: Path | None = None
         self._scope: Callable[[], bytes] = bytes
 
-    def keep_in(self, path: Path, scope: Callable[[], bytes]) -> None:
+    def load_and_persist_in(self, path: Path, scope: Callable[[], bytes]) -> None:
         """Take over the tokens in this file, and write every change to it.
 
         `scope` identifies the boot and the key. Tokens of another boot have another clock, and tokens of another key must not
@@ -64,7 +64,7 @@ class Tokens:
             if stored_for == scope():
                 self._valid = {wire.token_id(row[0]): Token(*row[:-1]) for row in rows}
 
-    def new(self, adds: int = 0) -> str:
+    def create_token(self, adds: int = 0) -> str:
         """Create a token, which the operator copies to the new node.
 
         If `adds` is 0, the token is valid for one node that is already in the nodelist. Otherwise the token is valid for `adds`
@@ -74,10 +74,10 @@ class Tokens:
         while len(self._valid) >= wire.TOKENS_MOST:
             del self._valid[next(iter(self._valid))]
         self._valid[wire.token_id(token)] = Token(token, self._clock_s() + TOKEN_S, adds or 1, adds > 0)
-        self._store()
+        self._save_to_file()
         return wire.token_text(token)
 
-    def find(self, token_id: bytes) -> Token | None:
+    def find_valid(self, token_id: bytes) -> Token | None:
         """The token with that id, None if it is unknown or expired."""
         token = self._valid.get(token_id)
         if token is None or self._clock_s() < token.end_s:
@@ -85,19 +85,19 @@ class Tokens:
         del self._valid[token_id]
         return None
 
-    def revoke(self) -> None:
+    def revoke_all(self) -> None:
         """Make all tokens invalid."""
         self._valid.clear()
-        self._store()
+        self._save_to_file()
 
     def spend(self, token_id: bytes) -> bool:
         """Use a token for one node. Returns False if other connections have used it up, or if the use cannot be recorded."""
         token = self._valid.pop(token_id, None)
         if token is not None and token.uses > 1:
             self._valid[token_id] = replace(token, uses=token.uses - 1)
-        return token is not None and self._store()
+        return token is not None and self._save_to_file()
 
-    def _store(self) -> bool:
+    def _save_to_file(self) -> bool:
         """Replace the file. Returns False if the former content stays.
 
         The file is removed first, so a crash or a full disk can lose tokens, but cannot bring a spent token back. No sync is
@@ -111,10 +111,10 @@ class Tokens:
             return False
         live = [each for each in self._valid.values() if self._clock_s() < each.end_s]
         if rows := [(each.secret, each.end_s, each.uses, each.adds, False) for each in live]:
-            with contextlib.suppress(OSError), open(self._path, "xb", opener=_private) as file:
+            with contextlib.suppress(OSError), open(self._path, "xb", opener=_open_with_private_mode) as file:
                 file.write(msgspec.msgpack.encode((self._scope(), rows)))
         return True
 
 
-def _private(path: str, flags: int) -> int:
+def _open_with_private_mode(path: str, flags: int) -> int:
     return os.open(path, flags, MODE)

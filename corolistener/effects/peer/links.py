@@ -43,14 +43,18 @@ def linked_nodes() -> tuple[NodeId, ...]:
     Raises EffectError if corosync does not report the link state. If corosync hangs, the call blocks without a timeout.
     """
 
-    def ask() -> list[str]:
+    def read_connected_keys() -> list[str]:
         with Cmap(Map.STATS) as counters:
-            return [key for key in counters.keys(PREFIX) if key.endswith(".connected") and _connected(counters, key)]
+            return [key for key in counters.keys(PREFIX) if key.endswith(".connected") and _is_link_connected(counters, key)]
 
-    return tuple(sorted({NodeId(int(key.removeprefix(PREFIX).partition(".")[0])) for key in patiently(ask)}))
+    return tuple(
+        sorted(
+            {NodeId(int(key.removeprefix(PREFIX).partition(".")[0])) for key in retry_while_corosync_busy(read_connected_keys)}
+        )
+    )
 
 
-def patiently(ask: Callable[[], T]) -> T:
+def retry_while_corosync_busy(ask: Callable[[], T]) -> T:
     """Return the result of a query about links, and repeat the query while corosync is busy. Raises EffectError."""
     until = time.monotonic() + BUSY_S
     while True:
@@ -64,14 +68,14 @@ def patiently(ask: Callable[[], T]) -> T:
             raise EffectError("links", f"corosync does not say which links are connected: {error}") from None
 
 
-def _connected(counters: Cmap, key: str) -> bool:
+def _is_link_connected(counters: Cmap, key: str) -> bool:
     try:
         return bool(counters.get(key))
     except NotExist:  # the node has just been removed
         return False
 
 
-async def signs_of_life(answers: Callable[[], Iterable[Answered]], threads: ThreadLimit) -> tuple[NodeId, ...]:
+async def find_living_nodes(answers: Callable[[], Iterable[Answered]], threads: ThreadLimit) -> tuple[NodeId, ...]:
     """Return the nodes whose daemon answers now, or to which any of them or this node has a connected link, sorted.
 
     `answers` queries the other nodes, and blocks. `threads` bounds the queries of corosync.
@@ -98,7 +102,7 @@ class RecentLinks:
         """Return the links, or the last known ones if corosync takes longer than FRESH_S. Raises EffectError if it is down."""
         with self._lock:
             if self._query is None or self._query.done():
-                self._query = started(self._ask)
+                self._query = started(self._query_and_cache_links)
             query = self._query
         try:
             return query.result(FRESH_S)
@@ -110,7 +114,7 @@ class RecentLinks:
         at, links = self._last
         return links if time.monotonic() < at + STALE_S else ()
 
-    def _ask(self) -> tuple[NodeId, ...]:
+    def _query_and_cache_links(self) -> tuple[NodeId, ...]:
         links = linked_nodes()
         self._last = time.monotonic(), links
         return links
@@ -127,14 +131,14 @@ class Links:
         self._awaited, self._observe = awaited, observe
         self._told: tuple[NodeId, ...] = ()
 
-    async def watch(self, when: When) -> None:
+    async def poll_forever(self, when: When) -> None:
         """Poll the links until cancelled. If the query to corosync fails, all nodes are treated as having no link."""
         while True:
             await when(lambda: self._told or self._awaited())
             await tick(LOOK_S)
-            await self.look()
+            await self.poll_and_report()
 
-    async def look(self) -> None:
+    async def poll_and_report(self) -> None:
         """Poll the links to the nodes that the core is waiting for."""
         found: tuple[NodeId, ...] = ()
         if awaited := set(self._awaited()):
@@ -163,17 +167,17 @@ class Survey:
         self._me, self._wanted, self._answers, self._observe = me, wanted, answers, observe
         self._told: LinksSurveyed | None = None
 
-    async def watch(self, when: When) -> None:
+    async def poll_forever(self, when: When) -> None:
         """Check the links periodically until cancelled."""
         while True:
             await tick(LOOK_S)
             if self._wanted():
-                await self.look()
+                await self.poll_and_report()
             else:
                 self._told = None
                 await when(self._wanted)
 
-    async def look(self) -> None:
+    async def poll_and_report(self) -> None:
         """Poll the links once. If the local corosync is down, every node that answers counts as linked to this node."""
         links = {each.node: each.hears for each in await detached(self._answers)}
         try:
@@ -186,7 +190,7 @@ class Survey:
             self._observe(found)
 
 
-def ring_addresses() -> Addresses:
+def read_ring_addresses() -> Addresses:
     """Return the ring addresses with which corosync runs. Raises CsError."""
     with Cmap() as keys:
         listed = dict(keys.iterate("nodelist.node."))
@@ -194,10 +198,12 @@ def ring_addresses() -> Addresses:
     return {(NodeId(int(listed.get(f"{key[1]}.nodeid", 0))), int(key[2])): str(listed[key[0]]) for key in found}
 
 
-def degraded(addresses: Addresses, me: NodeId) -> RingLinksChanged:
+def find_degraded_links(addresses: Addresses, me: NodeId) -> RingLinksChanged:
     """Return the links that are down although another link to the same node is connected. Raises CsError."""
     with Cmap(Map.STATS) as counters:
-        up = {key: _connected(counters, f"{PREFIX}{key[0]}.link{key[1]}.connected") for key in addresses if key[0] != me}
+        up = {
+            key: _is_link_connected(counters, f"{PREFIX}{key[0]}.link{key[1]}.connected") for key in addresses if key[0] != me
+        }
     working = {node: addresses[node, link] for node, link in sorted(up, reverse=True) if up[node, link]}
     down = tuple(sorted(key for key in up if not up[key] and key[0] in working))
     return RingLinksChanged(down, tuple((node, working[node]) for node in sorted({node for node, _ in down})))
@@ -214,29 +220,29 @@ class RingLinks:
         self._addresses: Addresses = {}
         self._read: tuple[object, float] = (None, 0.0)
 
-    async def watch(self, when: When) -> None:
+    async def poll_forever(self, when: When) -> None:
         """Poll until cancelled. A change must be seen twice, because the links of a node never come or go all at once."""
         told = before = RingLinksChanged()
         while True:
             await tick(LOOK_S)
             with contextlib.suppress(CsError):  # corosync is down or busy
-                found = await self._look()
+                found = await self._poll_degraded_links()
                 if found == before != told:
                     self._observe(told := found)
                 before = found
-                if told == found and not self._several():
-                    await when(self._stale)
+                if told == found and not self._has_several_links():
+                    await when(self._are_addresses_stale)
 
-    def _several(self) -> bool:
+    def _has_several_links(self) -> bool:
         return len({link for _, link in self._addresses}) > 1
 
-    def _stale(self) -> bool:
+    def _are_addresses_stale(self) -> bool:
         return self._version() != self._read[0] or time.monotonic() >= self._read[1] + STALE_S
 
-    async def _look(self) -> RingLinksChanged:
-        if self._stale():
+    async def _poll_degraded_links(self) -> RingLinksChanged:
+        if self._are_addresses_stale():
             version, now = self._version(), time.monotonic()
-            self._addresses, self._read = await detached(ring_addresses), (version, now)
-        if not self._several():
+            self._addresses, self._read = await detached(read_ring_addresses), (version, now)
+        if not self._has_several_links():
             return RingLinksChanged()
-        return await detached(lambda: degraded(self._addresses, self._me))
+        return await detached(lambda: find_degraded_links(self._addresses, self._me))

@@ -76,7 +76,7 @@ class Newcomer:
     name: str
     corosync: str
 
-    def named(self, asks_from: str) -> wire.Newcomer:
+    def to_wire(self, asks_from: str) -> wire.Newcomer:
         """Convert to the wire format. If `ring` is empty, `asks_from` is used as the ring address."""
         own = tuple(map(str, sorted(own_addresses(), key=str)))[: wire.OWN_MOST]
         return wire.Newcomer(self.ring or (asks_from,), own, self.name, self.corosync, int(time.time() * 1000))
@@ -128,7 +128,7 @@ class Pull:
     copy: tuple[str, str] | None = None
     asks_terms: bool = False
 
-    def request(self, cluster: bytes, asks_from: str) -> wire.Request:
+    def build_request(self, cluster: bytes, asks_from: str) -> wire.Request:
         """Return the message for the purpose of this pull. `asks_from` is the source address of the connection."""
         if self.leaver:
             return wire.Remove(cluster, self.leaver)
@@ -137,7 +137,7 @@ class Pull:
         if self.restart is not None:
             return wire.Restart(cluster, self.restart)
         if self.token:
-            return wire.Join(cluster, self.newcomer.named(asks_from) if self.newcomer is not None else None, self.asks_terms)
+            return wire.Join(cluster, self.newcomer.to_wire(asks_from) if self.newcomer is not None else None, self.asks_terms)
         if self.events:
             return wire.GetEvents(cluster, self.events)
         if self.copy is not None:
@@ -210,31 +210,34 @@ class Asker:
     cluster: bytes
 
 
-def pull(wanted: Pull) -> PullResult:
+def pull_and_install(wanted: Pull) -> PullResult:
     """Fetch the newest file and install it. Blocks for at most `timeout_s`, plus the time for disk I/O.
 
     Raises ConfigError if the local file or key is unusable, RequestRefused if the token is invalid, and EffectError on a disk
     error.
     """
-    found, local = _asked(wanted)
+    found, local = _collect_answers(wanted)
     if not found.answers:
         return found
-    settled = _settled(found, wanted, local)
+    settled = _install_newest_config(found, wanted, local)
     if settled.result is Pulled.REFUSED or wanted.settings is None:
         return settled
     first = found.answers[0]
-    return replace(settled, settings=settings_files.install(wanted.settings, wanted.adapted(first.settings), first.shared))
+    return replace(
+        settled, settings=settings_files.install_own_and_shared(wanted.settings, wanted.adapted(first.settings), first.shared)
+    )
 
 
-def compare(wanted: Pull) -> PullResult:
-    """Query the other nodes like `pull`, but install nothing. The result's `chosen` is set if a node has a newer file.
+def query_other_nodes(wanted: Pull) -> PullResult:
+    """Query the other nodes like `pull_and_install`, but install nothing. The result's `chosen` is set if a node has a newer
+    file.
 
     Raises ConfigError if the local file or key is unusable, and RequestRefused if the token is invalid.
     """
-    found, local = _asked(wanted)
+    found, local = _collect_answers(wanted)
     if not found.answers:
         return found
-    best, warnings = _newest(found.answers)
+    best, warnings = _choose_newest_answer(found.answers)
     newer = local is None or best.id.version > local.id.version
     return replace(found, result=Pulled.CURRENT, chosen=best.id if newer else None, warnings=tuple(warnings))
 
@@ -248,28 +251,28 @@ def ask_removal(wanted: Pull, me: NodeId) -> None:
     Raises RequestRefused with the reasons of all failures, or ConfigError if the local file or key is unusable.
     """
     wanted, reasons = replace(wanted, leaver=me, me=me, newcomer=None, settings=None), list[str]()
-    for address in itertools.chain(*_addresses(wanted, _local(wanted))):
-        found = compare(replace(wanted, source=address))
+    for address in itertools.chain(*_addresses_to_ask(wanted, _read_local_config(wanted))):
+        found = query_other_nodes(replace(wanted, source=address))
         if found.answers:
             return
         reasons += [f"{where}: {why.removeprefix('refused: ')}" for where, why in found.failures]
     raise RequestRefused("not-removed", "; ".join(reasons) or "there is no other node")
 
 
-def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
-    """Query the other nodes. Returns their answers and the local file. Raises the same errors as `pull`."""
+def _collect_answers(wanted: Pull) -> tuple[PullResult, Local | None]:
+    """Query the other nodes. Returns their answers and the local file. Raises the same errors as `pull_and_install`."""
     secret = wire.token_of(wanted.token) if wanted.token else load_key(wanted.key_paths)
-    local = _local(wanted)
+    local = _read_local_config(wanted)
     any_cluster = local is None or wanted.token or wanted.force
     cluster = b"" if local is None or any_cluster else encoded(local.facts.cluster_name)
     asker = Asker(wanted, secret, cluster)
     wire.load_cipher()
-    answers, failures = asyncio.run(_ask_all(lambda: _addresses(wanted, local), asker, wanted.timeout_s))
+    answers, failures = asyncio.run(_ask_all_nodes(lambda: _addresses_to_ask(wanted, local), asker, wanted.timeout_s))
     result = Pulled.UNANSWERED if failures else Pulled.CURRENT
     return PullResult(result, local.id if local else None, answers, failures), local
 
 
-def _local(wanted: Pull) -> Local | None:
+def _read_local_config(wanted: Pull) -> Local | None:
     """Read the local corosync.conf. An unusable file raises ConfigError, or gives None if `wanted` names the addresses."""
     try:
         text = Versions(wanted.conf).read()
@@ -281,7 +284,7 @@ def _local(wanted: Pull) -> Local | None:
     return Local(cluster_from_facts(facts, text).id, text, facts)
 
 
-def _addresses(wanted: Pull, local: Local | None) -> list[tuple[str, ...]]:
+def _addresses_to_ask(wanted: Pull, local: Local | None) -> list[tuple[str, ...]]:
     """Return the addresses of each node to query. Resolving host names takes at most LOOK_UP_S."""
     if wanted.nodes:
         return list(wanted.nodes)
@@ -291,7 +294,7 @@ def _addresses(wanted: Pull, local: Local | None) -> list[tuple[str, ...]]:
     return [node.addresses for node in local.facts.nodes if node.nodeid != here and node.addresses]
 
 
-async def _ask_all(
+async def _ask_all_nodes(
     find: Callable[[], list[tuple[str, ...]]], asker: Asker, timeout_s: float
 ) -> tuple[tuple[Answered, ...], tuple[tuple[str, str], ...]]:
     """Ask every node, until all have answered or failed, or until the timeout. Returns answers, and failures by address."""
@@ -310,7 +313,7 @@ async def _ask_all(
 async def _ask_node(addresses: tuple[str, ...], asker: Asker, answers: list[Answered], failures: dict[str, str]) -> None:
     """Query one node on all its addresses in parallel, and use the first authenticated answer."""
     failures.update(dict.fromkeys(addresses, "no answer in time"))
-    asked = [asyncio.create_task(_ask(address, asker)) for address in addresses]
+    asked = [asyncio.create_task(_ask_address(address, asker)) for address in addresses]
     try:
         for done in asyncio.as_completed(asked):
             answer = await done
@@ -325,34 +328,34 @@ async def _ask_node(addresses: tuple[str, ...], asker: Asker, answers: list[Answ
             task.cancel()
 
 
-async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
+async def _ask_address(address: str, asker: Asker) -> Answered | tuple[str, str]:
     """Query one address. Returns the authenticated answer, or (address, reason) on failure."""
     try:
-        return await _exchange(address, asker)
+        return await _request_and_verify_answer(address, asker)
     except PeerError as error:
-        return address, printable(error.why)
+        return address, replace_unprintable(error.why)
     except OSError as error:
         return address, os.strerror(error.errno) if error.errno else str(error)
     except EOFError:
         return address, CLOSED
 
 
-async def _exchange(address: str, asker: Asker) -> Answered:
+async def _request_and_verify_answer(address: str, asker: Asker) -> Answered:
     try:
-        reader, writer = await _connected(address, asker.wanted.port, asker.wanted.connect_s)
+        reader, writer = await _resolve_and_connect(address, asker.wanted.port, asker.wanted.connect_s)
     except TimeoutError:
         raise PeerError(0, "no answer in time") from None
     try:
-        greeting = wire.read_greeting(await receive(reader, wire.GREETING_MOST))
+        greeting = wire.read_greeting(await receive_frame(reader, wire.GREETING_MOST))
         if greeting.version < wire.VERSION:
             raise PeerError(0, TOO_OLD)
-        request = asker.wanted.request(asker.cluster, writer.get_extra_info("sockname")[0])
+        request = asker.wanted.build_request(asker.cluster, writer.get_extra_info("sockname")[0])
         token_id = wire.token_id(asker.secret) if asker.wanted.token else b""
         channel = wire.client_channel(asker.secret, greeting, token_id)
         frame = wire.frame(channel.seal_request(request))
         asked = time.time()
         writer.write(frame)
-        body, answered = await _reply(reader, writer), time.time()
+        body, answered = await _receive_reply(reader, writer), time.time()
     finally:
         writer.transport.abort()
     if isinstance(reply := channel.open_reply(body), wire.Refusal):
@@ -360,27 +363,27 @@ async def _exchange(address: str, asker: Asker) -> Answered:
     if isinstance(reply, wire.Terms):
         raise TermsFirst(reply)
     file = reply.file
-    facts = _understood(address, file, asker)
+    facts = _parse_received_config(address, file, asker)
     here = asker.wanted.me or await detached(lambda: node_here(facts.nodes))
-    ahead_s = _ahead(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
+    ahead_s = _minimum_clock_offset_s(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
     which, hears = cluster_from_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
     sent = (reply.keys, ahead_s, reply.settings, hears, reply.events, reply.shared)
     return Answered(address, NodeId(file.node), which, file.text, here, *sent)
 
 
-async def _reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
+async def _receive_reply(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
     """Wait for the reply, which may take a minute. TCP keepalives detect a dead node. Raises PeerError, EOFError."""
     line = writer.get_extra_info("socket")
     try:
         line.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in ((socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_USER_TIMEOUT, DEAD_MS)):
             line.setsockopt(socket.IPPROTO_TCP, option, value)
-        return await receive(reader, wire.ANSWER_MOST)
+        return await receive_frame(reader, wire.ANSWER_MOST)
     except OSError:
         raise EOFError from None
 
 
-def _ahead(theirs: float, asked: float, answered: float) -> float:
+def _minimum_clock_offset_s(theirs: float, asked: float, answered: float) -> float:
     """Return a remote clock's minimum offset from our clock, in seconds.
 
     The remote clock was read between the local times `asked` and `answered`. The offset is positive if the remote clock is
@@ -389,7 +392,7 @@ def _ahead(theirs: float, asked: float, answered: float) -> float:
     return max(0.0, theirs - answered) + min(0.0, theirs - asked)
 
 
-async def _connected(address: str, port: int, limit_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _resolve_and_connect(address: str, port: int, limit_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Resolve `address` and try each of its IP addresses in turn. Returns the first successful connection. Raises OSError."""
     found = sorted(map(str, (await detached(lambda: resolved([address])))[address]))
     if not found:
@@ -402,7 +405,7 @@ async def _connected(address: str, port: int, limit_s: float) -> tuple[asyncio.S
     return await asyncio.wait_for(asyncio.open_connection(found[-1], port), limit_s)
 
 
-def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
+def _parse_received_config(address: str, file: wire.File, asker: Asker) -> Facts:
     """Parse a received corosync.conf. Raises PeerError if the file contradicts the answer or belongs to another cluster."""
     try:
         facts = read_facts(parse(file.text, f"the file of {address}"))
@@ -415,7 +418,7 @@ def _understood(address: str, file: wire.File, asker: Asker) -> Facts:
     return facts
 
 
-async def receive(reader: asyncio.StreamReader, most: int) -> bytes:
+async def receive_frame(reader: asyncio.StreamReader, most: int) -> bytes:
     """Read one frame and return its body.
 
     Raises PeerError if the body exceeds `most` bytes, or EOFError or OSError.
@@ -424,30 +427,30 @@ async def receive(reader: asyncio.StreamReader, most: int) -> bytes:
     return await reader.readexactly(size)
 
 
-def printable(text: str) -> str:
+def replace_unprintable(text: str) -> str:
     """Replace line breaks and other unprintable characters in untrusted text by `?`."""
     return "".join(letter if letter.isprintable() else "?" for letter in text)
 
 
-def _settled(found: PullResult, wanted: Pull, local: Local | None) -> PullResult:
+def _install_newest_config(found: PullResult, wanted: Pull, local: Local | None) -> PullResult:
     """Choose between the local file and the files from other nodes, and install the chosen file. Raises EffectError."""
-    best, warnings = _newest(found.answers)
+    best, warnings = _choose_newest_answer(found.answers)
     found = replace(found, warnings=tuple(warnings))
     regardless = wanted.force or bool(wanted.token)
     if local is not None and best.text == local.text:
         return replace(found, result=Pulled.CURRENT, keys=install_keys(best.keys, wanted.key_paths))
     if local is not None and best.id.version <= local.id.version and not regardless:
-        return replace(found, result=Pulled.CURRENT, warnings=(*warnings, *_doubts(local, best)))
+        return replace(found, result=Pulled.CURRENT, warnings=(*warnings, *_local_file_warnings(local, best)))
     if local is not None and best.here is None and not regardless and node_here(local.facts.nodes) is not None:
-        removal.record(wanted.conf, local.text)
+        removal.write_note(wanted.conf, local.text)
     try:
-        Versions(wanted.conf).install(best.id, best.text, _here(best), regardless)
+        Versions(wanted.conf).install(best.id, best.text, _require_own_node_id(best), regardless)
     except ConfigError as error:
         return replace(found, result=Pulled.REFUSED, warnings=(*warnings, str(error)))
     return replace(found, result=Pulled.INSTALLED, chosen=best.id, keys=install_keys(best.keys, wanted.key_paths))
 
 
-def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
+def _choose_newest_answer(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
     """Return the answer with the highest version, and a list of warnings.
 
     If several answers have that version, the most common content wins, and then the lowest node id.
@@ -461,13 +464,13 @@ def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
     return best, [f"version {version} has {len(counts)} variants in the cluster: using the file from {best.address}"]
 
 
-def _doubts(local: Local, best: Answered) -> list[str]:
+def _local_file_warnings(local: Local, best: Answered) -> list[str]:
     if best.id.version < local.id.version:
         return [f"the file here has version {local.id.version}, the newest elsewhere {best.id.version}"]
     return [f"the file from {best.address} has version {best.id.version} as well, but other content: the local file is kept"]
 
 
-def _here(best: Answered) -> NodeId:
+def _require_own_node_id(best: Answered) -> NodeId:
     """Return this machine's node id in the received file. Raises ConfigError if the file does not list this machine."""
     if best.here is not None:
         return best.here

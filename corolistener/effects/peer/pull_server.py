@@ -22,7 +22,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.effects.keys.rotation import AGAIN, Keyring
 from corolistener.effects.peer.join_tokens import Token, Tokens
-from corolistener.effects.peer.pull import printable, receive
+from corolistener.effects.peer.pull import receive_frame, replace_unprintable
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, PeerError, RequestRefused
 from corolistener.host.resolver import Address, resolved
 from corolistener.host.threads import detached
@@ -96,9 +96,11 @@ class PullServer:
         self._servers: list[asyncio.Server] = []
         self._clients: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
 
-    def keep_tokens(self, path: Path, boot: str) -> None:
+    def persist_tokens(self, path: Path, boot: str) -> None:
         """Let the join tokens outlive this process, but neither the boot with this id nor the key."""
-        self.tokens.keep_in(path, lambda: hmac.digest(self._keys[0].secret, f"join tokens {boot}".encode(), "sha256"))
+        self.tokens.load_and_persist_in(
+            path, lambda: hmac.digest(self._keys[0].secret, f"join tokens {boot}".encode(), "sha256")
+        )
 
     async def start(self, addresses: Iterable[str], port: int = wire.PORT) -> tuple[tuple[str, int], ...]:
         """Listen on every address, even if no interface has it yet. Names are resolved. Port 0 selects a free port.
@@ -107,9 +109,9 @@ class PullServer:
         """
         places: list[tuple[str, int]] = []
         try:
-            for ip in sorted(await detached(lambda: _all_resolved(tuple(addresses))), key=str):
-                listening = _listening(ip, port)
-                self._servers.append(await asyncio.start_server(self._client, sock=listening))
+            for ip in sorted(await detached(lambda: _resolve_all(tuple(addresses))), key=str):
+                listening = _open_listening_socket(ip, port)
+                self._servers.append(await asyncio.start_server(self._serve_client, sock=listening))
                 places.append((str(ip), listening.getsockname()[1]))
         except OSError as error:
             await self.close()
@@ -126,69 +128,71 @@ class PullServer:
         await asyncio.gather(*clients, return_exceptions=True)
         self._servers.clear()
 
-    async def _client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one connection."""
         task = asyncio.current_task()
         assert task is not None
-        self._displace()
+        self._evict_oldest_if_full()
         self._clients[task] = writer
         try:
             async with asyncio.timeout(CLIENT_S) as limit:
-                await self._exchange(reader, writer, limit)
+                await self._greet_and_answer(reader, writer, limit)
                 writer.close()
                 await writer.wait_closed()
         except TimeoutError:
-            self._failed(writer, "not finished in time")
+            self._record_failure(writer, "not finished in time")
         except (PeerError, EOFError, OSError) as error:
-            self._failed(writer, str(error))
+            self._record_failure(writer, str(error))
         except asyncio.CancelledError:
-            self._failed(writer, "this node closed the connection")
+            self._record_failure(writer, "this node closed the connection")
         finally:
             writer.transport.abort()
             self._clients.pop(task, None)
 
-    def _displace(self) -> None:
+    def _evict_oldest_if_full(self) -> None:
         while len(self._clients) >= CLIENTS_MOST:
             oldest = next(iter(self._clients))
             del self._clients[oldest]
             oldest.cancel()
             self.counts.displaced += 1
 
-    def _failed(self, writer: asyncio.StreamWriter, why: str) -> None:
+    def _record_failure(self, writer: asyncio.StreamWriter, why: str) -> None:
         peer = writer.get_extra_info("peername") or ("?",)
         self.counts.failed += 1
-        self.counts.why = f"{peer[0]}: {printable(why)}"
+        self.counts.why = f"{peer[0]}: {replace_unprintable(why)}"
 
-    async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, limit: asyncio.Timeout) -> None:
+    async def _greet_and_answer(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, limit: asyncio.Timeout
+    ) -> None:
         greeting = wire.greeting()
         writer.write(wire.frame(greeting))
-        sent = wire.read_sealed_request(await receive(reader, wire.QUESTION_MOST))
+        sent = wire.read_sealed_request(await receive_frame(reader, wire.QUESTION_MOST))
         seal: Callable[[Any], msgspec.Struct] = lambda plain: plain  # noqa: E731
         reply: wire.Reply | wire.Refusal | wire.Terms | None
         try:
-            token = self._token(sent)
-            with _paused(limit):  # the first decryption loads the cipher
-                request, seal = await detached(partial(self._opened, greeting, sent, token))
-            with _paused(limit):  # LVM may be slow
-                reply = await self._terms(request, token)
+            token = self._check_token(sent)
+            with _suspend_timeout(limit):  # the first decryption loads the cipher
+                request, seal = await detached(partial(self._authenticate_request, greeting, sent, token))
+            with _suspend_timeout(limit):  # LVM may be slow
+                reply = await self._join_terms_if_asked(request, token)
             if reply is None:
-                await self._carry_out(request, token, limit)
-                reply = await self._reply(request, sent.token_id)
+                await self._apply_requested_change(request, token, limit)
+                reply = await self._build_reply_and_spend_token(request, sent.token_id)
         except Refused as refused:
             code, why = refused.args
             reply = wire.Refusal(code, why[:200])
-            self._failed(writer, why)
+            self._record_failure(writer, why)
         writer.write(wire.frame(await detached(partial(seal, reply))))
         await writer.drain()
 
-    def _token(self, sent: wire.SealedRequest) -> Token | None:
+    def _check_token(self, sent: wire.SealedRequest) -> Token | None:
         """Return the token that the client names, if any. Raises Refused for a bad token."""
-        token = self.tokens.find(sent.token_id) if sent.token_id else None
+        token = self.tokens.find_valid(sent.token_id) if sent.token_id else None
         if sent.token_id and token is None:
             raise Refused("bad-token", "this token is not known here, was used, or is older than an hour")
         return token
 
-    def _opened(
+    def _authenticate_request(
         self, greeting: wire.Greeting, sent: wire.SealedRequest, token: Token | None
     ) -> tuple[wire.Request, Callable[[Any], msgspec.Struct]]:
         """Authenticate the request. Returns it, and the function that encrypts the reply. Raises Refused, PeerError."""
@@ -199,7 +203,7 @@ class PullServer:
                 return request, channel.seal_reply
         raise Refused("other-key", "the question was not made with this node's key")
 
-    async def _terms(self, request: wire.Request, token: Token | None) -> wire.Terms | None:
+    async def _join_terms_if_asked(self, request: wire.Request, token: Token | None) -> wire.Terms | None:
         """Return the terms if a joining machine asks for them. Raises Refused."""
         if token is None or not isinstance(request, wire.Join) or request.newcomer is None or not request.asks_terms:
             return None
@@ -208,29 +212,29 @@ class PullServer:
         except RequestRefused as refused:
             raise Refused(refused.code, refused.why) from None
 
-    async def _carry_out(self, request: wire.Request, token: Token | None, limit: asyncio.Timeout) -> None:
+    async def _apply_requested_change(self, request: wire.Request, token: Token | None, limit: asyncio.Timeout) -> None:
         """Make the change that the request asks for, if any. Raises Refused."""
         match request:
             case wire.Rotate():
-                await _changed(self._rotate(request.rotation, token), limit)
+                await _await_change(self._perform_rotation_step(request.rotation, token), limit)
             case wire.Remove():
                 if self.dismiss is not None:
-                    await _changed(self.dismiss(NodeId(request.node), token is not None), limit)
+                    await _await_change(self.dismiss(NodeId(request.node), token is not None), limit)
             case wire.Restart() if token is None and self.restart is not None:
-                await _changed(self.restart(request.now), limit)
+                await _await_change(self.restart(request.now), limit)
             case wire.Join() if token is not None:
                 if self._keyring is not None and self._keyring.rotating:
                     why = f"the cluster is getting a new key: let {AGAIN} finish, then create a new token"
                     raise Refused("rotation", why)
                 if request.newcomer is not None and self.admit is not None:
-                    await _changed(self.admit(request.newcomer, token.adds), limit)
+                    await _await_change(self.admit(request.newcomer, token.adds), limit)
             case _:
                 if token is not None or isinstance(request, wire.Join):
                     raise Refused("bad-token", "a join needs a token, and a token serves only a join")
 
-    async def _reply(self, request: wire.Request, token_id: bytes) -> wire.Reply:
+    async def _build_reply_and_spend_token(self, request: wire.Request, token_id: bytes) -> wire.Reply:
         """Return the reply to a request that is carried out. A join spends its token. Raises Refused."""
-        file = await detached(self._file)
+        file = await detached(self._read_config_for_reply)
         if request.cluster and request.cluster != file.cluster:
             raise Refused("other-cluster", "this node belongs to another cluster")
         joins = isinstance(request, wire.Join)
@@ -240,45 +244,47 @@ class PullServer:
         self.counts.joined += joins
         match request:
             case wire.Join() | wire.GetSettings():
-                own = await _read(self._settings, wire.SETTINGS_MOST)
-                shared = await _read(partial(self.shared, ""), wire.SETTINGS_MOST)
+                own = await _read_or_empty(self._settings, wire.SETTINGS_MOST)
+                shared = await _read_or_empty(partial(self.shared, ""), wire.SETTINGS_MOST)
                 return wire.Reply(file, self._keys if joins else (), own, shared)
             case wire.GetShared():
-                return wire.Reply(file, shared=await _read(partial(self.shared, request.sha256), wire.SETTINGS_MOST))
+                return wire.Reply(file, shared=await _read_or_empty(partial(self.shared, request.sha256), wire.SETTINGS_MOST))
             case wire.GetCopy():
-                return wire.Reply(file, shared=await _read(partial(self.copy, request.uuid, request.sha256), wire.COPY_MOST))
+                return wire.Reply(
+                    file, shared=await _read_or_empty(partial(self.copy, request.uuid, request.sha256), wire.COPY_MOST)
+                )
             case wire.GetEvents():
-                return wire.Reply(file, events=await _read(partial(self._events, request.wanted), wire.EVENTS_MOST))
+                return wire.Reply(file, events=await _read_or_empty(partial(self._events, request.wanted), wire.EVENTS_MOST))
             case _:
                 return wire.Reply(file)
 
-    async def _rotate(self, rotation: wire.Rotation, token: Token | None) -> None:
+    async def _perform_rotation_step(self, rotation: wire.Rotation, token: Token | None) -> None:
         if self._keyring is None or token is not None:
             raise Refused("rotation", "only a node of the cluster may rotate its key")
         try:
-            await detached(partial(self._keyring.take, rotation))
+            await detached(partial(self._keyring.perform_rotation_step, rotation))
         finally:
             self._keys = self._keyring.keys
         if rotation.step is wire.Step.RETIRE:
-            self.tokens.revoke()  # otherwise an old token could be used to fetch the new key
+            self.tokens.revoke_all()  # otherwise an old token could be used to fetch the new key
 
-    def _file(self) -> wire.File:
+    def _read_config_for_reply(self) -> wire.File:
         try:
             text = self._current()
             facts = read_facts(parse(text))
         except (CorolistenerError, OSError) as error:
             raise Refused("no-file", f"this node cannot read its own file: {error}") from None
-        clock_ms, hears = int(time.time() * 1000), self._heard()
+        clock_ms, hears = int(time.time() * 1000), self._heard_nodes_or_empty()
         return wire.File(self._me, encoded(facts.cluster_name), facts.config_version, text, clock_ms, hears)
 
-    def _heard(self) -> tuple[NodeId, ...]:
+    def _heard_nodes_or_empty(self) -> tuple[NodeId, ...]:
         with contextlib.suppress(CorolistenerError, OSError):
             return self._hears()
         return ()
 
 
 @contextlib.contextmanager
-def _paused(limit: asyncio.Timeout) -> Iterator[None]:
+def _suspend_timeout(limit: asyncio.Timeout) -> Iterator[None]:
     """Do not count the time of this node's own work against the client."""
     clock = asyncio.get_running_loop().time
     left_s = (limit.when() or 0) - clock()
@@ -289,7 +295,7 @@ def _paused(limit: asyncio.Timeout) -> Iterator[None]:
         limit.reschedule(clock() + left_s)
 
 
-async def _changed(change: Awaitable[None], limit: asyncio.Timeout) -> None:
+async def _await_change(change: Awaitable[None], limit: asyncio.Timeout) -> None:
     """Wait for the change that a request asks for. Raises Refused."""
     limit.reschedule(asyncio.get_running_loop().time() + ADMIT_S)
     try:
@@ -300,7 +306,7 @@ async def _changed(change: Awaitable[None], limit: asyncio.Timeout) -> None:
         raise Refused("failed", str(error)) from None
 
 
-async def _read(read: Callable[[], bytes], most: int) -> bytes:
+async def _read_or_empty(read: Callable[[], bytes], most: int) -> bytes:
     """Call `read` in a thread. Returns b"" if it fails, or if the result is longer than `most`."""
     with contextlib.suppress(CorolistenerError, OSError):
         found = await detached(read)
@@ -308,7 +314,7 @@ async def _read(read: Callable[[], bytes], most: int) -> bytes:
     return b""
 
 
-def _all_resolved(addresses: tuple[str, ...]) -> frozenset[Address]:
+def _resolve_all(addresses: tuple[str, ...]) -> frozenset[Address]:
     """The IP addresses of all names. Raises OSError for an unknown name."""
     found = resolved(addresses)
     unknown = [address for address, ips in found.items() if not ips]
@@ -317,7 +323,7 @@ def _all_resolved(addresses: tuple[str, ...]) -> frozenset[Address]:
     return frozenset().union(*found.values())
 
 
-def _listening(ip: Address, port: int) -> socket.socket:
+def _open_listening_socket(ip: Address, port: int) -> socket.socket:
     """A listening socket. Raises OSError."""
     family = socket.AF_INET if ip.version == 4 else socket.AF_INET6
     listening = socket.socket(family, socket.SOCK_STREAM)

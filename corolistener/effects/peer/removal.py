@@ -14,27 +14,27 @@ from corolistener.host import files
 DOUBT = "the other nodes have removed this node; run `corolistener leave --forget`, and join again"
 
 
-def path_of(conf: Path) -> Path:
+def note_path(conf: Path) -> Path:
     """Return the path of the note that belongs to this corosync.conf."""
     return conf.with_name("corolistener-removed")
 
 
-def _note(text: bytes) -> bytes:
+def _note_content(text: bytes) -> bytes:
     return f"# The successor of this corosync.conf omits this node.\n{hashlib.sha256(text).hexdigest()}\n".encode()
 
 
-def record(conf: Path, text: bytes) -> None:
+def write_note(conf: Path, text: bytes) -> None:
     """Write the note for the file's present `text`. Raises EffectError."""
-    path = path_of(conf)
+    path = note_path(conf)
     try:
-        files.put(path, _note(text), files.Owner(0o644), path.with_name(f".{path.name}.new"))
+        files.put(path, _note_content(text), files.Owner(0o644), path.with_name(f".{path.name}.new"))
     except OSError as error:
         raise EffectError("removal", files.words(error, path)) from None
 
 
-def doubt(conf: Path) -> str:
+def why_ledger_is_untrusted(conf: Path) -> str:
     """Return why this node must not trust its ledger, or ''."""
     with contextlib.suppress(OSError):
-        if path_of(conf).read_bytes() == _note(conf.read_bytes()):
+        if note_path(conf).read_bytes() == _note_content(conf.read_bytes()):
             return DOUBT
     return ""

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from corolistener.core.protocol.events import DutyChecked
-from corolistener.effects.service.probes import from_bus
+from corolistener.effects.service.probes import unit_properties_from_bus
 from corolistener.effects.service.service import NOT_RUNNING, RUNNING, STATUS_S, Service
 from corolistener.errors import EffectError
 from corolistener.host import kernel
@@ -47,7 +47,7 @@ class Seen(NamedTuple):
     socket: str = ""
 
 
-def unit_seen(unit: str, said: Mapping[str, str], restarts: str = "") -> Seen:
+def interpret_unit_properties(unit: str, said: Mapping[str, str], restarts: str = "") -> Seen:
     """Interpret the properties of a systemd unit. `restarts` is systemd's count of restarts at the previous check.
 
     A restart by systemd (Restart=) is a failure too. Otherwise a unit that crashes again and again would never move.
@@ -76,24 +76,24 @@ class Checks:
         self._running = Programs()
         self._pid_reads = ThreadLimit(1)
 
-    def follow(self) -> None:
+    def start_and_cancel_tasks(self) -> None:
         """Begin and end the checks as the core requires. Call this after each step of the core."""
         wanted = self._wanted().items()
         for key in self._tasks.keys() - wanted:
             self._tasks.pop(key).cancel()
         for key in wanted - self._tasks.keys():
-            self._tasks[key] = asyncio.get_running_loop().create_task(self._watch(*key))
+            self._tasks[key] = asyncio.get_running_loop().create_task(self._check_duty_forever(*key))
 
     def close(self) -> None:
         """End all checks for good."""
         self._wanted = dict
-        self.follow()
+        self.start_and_cancel_tasks()
 
-    async def _watch(self, duty: str, run: int) -> None:
+    async def _check_duty_forever(self, duty: str, run: int) -> None:
         seen, told, soon = Seen(None), None, 0
         while True:
             try:
-                seen = await (self._database() if duty == "database" else self._manager(seen))
+                seen = await (self._check_database() if duty == "database" else self._check_service(seen))
             except (EffectError, OSError) as error:
                 seen = Seen(None, error.why if isinstance(error, EffectError) else f"the check cannot run: {error.strerror}")
             if (event := DutyChecked(duty, run, seen.works, seen.why)) != told:
@@ -104,19 +104,19 @@ class Checks:
                 await asyncio.sleep(SOON_S)
             elif seen.socket:
                 for _ in range(GREETINGS):
-                    if await _ends(seen.pid, pause_s / 2) or not await _greets(seen.socket):
+                    if await _wait_for_exit(seen.pid, pause_s / 2) or not await _postgresql_responds(seen.socket):
                         break
             else:
-                soon = SOON_TIMES * await _ends(seen.pid, pause_s)
+                soon = SOON_TIMES * await _wait_for_exit(seen.pid, pause_s)
 
-    async def _manager(self, before: Seen) -> Seen:
+    async def _check_service(self, before: Seen) -> Seen:
         if unit := self._service.unit:
-            return unit_seen(unit, await self._properties(unit), before.restarts)
-        code, why = await self._service.check(database=False)
+            return interpret_unit_properties(unit, await self._read_unit_properties(unit), before.restarts)
+        code, why = await self._service.run_health_check(database=False)
         return Seen(True) if code == RUNNING else Seen(False if code == NOT_RUNNING else None, why)
 
-    async def _database(self) -> Seen:
-        code, why = await self._service.check(database=True)
+    async def _check_database(self) -> Seen:
+        code, why = await self._service.run_health_check(database=True)
         if code != RUNNING:
             return Seen(None if code == USAGE or code < 0 else False, why)
         with contextlib.suppress(OSError, ValueError, TimeoutError):
@@ -126,8 +126,8 @@ class Checks:
             return Seen(True, pid=int(pid), socket=f"{directory}/.s.PGSQL.{port}" if directory.startswith("/") else "")
         return Seen(True)
 
-    async def _properties(self, unit: str) -> dict[str, str]:
-        if said := await detached(lambda: from_bus(unit, PROPERTIES.split(","))):
+    async def _read_unit_properties(self, unit: str) -> dict[str, str]:
+        if said := await detached(lambda: unit_properties_from_bus(unit, PROPERTIES.split(","))):
             return said
         with os.fdopen(kernel.memory_file("unit"), "rb") as output:
             try:
@@ -141,7 +141,7 @@ class Checks:
         return dict(line.partition("=")[::2] for line in lines)
 
 
-async def _greets(path: str) -> bool:
+async def _postgresql_responds(path: str) -> bool:
     """Return whether the PostgreSQL server at this socket starts a process for a new client."""
     loop = asyncio.get_running_loop()
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as line:
@@ -152,7 +152,7 @@ async def _greets(path: str) -> bool:
     return False
 
 
-async def _ends(pid: int, within_s: float) -> bool:
+async def _wait_for_exit(pid: int, within_s: float) -> bool:
     """Wait until the process ends, but at most `within_s`. Return whether it has ended. Without a process, just wait."""
     try:
         process = kernel.Process(pid)

@@ -26,34 +26,34 @@ class DatabaseReports:
     def __init__(self, service: Service, observe: Callable[[DatabaseSeen | DataReplaced], None]) -> None:
         self._service, self._observe = service, observe
         self._running, self._due = Programs(), asyncio.Event()
-        service.database_ended = self._ended
+        service.database_ended = self._on_database_hook_ended
 
-    def _ended(self, lines: Sequence[str]) -> None:
+    def _on_database_hook_ended(self, lines: Sequence[str]) -> None:
         lost = next(filter(None, map(DISCARDED.fullmatch, lines)), None)
         kept = next(filter(None, map(KEPT.fullmatch, lines)), None)
         if lost or kept:
             count, size = (int(each) if each.isdecimal() else None for each in (lost.groups() if lost else ("0", "0")))
             self._observe(DataReplaced(count, size, kept[1] if kept else ""))
-        self.look()
+        self.request_report()
 
-    def look(self) -> None:
+    def request_report(self) -> None:
         """Report as soon as possible."""
         self._due.set()
 
-    async def run(self) -> None:
+    async def report_forever(self) -> None:
         """Report until cancelled."""
         while True:
             self._due.clear()
-            if self._service.database and (report := await self._report()):
+            if self._service.database and (report := await self._fetch_report_from_hook()):
                 self._observe(DatabaseSeen(report))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(EVERY_S):
                     await self._due.wait()
 
-    async def _report(self) -> str:
+    async def _fetch_report_from_hook(self) -> str:
         """Return the hook's report; '' if it has none, like a hook of the administrator."""
         facts = self._service.database
-        environment, stdin = self._service.inputs("status", {**facts, "report": 1})
+        environment, stdin = self._service.hook_environment_and_stdin("status", {**facts, "report": 1})
         try:
             with os.fdopen(kernel.memory_file("report"), "rb") as output:
                 async with asyncio.timeout(STATUS_S):

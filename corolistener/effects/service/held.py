@@ -75,7 +75,7 @@ class Claim:
         self._path = Path(directory, NAME)
         self._descriptor: int | None = None
 
-    def write(self, held: Held) -> None:
+    def write_and_lock(self, held: Held) -> None:
         """Write the file, and keep it locked from now on. Raises OSError."""
         if self._descriptor is None:
             self._path.parent.mkdir(parents=True, exist_ok=True)
@@ -86,7 +86,7 @@ class Claim:
         os.pwrite(self._descriptor, content, 0)
         os.ftruncate(self._descriptor, len(content))
 
-    def drop(self) -> None:
+    def remove_file(self) -> None:
         """Remove the file, because this node has nothing left to release."""
         self._path.unlink(missing_ok=True)
 
@@ -97,7 +97,7 @@ class Claim:
             self._descriptor = None
 
 
-def left(directory: str) -> Held | None:
+def read_if_abandoned(directory: str) -> Held | None:
     """Return the content of held.json, or None if the file is missing, unreadable, or locked by a running daemon."""
     try:
         descriptor = os.open(Path(directory, NAME), os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)

@@ -64,35 +64,37 @@ class LockFiles:
 
     async def perform(self, action: TakeLock | ReleaseLock) -> Outcome:
         """Carry out one action of lane `lock`. Raises EffectError, whose message suggests a fix."""
-        path = self._path(action.lock)
+        path = self._lock_path(action.lock)
         match action:
             case TakeLock():
-                facts = await self._in_thread("TakeLock", lambda: self._take(path, action.until.ring.seq))
+                facts = await self._run_in_thread("TakeLock", lambda: self._take_lock(path, action.until.ring.seq))
             case ReleaseLock():
-                facts = await self._in_thread("ReleaseLock", lambda: self._release(path))
+                facts = await self._run_in_thread("ReleaseLock", lambda: self._remove_or_set_aside(path))
         return Outcome(Result.DONE, facts=facts)
 
-    async def found(self) -> tuple[Lock, ...]:
+    async def find_own_locks(self) -> tuple[Lock, ...]:
         """Return the locks that an earlier daemon process took since the last boot."""
 
-        def look() -> tuple[Lock, ...]:
-            return tuple(lock for lock in Lock if _owner(self._path(lock)) == (self._node, self._boot))
+        def read_own_locks() -> tuple[Lock, ...]:
+            return tuple(lock for lock in Lock if _read_lock_owner(self._lock_path(lock)) == (self._node, self._boot))
 
-        return await self._in_thread("found", look)
+        return await self._run_in_thread("found", read_own_locks)
 
     async def clear_stale(self) -> Facts:
         """Clear stale files from the lock paths: remove this node's locks from earlier boots, and rename foreign files."""
 
-        def clear() -> Facts:
-            stale = [lock for lock in Lock if _owner(self._path(lock)) != (self._node, self._boot)]
-            return tuple(fact for lock in stale for fact in self._release(self._path(lock)) if fact[0] != "absent")
+        def clear_stale_files() -> Facts:
+            stale = [lock for lock in Lock if _read_lock_owner(self._lock_path(lock)) != (self._node, self._boot)]
+            return tuple(
+                fact for lock in stale for fact in self._remove_or_set_aside(self._lock_path(lock)) if fact[0] != "absent"
+            )
 
-        return await self._in_thread("clear_stale", clear)
+        return await self._run_in_thread("clear_stale", clear_stale_files)
 
-    def _path(self, lock: Lock) -> str:
+    def _lock_path(self, lock: Lock) -> str:
         return os.path.join(self._directory, PREFIX + lock.value)
 
-    async def _in_thread(self, action: str, work: Callable[[], T]) -> T:
+    async def _run_in_thread(self, action: str, work: Callable[[], T]) -> T:
         try:
             return await asyncio.get_running_loop().run_in_executor(self._thread, work)
         except OSError as error:
@@ -102,34 +104,34 @@ class LockFiles:
 
     # -- from here on, everything runs in the thread
 
-    def _take(self, path: str, generation: int) -> Facts:
-        if _owner(path) == (self._node, self._boot):
+    def _take_lock(self, path: str, generation: int) -> Facts:
+        if _read_lock_owner(path) == (self._node, self._boot):
             return (("kept", "yes"),)
         content = json.dumps({"node": self._node, "boot": self._boot, "generation": generation}).encode() + b"\n"
         facts: Facts = ()
         for _ in range(ATTEMPTS):
             try:
-                return facts + _create(path, content)
+                return facts + _create_lock_file(path, content)
             except FileExistsError:
-                facts = (("aside", _free_name(path)),)
-            if (written := _swap(path, facts[0][1], content)) is not None:
+                facts = (("aside", _new_aside_path(path)),)
+            if (written := _swap_in_new_lock(path, facts[0][1], content)) is not None:
                 return facts + written
         raise OSError(errno.EBUSY, f"another process creates {os.path.basename(path)} again and again")
 
-    def _release(self, path: str) -> Facts:
-        owner = _owner(path)
+    def _remove_or_set_aside(self, path: str) -> Facts:
+        owner = _read_lock_owner(path)
         try:
             if owner and owner[0] == self._node:
                 os.unlink(path)
                 return (("removed", path),)
-            aside = _free_name(path)
+            aside = _new_aside_path(path)
             os.rename(path, aside)
             return (("aside", aside),)
         except (FileNotFoundError, NotADirectoryError):
             return (("absent", "yes"),)
 
 
-def _create(path: str, content: bytes) -> Facts:
+def _create_lock_file(path: str, content: bytes) -> Facts:
     """Create a new lock file. On a full disk the file stays empty, which is enough for readers that only test its existence."""
     descriptor = os.open(path, CREATE, 0o600)
     try:
@@ -141,16 +143,16 @@ def _create(path: str, content: bytes) -> Facts:
     return ()
 
 
-def _owner(path: str) -> tuple[int, str] | None:
+def _read_lock_owner(path: str) -> tuple[int, str] | None:
     """Return the node id and boot id from a lock file. Returns None if the file is missing or was not written by us."""
     try:
-        if not _is_ours(os.lstat(path)):  # check before opening: opening a device node can already have an effect
+        if not _is_own_regular_file(os.lstat(path)):  # check before opening: opening a device node can already have an effect
             return None
         descriptor = os.open(path, LOOK)
     except OSError:
         return None
     try:
-        if not _is_ours(os.fstat(descriptor)):
+        if not _is_own_regular_file(os.fstat(descriptor)):
             return None
         content = json.loads(os.read(descriptor, LONGEST))
         return content["node"], content["boot"]
@@ -160,23 +162,23 @@ def _owner(path: str) -> tuple[int, str] | None:
         os.close(descriptor)
 
 
-def _is_ours(found: os.stat_result) -> bool:
+def _is_own_regular_file(found: os.stat_result) -> bool:
     return stat.S_ISREG(found.st_mode) and found.st_uid == os.geteuid()
 
 
-def _free_name(path: str) -> str:
+def _new_aside_path(path: str) -> str:
     """Return a new name for a file that is set aside. The name is hard to predict, so other users cannot take it first."""
     return f"{path}.aside-{time.time_ns()}"
 
 
-def _swap(path: str, aside: str, content: bytes) -> Facts | None:
+def _swap_in_new_lock(path: str, aside: str, content: bytes) -> Facts | None:
     """Create a file at `aside` and atomically swap it with `path`, so that no other process can create `path` in between.
 
     Returns None if the swap failed, because `path` no longer exists or because the file system cannot swap names (NFS, old
     ZFS). On such a file system, `path` is renamed to `aside` instead.
     """
-    facts = _create(aside, content)
-    code = _exchange(aside, path)
+    facts = _create_lock_file(aside, content)
+    code = _exchange_paths(aside, path)
     if code == 0:
         return facts
     os.unlink(aside)
@@ -189,7 +191,7 @@ def _swap(path: str, aside: str, content: bytes) -> Facts | None:
     return None
 
 
-def _exchange(one: str, other: str) -> int:
+def _exchange_paths(one: str, other: str) -> int:
     """Call renameat2(2) with RENAME_EXCHANGE, which Python does not offer. Returns 0 or the error number."""
     try:
         return kernel.call("renameat2", AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE)

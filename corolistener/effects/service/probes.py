@@ -40,7 +40,7 @@ class Needs:
     """The state directory, which must also have room."""
 
 
-def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
+def required_directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
     """The directories in which a master creates files, in the form of `Needs.directories`."""
     return ("lock directory", locks), ("state directory", state)
 
@@ -48,7 +48,8 @@ def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
 class Probes:
     """Periodically checks whether this node could act as master.
 
-    - `observe`: is called with the result of the first check in `run`, and with each result that differs from the last.
+    - `observe`: is called with the result of the first check in `probe_forever`, and with each result that differs from the
+      last.
     - `known`: returns problems that other components have found. These problems are added to each result.
     """
 
@@ -57,16 +58,16 @@ class Probes:
         self._observe = observe
         self._thread = ThreadPoolExecutor(1, "probes")
 
-    async def first(self) -> Event:
+    async def probe_at_startup(self) -> Event:
         """Run the first check at startup and return its result."""
-        return await self._look()
+        return await self._probe_with_timeout()
 
-    async def run(self) -> None:
+    async def probe_forever(self) -> None:
         """Repeat the check periodically until cancelled."""
         told = None
         while True:
             await tick(EVERY_S)
-            found = await self._look()
+            found = await self._probe_with_timeout()
             found = replace(found, problems=found.problems + self._known())
             if found != told:
                 self._observe(told := found)
@@ -75,22 +76,22 @@ class Probes:
         """Stop the thread without waiting for a check that hangs."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
-    async def _look(self) -> Probed:
-        looking = asyncio.get_running_loop().run_in_executor(self._thread, _probed, self.needs)
+    async def _probe_with_timeout(self) -> Probed:
+        looking = asyncio.get_running_loop().run_in_executor(self._thread, _probe_needs, self.needs)
         try:
             return await asyncio.wait_for(shielded(looking), HANGS_S)
         except TimeoutError:
             return Probed((f"the directory check did not finish within {HANGS_S:.0f} s",))
 
 
-def _probed(needs: Needs) -> Probed:
-    found, disk = problems(needs), state_disk(needs.state) if needs.state else ""
+def _probe_needs(needs: Needs) -> Probed:
+    found, disk = find_unmet_needs(needs), why_state_disk_is_unusable(needs.state) if needs.state else ""
     if disk and f"state directory {disk}" not in found:
         found += (f"state directory {disk}",)
     return Probed(found, disk)
 
 
-def state_disk(path: str) -> str:
+def why_state_disk_is_unusable(path: str) -> str:
     """Return why data cannot be stored in the directory, or ''. The write finds what the count of free blocks does not show."""
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-probe-", buffering=0) as file:
@@ -102,17 +103,17 @@ def state_disk(path: str) -> str:
     return f"{path}: {os.strerror(errno.ENOSPC)}" if full else ""
 
 
-def problems(needs: Needs) -> tuple[str, ...]:
+def find_unmet_needs(needs: Needs) -> tuple[str, ...]:
     """Return one message for each requirement of a master that this node does not meet now."""
-    found = [_unwritable(what, path) for what, path in needs.directories]
-    if needs.device and not exists(needs.device):
+    found = [_why_unwritable(what, path) for what, path in needs.directories]
+    if needs.device and not network_device_exists(needs.device):
         found.append(f"device {needs.device}: is not there")
     found += [f"hook {path}: cannot be executed" for path in needs.programs if not os.access(path, os.X_OK)]
-    found.append(_no_unit(needs.unit) if needs.unit else "")
+    found.append(_why_unit_cannot_load(needs.unit) if needs.unit else "")
     return tuple(why for why in found if why)
 
 
-def exists(device: str) -> bool:
+def network_device_exists(device: str) -> bool:
     """Whether this machine has a network device with this name or alternative name."""
     try:
         return socket.if_nametoindex(device) > 0
@@ -120,16 +121,16 @@ def exists(device: str) -> bool:
         return False
 
 
-def from_bus(unit: str, names: list[str]) -> dict[str, str] | None:
+def unit_properties_from_bus(unit: str, names: list[str]) -> dict[str, str] | None:
     """Return properties of a unit, or None if systemctl must be asked. Blocks."""
     from corolistener.effects.service import unit_bus  # ctypes and libsystemd take 2 MB, which only a unit needs
 
     return unit_bus.properties(unit, names)
 
 
-def _no_unit(unit: str) -> str:
+def _why_unit_cannot_load(unit: str) -> str:
     """Return why systemd cannot load the unit. Returns '' if the unit can be loaded or if systemd does not respond."""
-    if from_bus(unit, ["LoadState"]) == {"LoadState": "loaded"}:
+    if unit_properties_from_bus(unit, ["LoadState"]) == {"LoadState": "loaded"}:
         return ""
     words = ["systemctl", "show", "--property=LoadState", "--", unit]
     try:
@@ -140,10 +141,11 @@ def _no_unit(unit: str) -> str:
     return f"unit {unit}: {said}" if said in ("not-found", "bad-setting", "error", "masked") else ""
 
 
-def _unwritable(what: str, path: str) -> str:
+def _why_unwritable(what: str, path: str) -> str:
     """Try to create a file in the directory. Returns the error message, or '' on success.
 
-    A full disk is not reported, because an empty lock file can still be created there. `state_disk` tests for room.
+    A full disk is not reported, because an empty lock file can still be created there. `why_state_disk_is_unusable` tests for
+    room.
     """
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-probe-"):

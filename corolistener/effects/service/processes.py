@@ -2,8 +2,8 @@
 
 Every program that this daemon starts for the service gets the mark. Child processes inherit the mark, and keep it even if they
 start a new session or their parent ends. Children of a marked process also belong to the service, whatever their environment
-is. If a hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill` command
-terminates them.
+is. If a hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill_marked`
+command terminates them.
 
 The keeper imports this module, so it must stay light.
 """
@@ -25,28 +25,28 @@ class _Process:
         self.parent, self.started = parent, started  # `started` counts clock ticks since the boot
 
 
-def kill(mark: str, within_s: float) -> tuple[int, ...]:
+def kill_marked(mark: str, within_s: float) -> tuple[int, ...]:
     """Kill processes with this mark until all are gone. Returns the pids that still exist after `within_s`."""
     end = time.monotonic() + within_s
-    while found := belonging(mark):
+    while found := find_marked(mark):
         if time.monotonic() >= end:
             return tuple(sorted(found))
         for pid, started in sorted(found.items()):
-            _kill(pid, started)
+            _kill_unless_pid_reused(pid, started)
         time.sleep(AGAIN_S)
     return ()
 
 
-def belonging(mark: str) -> dict[int, int]:
+def find_marked(mark: str) -> dict[int, int]:
     """Return the start time of each marked process and of each descendant, by pid. Skips this process and zombies."""
     wanted, me = f"{MARK}={mark}".encode(), os.getpid()
     processes, found = dict[int, _Process](), set[int]()
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-        process = _process(pid)
+        process = _read_process_stat(pid)
         if process is None or pid == me:
             continue
         processes[pid] = process
-        if wanted in _environment(pid):
+        if wanted in _read_environment(pid):
             found.add(pid)
     more = True
     while more:
@@ -56,7 +56,7 @@ def belonging(mark: str) -> dict[int, int]:
     return {pid: processes[pid].started for pid in found}
 
 
-def _environment(pid: int) -> list[bytes]:
+def _read_environment(pid: int) -> list[bytes]:
     try:
         with open(f"/proc/{pid}/environ", "rb") as environment:
             return environment.read().split(b"\0")
@@ -64,7 +64,7 @@ def _environment(pid: int) -> list[bytes]:
         return []
 
 
-def _process(pid: int) -> _Process | None:
+def _read_process_stat(pid: int) -> _Process | None:
     """Return the parent and start time of a process; None if the process has ended, even if it is still a zombie."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as stat:
@@ -74,11 +74,11 @@ def _process(pid: int) -> _Process | None:
     return None if state in (b"Z", b"X") else _Process(int(parent), int(started))
 
 
-def _kill(pid: int, started: int) -> None:
+def _kill_unless_pid_reused(pid: int, started: int) -> None:
     """Kill the process with this pid and start time. A later process that has reused the pid gets no signal."""
     try:
         with kernel.Process(pid) as found:
-            if (process := _process(pid)) is not None and process.started == started:
+            if (process := _read_process_stat(pid)) is not None and process.started == started:
                 found.signal(_signal.SIGKILL)
     except OSError:
         pass  # the process has just ended

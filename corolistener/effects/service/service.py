@@ -106,7 +106,7 @@ class Service:
         self._programs, self._database, self._facts = programs, dict(database), dict(facts or {})
         self._failed.clear()
 
-    def problems(self) -> tuple[str, ...]:
+    def recent_follow_failures(self) -> tuple[str, ...]:
         """Return the recent failures of the database hook's `follow` command.
 
         After such a failure, this node's database should not become the primary.
@@ -125,18 +125,20 @@ class Service:
         match action:
             case StartService():
                 more: dict[str, Fact] = {"reason": action.reason.value, "ring": str(action.until.ring), "ports": action.ports}
-                return await self._outcome("StartService", self._programs.hook, "start", more)
+                return await self._run_hook_in_turn("StartService", self._programs.hook, "start", more)
             case StopService():
-                stopped = await self._outcome("StopService", self._programs.hook, "stop", {"reason": action.reason.value})
-                return stopped if stopped.result is not Result.DONE else await self._of_database("StopService", "demote")
+                stopped = await self._run_hook_in_turn(
+                    "StopService", self._programs.hook, "stop", {"reason": action.reason.value}
+                )
+                return stopped if stopped.result is not Result.DONE else await self._run_database_hook("StopService", "demote")
             case KillService():
-                return await self._kill_all(action.reason.value)
+                return await self._kill_service_and_database(action.reason.value)
             case FollowDatabase():
-                return await self._of_database("FollowDatabase", "follow", primary=action.primary, node=action.name)
+                return await self._run_database_hook("FollowDatabase", "follow", primary=action.primary, node=action.name)
             case RelocateVms():
-                return await self._about_vms(action, self._programs.relocate, "relocate")
+                return await self._run_vm_hook(action, self._programs.relocate, "relocate")
             case TellPlacements():
-                return await self._about_vms(action, self._programs.placed, "placed")
+                return await self._run_vm_hook(action, self._programs.placed, "placed")
             case TakeDatabase(stale=True):
                 return Outcome(Result.FAILED, NO_REPLICA)
             case TakeDatabase():
@@ -144,15 +146,15 @@ class Service:
 
     async def _take_database(self, action: TakeDatabase) -> Outcome:
         known = {"succession": action.succession} if action.succession else {}
-        promoted = await self._of_database("TakeDatabase", "promote", replicas=" ".join(action.replicas), **known)
+        promoted = await self._run_database_hook("TakeDatabase", "promote", replicas=" ".join(action.replicas), **known)
         if promoted.result is not Result.DONE or action.repair or (self._database and self._programs.moved is None):
             return promoted
         if self._programs.moved is None:
             return Outcome(Result.DONE, facts=(("moved", "no moved hook"),))
         more: dict[str, Fact] = {"former": action.former, "ring": str(action.until.ring)}
-        return await self._outcome("TakeDatabase", self._programs.moved, "moved", more)
+        return await self._run_hook_in_turn("TakeDatabase", self._programs.moved, "moved", more)
 
-    async def _about_vms(self, action: RelocateVms | TellPlacements, program: str | None, verb: str) -> Outcome:
+    async def _run_vm_hook(self, action: RelocateVms | TellPlacements, program: str | None, verb: str) -> Outcome:
         if program is None:
             return Outcome(Result.SUPERSEDED)  # the hook has been removed from the settings meanwhile
         facts: dict[str, Fact] = {
@@ -162,14 +164,14 @@ class Service:
             ],
             "nodes": [{"id": node.id, "name": node.name, "address": node.address} for node in action.nodes],
         }
-        return await self._outcome(type(action).__name__, program, verb, facts)
+        return await self._run_hook_in_turn(type(action).__name__, program, verb, facts)
 
-    async def _of_database(self, action: str, verb: str, **facts: str) -> Outcome:
+    async def _run_database_hook(self, action: str, verb: str, **facts: str) -> Outcome:
         """Run the hook that controls the service's PostgreSQL server. Returns DONE at once if no database is configured."""
         if not self._database:
             return Outcome(Result.DONE)
         hook = self._database["database_hook"]
-        outcome = await self._outcome(action, hook, verb, self._database | facts, {})
+        outcome = await self._run_hook_in_turn(action, hook, verb, self._database | facts, {})
         if outcome.result is Result.FAILED and verb == "follow":
             self._failed[verb] = time.monotonic(), "database" + outcome.why.removeprefix(hook)
         elif outcome.result is Result.DONE and verb == "promote":
@@ -178,31 +180,31 @@ class Service:
             self._failed.pop(verb, None)
         return outcome
 
-    async def _kill_all(self, reason: str) -> Outcome:
+    async def _kill_service_and_database(self, reason: str) -> Outcome:
         """Kill the service and its database at the same time, without waiting for other hooks."""
-        outcomes = await asyncio.gather(self._kill(reason), self._kill_database())
+        outcomes = await asyncio.gather(self._kill_service(reason), self._kill_database())
         return next((each for each in outcomes if each.result is not Result.DONE), outcomes[0])
 
-    def kills(self) -> tuple[Call, ...]:
+    def kill_calls(self) -> tuple[Call, ...]:
         """Return the calls of `kill` for the keeper, which has no memory to spare for this class."""
         hooks: list[tuple[str, Mapping[str, Fact]]] = [(self._programs.hook, {"reason": Reason.LEASE_ENDED.value})]
         hooks += [(self._database["database_hook"], self._database)] if self._database else []
-        inputs = [(hook, *self.inputs("kill", facts)) for hook, facts in hooks]
+        inputs = [(hook, *self.hook_environment_and_stdin("kill", facts)) for hook, facts in hooks]
         return tuple(Call((hook, "kill"), ENVIRONMENT | variables, text) for hook, variables, text in inputs)
 
     def status_call(self) -> Call:
         """Return the call of the service's `status` for the keeper."""
-        variables, text = self.inputs("status", {})
+        variables, text = self.hook_environment_and_stdin("status", {})
         return Call((self._programs.hook, "status"), ENVIRONMENT | variables, text)
 
     async def _kill_database(self) -> Outcome:
         if not self._database:
             return Outcome(Result.DONE)
         hook = self._database["database_hook"]
-        code, last = await self._hooked("KillService", hook, "kill", self._database, {})
-        return Outcome(Result.DONE) if code == 0 else Outcome(Result.FAILED, _ended(hook, "kill", code, last))
+        code, last = await self._run_and_log_hook("KillService", hook, "kill", self._database, {})
+        return Outcome(Result.DONE) if code == 0 else Outcome(Result.FAILED, _describe_hook_exit(hook, "kill", code, last))
 
-    async def _kill(self, reason: str) -> Outcome:
+    async def _kill_service(self, reason: str) -> Outcome:
         """Kill the service in three steps.
 
         First kill the processes that are marked by our environment variable. Then run the hook's `kill`, which handles unmarked
@@ -212,7 +214,7 @@ class Service:
         await asyncio.to_thread(self._kill_marked)
         try:
             async with asyncio.timeout(KILL_S):
-                code, last = await self._hooked("KillService", hook, "kill", {"reason": reason}, {})
+                code, last = await self._run_and_log_hook("KillService", hook, "kill", {"reason": reason}, {})
         except TimeoutError:
             code, last = TRY_LATER, f"no end within {KILL_S:.0f} s"
         left = await asyncio.to_thread(self._kill_marked)
@@ -221,18 +223,20 @@ class Service:
         if code == 0:
             return Outcome(Result.DONE)
         # Older hooks do not support `kill`. The kill still counts as successful if `status` reports a stopped service.
-        if await self._runs(hook, {}, KILL_S):
-            return Outcome(Result.FAILED, _ended(hook, "kill", code, last))
+        if await self._status_reports_running(hook, {}, KILL_S):
+            return Outcome(Result.FAILED, _describe_hook_exit(hook, "kill", code, last))
         return Outcome(Result.DONE)
 
     def _kill_marked(self) -> tuple[int, ...]:
-        return processes.kill(self._mark[processes.MARK], KILL_S / 2) if self._mark else ()
+        return processes.kill_marked(self._mark[processes.MARK], KILL_S / 2) if self._mark else ()
 
-    async def running(self) -> bool:
+    async def is_running_here(self) -> bool:
         """Whether the service runs here, or the local database is a primary. Raises EffectError if a status hook fails."""
-        if await self._runs(self._programs.hook, {}, STATUS_S):
+        if await self._status_reports_running(self._programs.hook, {}, STATUS_S):
             return True
-        return bool(self._database) and await self._runs(self._database["database_hook"], self._database, STATUS_S)
+        return bool(self._database) and await self._status_reports_running(
+            self._database["database_hook"], self._database, STATUS_S
+        )
 
     @property
     def unit(self) -> str:
@@ -249,53 +253,56 @@ class Service:
         """The data directory of the database, or ''."""
         return self._database.get("database_directory", "")
 
-    async def check(self, database: bool) -> tuple[int, str]:
+    async def run_health_check(self, database: bool) -> tuple[int, str]:
         """Run the service's `status` or the database's `health`, without a log entry. Returns the exit status and its meaning.
 
         Raises EffectError if the hook does not answer, and OSError if it cannot run.
         """
         hook, verb = (self._database.get("database_hook", ""), "health") if database else (self._programs.hook, "status")
-        environment, stdin = self.inputs(verb, self._database if database else {})
+        environment, stdin = self.hook_environment_and_stdin(verb, self._database if database else {})
         try:
             async with asyncio.timeout(STATUS_S):
                 ended = await self._running.run((hook, verb), environment, stdin.encode())
         except TimeoutError:
             raise EffectError(verb, f"{hook} {verb}: no answer for {STATUS_S:.0f} s") from None
         down = not database and ended.code == NOT_RUNNING
-        why = (ended.last_line() or "it does not run") if down else _ended(hook, verb, ended.code, ended.last_line())
+        why = (
+            (ended.last_line() or "it does not run") if down else _describe_hook_exit(hook, verb, ended.code, ended.last_line())
+        )
         return ended.code, why
 
-    async def _runs(self, hook: str, facts: Mapping[str, Fact], within_s: float) -> bool:
+    async def _status_reports_running(self, hook: str, facts: Mapping[str, Fact], within_s: float) -> bool:
         """Run the hook's `status`. Returns True for exit code 0 and False for 3, as in LSB. Otherwise raises EffectError."""
         try:
             async with asyncio.timeout(within_s):
-                code, last = await self._hooked("status", hook, "status", facts, self._mark)
+                code, last = await self._run_and_log_hook("status", hook, "status", facts, self._mark)
         except TimeoutError:
             raise EffectError("status", f"{hook} status: no answer for {within_s:.0f} s") from None
         if code not in (RUNNING, NOT_RUNNING):
-            raise EffectError("status", _ended(hook, "status", code, last))
+            raise EffectError("status", _describe_hook_exit(hook, "status", code, last))
         return code == RUNNING
 
-    async def _outcome(
+    async def _run_hook_in_turn(
         self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str] | None = None
     ) -> Outcome:
+        """Wait until the other hooks have ended, run this one, and turn its exit status into an outcome."""
         async with self._turn:
-            code, last = await self._hooked(action, program, verb, more, self._mark if mark is None else mark)
+            code, last = await self._run_and_log_hook(action, program, verb, more, self._mark if mark is None else mark)
         if code == 0:
             return Outcome(Result.DONE)
-        return Outcome(Result.LATER if code == TRY_LATER else Result.FAILED, _ended(program, verb, code, last))
+        return Outcome(Result.LATER if code == TRY_LATER else Result.FAILED, _describe_hook_exit(program, verb, code, last))
 
-    async def _hooked(
+    async def _run_and_log_hook(
         self, action: str, program: str, verb: str, more: Mapping[str, Fact], mark: Mapping[str, str]
     ) -> tuple[int, str]:
         """Run a hook. Returns its exit status (negative for a signal) and its last line of stderr.
 
         On cancellation, this method terminates the hook and waits for the hook to exit.
         """
-        environment, stdin = self.inputs(verb, more)
+        environment, stdin = self.hook_environment_and_stdin(verb, more)
         began = time.monotonic()
 
-        def log(status: int, lines: list[str]) -> None:
+        def log_hook_result(status: int, lines: list[str]) -> None:
             ms, output = round((time.monotonic() - began) * 1000), "\n".join(lines)[-OUTPUT_MOST:]
             self._say("hook-ran", hook=os.path.basename(program), verb=verb, status=status, ms=ms, output=output)
             if "database_hook" in more and verb != "status":
@@ -303,27 +310,34 @@ class Service:
 
         try:
             hook = await self._running.run(
-                (program, verb), environment | dict(mark), stdin.encode(), lambda ended: log(ended.code, ended.lines())
+                (program, verb),
+                environment | dict(mark),
+                stdin.encode(),
+                lambda ended: log_hook_result(ended.code, ended.lines()),
             )
         except OSError as error:
             why = f"hook {program} {remedy(error, '[database]' if 'database_hook' in more else '[service]')}"
-            log(CANNOT_RUN, [why])
+            log_hook_result(CANNOT_RUN, [why])
             raise EffectError(action, why) from error
         return hook.code, hook.last_line()
 
-    def inputs(self, verb: str, more: Mapping[str, Fact]) -> tuple[dict[str, str], str]:
+    def hook_environment_and_stdin(self, verb: str, more: Mapping[str, Fact]) -> tuple[dict[str, str], str]:
         """Return the environment variables and the standard input for a hook. `more` has the values specific to this call."""
         facts: dict[str, Fact] = {"action": verb, "corosync_conf": self._corosync_conf, "service_unit": self._programs.unit}
         facts |= {**self._facts, **more}
-        variables = {f"COROLISTENER_{name.upper()}": _text(fact) for name, fact in facts.items() if not isinstance(fact, list)}
+        variables = {
+            f"COROLISTENER_{name.upper()}": _format_for_environment(fact)
+            for name, fact in facts.items()
+            if not isinstance(fact, list)
+        }
         return variables, json.dumps(facts) + "\n"
 
 
-def _ended(program: str, verb: str, code: int, last: str) -> str:
+def _describe_hook_exit(program: str, verb: str, code: int, last: str) -> str:
     return f"{program} {verb}: {how(code)}" + (f": {last}" if last else "")
 
 
-def _text(fact: Fact) -> str:
+def _format_for_environment(fact: Fact) -> str:
     if fact is None:
         return ""
     return " ".join(map(str, fact)) if isinstance(fact, tuple) else str(fact)

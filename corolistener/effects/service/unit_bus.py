@@ -20,11 +20,11 @@ NUMBERS = ("MainPID", "NRestarts")
 
 
 @functools.cache
-def _library() -> ctypes.CDLL:
+def _load_libsystemd() -> ctypes.CDLL:
     return ctypes.CDLL("libsystemd.so.0")
 
 
-def _checked(status: int) -> int:
+def _raise_if_negative(status: int) -> int:
     if status < 0:
         raise OSError(-status, "sd-bus")
     return status
@@ -37,7 +37,7 @@ class UnitBus:
         self._lock = threading.Lock()
         self._bus = ctypes.c_void_p()
 
-    def properties(self, unit: str, names: Sequence[str]) -> dict[str, str] | None:
+    def read_properties(self, unit: str, names: Sequence[str]) -> dict[str, str] | None:
         """Return the values as systemctl prints them; None if the bus does not tell them soon. Blocks."""
         if (name := SERVICE.fullmatch(unit)) is None:
             return None
@@ -46,37 +46,37 @@ class UnitBus:
             try:
                 if not self._bus:
                     self._connect()
-                return {each: self._get(path, each) for each in names}
+                return {each: self._read_property(path, each) for each in names}
             except (OSError, AttributeError):  # also if the library is missing, or older than version 240
                 if self._bus:
-                    _library().sd_bus_close(self._bus)  # without a flush, which would wait for a bus that hangs
-                    _library().sd_bus_unref(self._bus)
+                    _load_libsystemd().sd_bus_close(self._bus)  # without a flush, which would wait for a bus that hangs
+                    _load_libsystemd().sd_bus_unref(self._bus)
                 self._bus = ctypes.c_void_p()
                 return None
 
     def _connect(self) -> None:
         """Connect, and wait for the handshake here, because the timeout of a call does not limit that."""
-        library, end = _library(), time.monotonic() + ANSWER_US / 1e6
-        _checked(library.sd_bus_open_system(ctypes.byref(self._bus)))
-        _checked(library.sd_bus_set_method_call_timeout(self._bus, ctypes.c_uint64(ANSWER_US)))
-        while not _checked(library.sd_bus_is_ready(self._bus)):
+        library, end = _load_libsystemd(), time.monotonic() + ANSWER_US / 1e6
+        _raise_if_negative(library.sd_bus_open_system(ctypes.byref(self._bus)))
+        _raise_if_negative(library.sd_bus_set_method_call_timeout(self._bus, ctypes.c_uint64(ANSWER_US)))
+        while not _raise_if_negative(library.sd_bus_is_ready(self._bus)):
             if time.monotonic() >= end:
                 raise TimeoutError
-            if not _checked(library.sd_bus_process(self._bus, None)):
-                _checked(library.sd_bus_wait(self._bus, ctypes.c_uint64(ANSWER_US)))
+            if not _raise_if_negative(library.sd_bus_process(self._bus, None)):
+                _raise_if_negative(library.sd_bus_wait(self._bus, ctypes.c_uint64(ANSWER_US)))
 
-    def _get(self, path: str, name: str) -> str:
+    def _read_property(self, path: str, name: str) -> str:
         interface = SYSTEMD + (b".Unit" if name in OF_UNIT else b".Service")
         asked = self._bus, SYSTEMD, path.encode(), interface, name.encode(), None
         if name in NUMBERS:
             number = ctypes.c_uint32()
-            _checked(_library().sd_bus_get_property_trivial(*asked, ord("u"), ctypes.byref(number)))
+            _raise_if_negative(_load_libsystemd().sd_bus_get_property_trivial(*asked, ord("u"), ctypes.byref(number)))
             return str(number.value)
         text = ctypes.c_char_p()
-        _checked(_library().sd_bus_get_property_string(*asked, ctypes.byref(text)))
+        _raise_if_negative(_load_libsystemd().sd_bus_get_property_string(*asked, ctypes.byref(text)))
         value = (text.value or b"").decode()
-        _library().free(text)
+        _load_libsystemd().free(text)
         return value
 
 
-properties = UnitBus().properties
+properties = UnitBus().read_properties

@@ -31,7 +31,7 @@ LISTED = 5
 """Maximum number of problems reported for the state directory."""
 
 
-def prepare_state(directory: str) -> str | None:
+def prepare_state_directory(directory: str) -> str | None:
     """Create the state directory, private to its owner. Returns a message if its mode was corrected. Blocks.
 
     If other users have only read access, the mode is corrected. If other users have write access, the directory is rejected,
@@ -60,7 +60,7 @@ def prepare_state(directory: str) -> str | None:
     return None
 
 
-def require_run(directory: str) -> None:
+def require_safe_run_directory(directory: str) -> None:
     """Raise ConfigError if other users could replace the daemon's sockets in the run directory. Blocks."""
     trust.require(directory)
     try:
@@ -72,18 +72,18 @@ def require_run(directory: str) -> None:
         raise ConfigError(directory, 0, f"others can put sockets here (mode {mode:04o}): chmod 0755 {quote(directory)}")
 
 
-def planted(state: str, locks: str) -> Iterator[tuple[str, str]]:
+def find_planted_files(state: str, locks: str) -> Iterator[tuple[str, str]]:
     """Yield (path, problem and remedy) for each state or lock file that another user may have planted. Blocks."""
-    yield from _inside(Path(state))
+    yield from _suspicious_entries(Path(state))
     if (why := trust.objection(locks)) is not None:
         yield locks, why
     for lock in Lock:
         path = Path(locks, PREFIX + lock.value)
-        if (why := stranger(path)) is not None:
+        if (why := why_file_may_be_planted(path)) is not None:
             yield str(path), why
 
 
-def _inside(directory: Path) -> Iterator[tuple[str, str]]:
+def _suspicious_entries(directory: Path) -> Iterator[tuple[str, str]]:
     """Check the entries of the state directory for problems. Subdirectories are checked, but not their contents."""
     told = 0
     try:
@@ -92,13 +92,13 @@ def _inside(directory: Path) -> Iterator[tuple[str, str]]:
         return
     for path in entries:
         own = path.is_dir() and not path.is_symlink()
-        why = trust.objection(path) if own else stranger(path)
+        why = trust.objection(path) if own else why_file_may_be_planted(path)
         if why is not None and told < LISTED:
             told += 1
             yield str(path), why
 
 
-def stranger(path: Path) -> str | None:
+def why_file_may_be_planted(path: Path) -> str | None:
     """Check whether another user may have planted the file at `path`, and return the reason for suspicion. Blocks.
 
     Returns None if the file passes all checks or does not exist.
@@ -107,10 +107,10 @@ def stranger(path: Path) -> str | None:
         look = os.lstat(path)
     except OSError:
         return None
-    return judged(look, path)
+    return why_stat_is_suspicious(look, path)
 
 
-def judged(look: os.stat_result, path: Path) -> str | None:
+def why_stat_is_suspicious(look: os.stat_result, path: Path) -> str | None:
     """Return why the file with this `lstat` result may be planted, or None. Hard links are suspect, because we create none."""
     if not stat.S_ISREG(look.st_mode):
         kind = KINDS.get(stat.S_IFMT(look.st_mode), "no file")

@@ -15,7 +15,7 @@ FORMAT = 1
 SIZE_MOST = 64
 
 
-def require(directory: str) -> None:
+def check_and_record_format(directory: str) -> None:
     """Record the format in the state directory. Raises ConfigError if a newer version wrote the directory. Blocks."""
     path, found = Path(directory, NAME), 0
     with contextlib.suppress(OSError, ValueError):

@@ -16,27 +16,27 @@ exec."""
 
 
 @contextlib.contextmanager
-def owning(directory: str) -> Iterator[None]:
+def hold_directory_lock(directory: str) -> Iterator[None]:
     """Hold a lock on the state directory. Blocks. Raises EffectError if another daemon holds the lock.
 
     The directory itself is locked, because a lock file could not be created on a full or read-only disk.
     """
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # continue without a lock if the file system does not support locks
-            _lock(stack.enter_context(files.opened(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory)
+            _lock_with_retries(stack.enter_context(files.opened(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory)
         yield
 
 
-def is_owned(directory: str) -> bool:
+def is_held_by_a_daemon(directory: str) -> bool:
     """Return whether a daemon holds the lock, even one that hangs. Blocks."""
     try:
-        with owning(directory):
+        with hold_directory_lock(directory):
             return False
     except EffectError:
         return True
 
 
-def _lock(descriptor: int, directory: str) -> None:
+def _lock_with_retries(descriptor: int, directory: str) -> None:
     for _ in range(TRIES):
         with contextlib.suppress(BlockingIOError):
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

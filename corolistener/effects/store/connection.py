@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
-from corolistener.effects.store.record import HEAD, check, for_sqlite
+from corolistener.effects.store.record import HEAD, require_known_schema, to_sqlite_value
 from corolistener.effects.store.sqlite_process import SqliteProcess
 from corolistener.host import files, trust
 
@@ -33,7 +33,7 @@ class Run(Protocol):
 class Connection(Protocol):
     """A database connection. The methods pass on the exceptions of the underlying database library."""
 
-    def prepare(self) -> None:
+    def prepare_schema(self) -> None:
         """Create or upgrade the schema. Raises ConfigError if the schema is newer than this program supports."""
 
     def begin(self) -> contextlib.AbstractContextManager[Run]:
@@ -53,37 +53,38 @@ class SqliteFile:
         self._path = path
         self._file = SqliteProcess(path)
 
-    def prepare(self) -> None:
+    def prepare_schema(self) -> None:
         # With these settings, a commit does not sync to disk. No events are lost if the process is killed, but a power loss
         # discards the events of the last few seconds.
         for pragma in ("journal_mode = WAL", "synchronous = NORMAL", f"cache_size = -{CACHE_KIB}"):
-            self._run(f"PRAGMA {pragma}").fetchall()
+            self._execute_sql(f"PRAGMA {pragma}").fetchall()
         with contextlib.suppress(sqlite3.OperationalError):  # on a full disk, the WAL may still have room
-            self._run("PRAGMA wal_checkpoint")  # the next write then uses the last process's WAL again, instead of extending it
+            # the next write then uses the last process's WAL again, instead of extending it
+            self._execute_sql("PRAGMA wal_checkpoint")
         with self.begin() as run:
             if not run("SELECT 1 FROM sqlite_master WHERE name = 'alembic_version'").fetchall():
                 for statement in Path(__file__).with_name("sqlite.sql").read_text(encoding="ascii").split(";"):
                     run(statement)
             ((found,),) = run("SELECT version_num FROM alembic_version").fetchall()
         if found != HEAD:
-            check(found, str(self._path))
-            _upgrade(self._path)
+            require_known_schema(found, str(self._path))
+            _upgrade_in_child_process(self._path)
 
     @contextlib.contextmanager
     def begin(self) -> Iterator[Run]:
-        self._run("BEGIN IMMEDIATE")
-        yield self._run
-        self._run("COMMIT")
+        self._execute_sql("BEGIN IMMEDIATE")
+        yield self._execute_sql
+        self._execute_sql("COMMIT")
 
     def close(self) -> None:
         self._file.close()
 
-    def _run(self, sql: str, *rows: Row) -> Any:
-        values = [{name: for_sqlite(value) for name, value in row.items()} for row in rows]
+    def _execute_sql(self, sql: str, *rows: Row) -> Any:
+        values = [{name: to_sqlite_value(value) for name, value in row.items()} for row in rows]
         return self._file.execute(sql, *values)
 
 
-def _upgrade(path: Path) -> None:
+def _upgrade_in_child_process(path: Path) -> None:
     """Upgrade the file in a child process that finds the same packages as this one. Raises OSError, sqlite3.Error."""
     code = "import sys; sys.path[:] = sys.argv[2:]; from corolistener.effects.store.upgrade import main; main(sys.argv[1])"
     words = [sys.executable, "-I", "-S", "-c", code, str(path), *sys.path]
@@ -93,13 +94,13 @@ def _upgrade(path: Path) -> None:
         raise sqlite3.OperationalError(f"the upgrade of the schema failed: {why}")
 
 
-def inserting(table: str, row: Row) -> str:
+def insert_statement(table: str, row: Row) -> str:
     """Return the SQL that inserts rows with these columns."""
     return f"INSERT INTO {table} ({', '.join(row)}) VALUES ({', '.join(f':{name}' for name in row)})"
 
 
 @contextlib.contextmanager
-def without_collection() -> Iterator[None]:
+def without_garbage_collection() -> Iterator[None]:
     """Disable garbage collection while large libraries are imported, because scanning their objects causes long pauses."""
     modules = len(sys.modules)
     gc.disable()

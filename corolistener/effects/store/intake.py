@@ -45,7 +45,8 @@ class Intake:
     `left` lists the events that earlier processes left in the file, with their byte ranges, oldest first.
 
     The constructor raises OSError on failure. It rejects a file that is not on tmpfs (EINVAL), because writing to a disk-backed
-    mapping could block the event loop. Only one thread at a time may call `put`. A concurrent call of `erase` is safe.
+    mapping could block the event loop. Only one thread at a time may call `append_event`. A concurrent call of `erase_event` is
+    safe.
     """
 
     def __init__(self, path: Path) -> None:
@@ -64,11 +65,11 @@ class Intake:
                 self.left.append((msgspec.convert(json.loads(line[0]), Queued), place))
                 self._last = place
             except (ValueError, msgspec.ValidationError):  # the earlier process was killed while writing this line
-                self.erase(place)
+                self.erase_event(place)
         self.left.sort(key=lambda each: each[0][:3])
         self._memory.madvise(mmap.MADV_DONTNEED)
 
-    def put(self, event: Queued) -> slice:
+    def append_event(self, event: Queued) -> slice:
         """Write an event to the file and return its byte range, or NOWHERE if the file is full."""
         line = json.dumps(event, default=asdict).encode() + b"\n"
         for start in (self._last.stop if self._memory[self._last.start] else 0, 0):
@@ -78,6 +79,6 @@ class Intake:
                 return place
         return NOWHERE
 
-    def erase(self, place: slice) -> None:
+    def erase_event(self, place: slice) -> None:
         """Erase an event that has been stored in a database."""
         self._memory[place] = bytes(place.stop - place.start)

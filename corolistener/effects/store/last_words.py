@@ -20,13 +20,14 @@ SIZE_MOST = 1 << 20
 Words = dict[str, str]
 
 
-def read(directory: str) -> Words:
+def read_last_words(directory: str) -> Words:
     """Return the fields of the file `last-words` in the state directory; empty if the file is missing or damaged. Blocks."""
-    return {name: str(value) for name, value in load(directory, NAME)[0].items()}
+    return {name: str(value) for name, value in read_words_file(directory, NAME)[0].items()}
 
 
-def load(directory: str, name: str) -> tuple[dict[str, object], float]:
-    """Return the content of a `WordsFile`, and the Unix time of its last `put`; empty if it is missing or damaged. Blocks."""
+def read_words_file(directory: str, name: str) -> tuple[dict[str, object], float]:
+    """Return the content of a `WordsFile`, and the Unix time of its last `write_in_background`; empty if it is missing or
+    damaged. Blocks."""
     path = Path(directory, name)
     with contextlib.suppress(OSError, ValueError, AttributeError):
         return dict(json.loads(files.read(path, SIZE_MOST, follow=False)[0]).items()), path.stat().st_mtime
@@ -40,10 +41,10 @@ class WordsFile:
         self._path, self._failed = Path(directory, name), failed
         self._waiting: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._words: Mapping[str, object] = {}
-        self._thread = threading.Thread(target=self._write, name=name, daemon=True)
+        self._thread = threading.Thread(target=self._write_until_closed, name=name, daemon=True)
         self._thread.start()
 
-    def put(self, words: Mapping[str, object]) -> None:
+    def write_in_background(self, words: Mapping[str, object]) -> None:
         """Replace the content of the file, or remove the file if `words` is empty. Never blocks.
 
         If the content is unchanged, only the modification time is set, which does not wait for the disk.
@@ -57,7 +58,7 @@ class WordsFile:
         self._waiting.put(False)
         self._thread.join(limit_s)
 
-    def _write(self) -> None:
+    def _write_until_closed(self) -> None:
         failing, written = False, None
         while self._waiting.get():
             try:

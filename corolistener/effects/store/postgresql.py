@@ -7,8 +7,8 @@ from sqlalchemy import Connection, create_engine, func, inspect, select, text
 from sqlalchemy.exc import SQLAlchemyError
 
 from corolistener.effects.store.connection import Run
-from corolistener.effects.store.record import HEAD, check, connecting
-from corolistener.effects.store.schema import VERSION, create
+from corolistener.effects.store.record import HEAD, default_connect_options, require_known_schema
+from corolistener.effects.store.schema import VERSION, create_tables
 
 UPGRADE_LOCK = 0x434C5354
 """Id of the PostgreSQL advisory lock for schema upgrades, which several nodes may attempt at the same time."""
@@ -19,21 +19,23 @@ class Postgresql:
 
     def __init__(self, url: str) -> None:
         self._url = url
-        self._engine = create_engine(url, connect_args=connecting(url), pool_size=1, executemany_mode="values_plus_batch")
+        self._engine = create_engine(
+            url, connect_args=default_connect_options(url), pool_size=1, executemany_mode="values_plus_batch"
+        )
 
-    def prepare(self) -> None:
+    def prepare_schema(self) -> None:
         with self._engine.begin() as connection:
-            if _version(connection) == HEAD:
+            if _read_schema_version(connection) == HEAD:
                 return
             connection.execute(select(func.pg_advisory_xact_lock(UPGRADE_LOCK)))
-            found = _version(connection)
+            found = _read_schema_version(connection)
             if found is None:
-                create(connection)
+                create_tables(connection)
             elif found != HEAD:
-                check(found, self._url)
-                from corolistener.effects.store.upgrade import upgrade
+                require_known_schema(found, self._url)
+                from corolistener.effects.store.upgrade import upgrade_schema
 
-                upgrade(connection)
+                upgrade_schema(connection)
 
     @contextlib.contextmanager
     def begin(self) -> Iterator[Run]:
@@ -45,7 +47,7 @@ class Postgresql:
             self._engine.dispose()
 
 
-def _version(connection: Connection) -> str | None:
+def _read_schema_version(connection: Connection) -> str | None:
     """Return the version of the schema, None for an empty database."""
     if not inspect(connection).has_table(VERSION.name):
         return None

@@ -13,7 +13,14 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict, cast
 
-from corolistener.effects.store.record import HEAD, check, connecting, for_sqlite, from_sqlite, storable
+from corolistener.effects.store.record import (
+    HEAD,
+    default_connect_options,
+    escape_for_database,
+    parse_sqlite_event,
+    require_known_schema,
+    to_sqlite_value,
+)
 from corolistener.effects.store.sqlite_process import SqliteProcess
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
@@ -60,7 +67,7 @@ class Span(NamedTuple):
 
 
 BEFORE = 100
-"""The number of log entries before the start event that `Reader.span` also includes."""
+"""The number of log entries before the start event that `Reader.id_range_around` also includes."""
 COLUMNS = tuple(Row.__annotations__)
 EMPTY = "no daemon has written to this store yet"
 SCHEMA = {False: "SELECT name FROM sqlite_master WHERE name = 'alembic_version'", True: "SELECT to_regclass('alembic_version')"}
@@ -81,14 +88,14 @@ class Wanted(NamedTuple):
     codes: tuple[str, ...] = ()
     details: bool = False
 
-    def conditions(self) -> Iterator[tuple[str, tuple[Any, ...]]]:
+    def sql_conditions(self) -> Iterator[tuple[str, tuple[Any, ...]]]:
         """Yield SQL conditions with their parameters."""
         if self.since is not None:
             yield "time >= ?", (self.since,)
         if self.until is not None:
             yield "time < ?", (self.until,)
         if self.vm is not None:
-            yield "vm = ?", (storable(self.vm),)
+            yield "vm = ?", (escape_for_database(self.vm),)
         if self.node is not None:
             yield "(node = ? OR nodes LIKE ?)", (self.node, f"%,{self.node},%")
         if self.codes:
@@ -105,71 +112,75 @@ class Reader:
 
     def __init__(self, place: str) -> None:
         self._place, self._remote = place, "://" in place
-        with self._failing():
-            self._connection = _postgresql(place) if self._remote else _sqlite(place)
+        with self._translate_errors():
+            self._connection = _connect_to_postgresql(place) if self._remote else _connect_to_sqlite(place)
         try:
             if not self._remote:
-                self._query("PRAGMA query_only = 1")
-            found = self._query(SCHEMA[self._remote])
+                self._run_query("PRAGMA query_only = 1")
+            found = self._run_query(SCHEMA[self._remote])
             if not found or found[0][0] is None:
                 raise EffectError("store", f"{place}: {EMPTY}")
-            ((version,),) = self._query("SELECT version_num FROM alembic_version")
-            check(version, place)
+            ((version,),) = self._run_query("SELECT version_num FROM alembic_version")
+            require_known_schema(version, place)
             if version != HEAD:
                 raise ConfigError(place, 0, f"the store has the old schema {version}: the daemon upgrades it when it starts")
         except BaseException:
             self.close()
             raise
 
-    def listed(self, wanted: Wanted, after: Row | None, most: int) -> list[Row]:
+    def read_page(self, wanted: Wanted, after: Row | None, most: int) -> list[Row]:
         """Return one page of events, ordered by time. `after` is the last event of the previous page."""
         page = [("(time, id) > (?, ?)", (after["time"], after["id"]))] if after is not None else []
-        return self._events([*wanted.conditions(), *page], f"time, id LIMIT {most}")
+        return self._select_events([*wanted.sql_conditions(), *page], f"time, id LIMIT {most}")
 
-    def newest(self, wanted: Wanted, most: int) -> list[Row]:
+    def newest_events(self, wanted: Wanted, most: int) -> list[Row]:
         """Return the most recently stored events, in insertion order."""
-        return self._events([*wanted.conditions()], f"id DESC LIMIT {most}")[::-1]
+        return self._select_events([*wanted.sql_conditions()], f"id DESC LIMIT {most}")[::-1]
 
-    def last(self) -> int:
+    def last_event_id(self) -> int:
         """Return the highest event id, or 0 if the store is empty."""
-        ((found,),) = self._query("SELECT coalesce(max(id), 0) FROM event")
+        ((found,),) = self._run_query("SELECT coalesce(max(id), 0) FROM event")
         return int(found)
 
-    def arrived(self, wanted: Wanted, after: int) -> list[Row]:
+    def events_after_id(self, wanted: Wanted, after: int) -> list[Row]:
         """Return the events whose id is greater than `after`, in insertion order."""
-        return self._events([("id > ?", (after,)), *wanted.conditions()], "id")
+        return self._select_events([("id > ?", (after,)), *wanted.sql_conditions()], "id")
 
-    def span(self, start: Row, ms: int | None) -> Span:
+    def id_range_around(self, start: Row, ms: int | None) -> Span:
         """Return the id range of a node's events, from shortly before the event `start` until `ms` milliseconds after it.
 
         If `ms` is None, the range extends to the newest event.
         """
         own = ("node = ?", (start["node"],))
-        before = self._events([own, ("id < ?", (start["id"],)), *Wanted().conditions()], f"id DESC LIMIT {BEFORE}")
+        before = self._select_events([own, ("id < ?", (start["id"],)), *Wanted().sql_conditions()], f"id DESC LIMIT {BEFORE}")
         after = []
         if ms is not None:
             limits = (start["boot"], start["boot_ms"] + ms, start["time"] + timedelta(milliseconds=ms))
             late = ("CASE WHEN boot = ? THEN boot_ms > ? ELSE time > ? END", limits)
-            after = self._events([own, ("id > ?", (start["id"],)), late], "id LIMIT 1")
-        return Span(start["node"], (before or [start])[-1]["id"], after[0]["id"] - 1 if after else self.last())
+            after = self._select_events([own, ("id > ?", (start["id"],)), late], "id LIMIT 1")
+        return Span(start["node"], (before or [start])[-1]["id"], after[0]["id"] - 1 if after else self.last_event_id())
 
-    def within(self, span: Span, wanted: Wanted, most: int) -> list[Row]:
+    def events_in_range(self, span: Span, wanted: Wanted, most: int) -> list[Row]:
         """Return the first `most` matching events in the id range `span`, in insertion order."""
-        return self._events([("node = ? AND id BETWEEN ? AND ?", span), *wanted.conditions()], f"id LIMIT {most}")
+        return self._select_events([("node = ? AND id BETWEEN ? AND ?", span), *wanted.sql_conditions()], f"id LIMIT {most}")
 
-    def pasts(self, time: datetime, vm: str | None) -> list[Past]:
+    def cluster_states_at(self, time: datetime, vm: str | None) -> list[Past]:
         """Return the cluster state as each node saw it at this time. Nodes whose daemon did not run are omitted."""
 
-        def answers(table: str, condition: str = "true", *values: object) -> list[tuple[int, Any]]:
+        def select_answers(table: str, condition: str = "true", *values: object) -> list[tuple[int, Any]]:
             sql = f"SELECT observer, answer FROM {table} WHERE since <= ? AND (until IS NULL OR until > ?) AND {condition}"
             return [
-                (node, each if self._remote else json.loads(each)) for node, each in self._query(sql, (time, time, *values))
+                (node, each if self._remote else json.loads(each)) for node, each in self._run_query(sql, (time, time, *values))
             ]
 
-        found, nodes, vms = [], answers("node"), dict(answers("vm", "vm = ?", storable(vm)) if vm is not None else ())
-        for observer, cluster in answers("mastership"):
-            before = self._events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
-            after = self._events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")
+        found, nodes, vms = (
+            [],
+            select_answers("node"),
+            dict(select_answers("vm", "vm = ?", escape_for_database(vm)) if vm is not None else ()),
+        )
+        for observer, cluster in select_answers("mastership"):
+            before = self._select_events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
+            after = self._select_events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")
             if before:  # skip a node without earlier events: its history for this time may have been deleted
                 alive = after[0]["process"] == before[0]["process"] if after else None
                 known = [answer for node, answer in nodes if node == observer]
@@ -179,23 +190,23 @@ class Reader:
     def close(self) -> None:
         self._connection.close()
 
-    def _events(self, conditions: Sequence[tuple[str, tuple[Any, ...]]], order: str) -> list[Row]:
+    def _select_events(self, conditions: Sequence[tuple[str, tuple[Any, ...]]], order: str) -> list[Row]:
         where = " AND ".join(text for text, _ in conditions) or "true"
         values = [value for _, some in conditions for value in some]
-        found = self._query(f"SELECT {', '.join(COLUMNS)} FROM event WHERE {where} ORDER BY {order}", values)
-        return [_row(each) for each in found]
+        found = self._run_query(f"SELECT {', '.join(COLUMNS)} FROM event WHERE {where} ORDER BY {order}", values)
+        return [_parse_event_row(each) for each in found]
 
-    def _query(self, sql: str, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
+    def _run_query(self, sql: str, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
         """Run one query in its own transaction. `?` is the placeholder for a parameter."""
-        with self._failing():
+        with self._translate_errors():
             if isinstance(self._connection, SqliteProcess):
-                return self._connection.execute(sql, [for_sqlite(value) for value in values]).rows
+                return self._connection.execute(sql, [to_sqlite_value(value) for value in values]).rows
             with contextlib.closing(self._connection.cursor()) as cursor:
                 cursor.execute(sql.replace("?", "%s"), values)
                 return list(cursor.fetchall())
 
     @contextlib.contextmanager
-    def _failing(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         """Convert errors from the operating system and the database libraries to EffectError."""
         try:
             yield
@@ -209,15 +220,15 @@ class Reader:
             raise EffectError("store", f"{self._place}: {' '.join(str(error).split())}") from None
 
 
-def _row(values: tuple[Any, ...]) -> Row:
+def _parse_event_row(values: tuple[Any, ...]) -> Row:
     row: Any = dict(zip(COLUMNS, values, strict=True))
     if isinstance(row["time"], str):
-        row = from_sqlite(row)
+        row = parse_sqlite_event(row)
     row["time"] = row["time"].astimezone(UTC)
     return cast("Row", row)
 
 
-def _sqlite(place: str) -> Any:
+def _connect_to_sqlite(place: str) -> Any:
     path = Path(place)
     try:
         os.stat(path)
@@ -229,9 +240,9 @@ def _sqlite(place: str) -> Any:
     return SqliteProcess(path)
 
 
-def _postgresql(url: str) -> Any:
+def _connect_to_postgresql(url: str) -> Any:
     import psycopg2
 
-    connection = psycopg2.connect(url.replace("+psycopg2", "", 1), **connecting(url))
+    connection = psycopg2.connect(url.replace("+psycopg2", "", 1), **default_connect_options(url))
     connection.set_session(readonly=True, autocommit=True)
     return connection

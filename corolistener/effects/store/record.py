@@ -81,39 +81,39 @@ class Limits(NamedTuple):
     mib: int = 1024
 
 
-def epoch_of(text: str) -> tuple[int, ...]:
+def parse_epoch(text: str) -> tuple[int, ...]:
     """Convert an epoch or an incident id, such as `12.0`, to a tuple of numbers for comparison. Raises ValueError."""
     return tuple(map(int, text.split(".")))
 
 
-def order_of(incident: str) -> tuple[float, ...]:
+def incident_sort_key(incident: str) -> tuple[float, ...]:
     """Return a key that sorts the ids of failures by time. The loss `12.0` ends the epoch in which `12.0.1` happened."""
-    return (*epoch_of(incident), inf)
+    return (*parse_epoch(incident), inf)
 
 
-def storable(text: str) -> str:
+def escape_for_database(text: str) -> str:
     """Escape NUL characters and invalid UTF-8 bytes, so that every database can store the text."""
     return text.replace("\0", "\\x00").encode("utf-8", "backslashreplace").decode("utf-8")
 
 
-def for_sqlite(value: object) -> object:
+def to_sqlite_value(value: object) -> object:
     """Return a value as SQLite stores it. A time in UTC becomes the text that SQLAlchemy would write."""
     return value.isoformat(" ", "microseconds")[:26] if isinstance(value, datetime) else value
 
 
-def from_sqlite(event: dict[str, Any]) -> dict[str, Any]:
+def parse_sqlite_event(event: dict[str, Any]) -> dict[str, Any]:
     """Convert the time and the fields of an event from text to Python values. SQLite has no types for times or JSON."""
     return event | {"time": datetime.fromisoformat(event["time"]).replace(tzinfo=UTC), "fields": json.loads(event["fields"])}
 
 
-def check(version: str, place: str) -> None:
+def require_known_schema(version: str, place: str) -> None:
     """Raise ConfigError if a newer corolistener has written the store. `version` is the store's schema version."""
     if version > HEAD:
         why = f"a newer corolistener has written this store (schema {version}, this one knows {HEAD}): upgrade corolistener"
         raise ConfigError(place, 0, why)
 
 
-def connecting(url: str) -> dict[str, str | int]:
+def default_connect_options(url: str) -> dict[str, str | int]:
     """Return our defaults for the PostgreSQL connection options that the URL does not set. They ensure that calls to a dead
     server time out."""
     given = parse_qs(urlsplit(url).query)

@@ -24,7 +24,7 @@ from typing import NamedTuple, Protocol
 from corolistener.effects.store.connection import Row
 from corolistener.effects.store.database import Database
 from corolistener.effects.store.intake import NOWHERE, Intake, Queued
-from corolistener.effects.store.record import Limits, Place, Record, storable
+from corolistener.effects.store.record import Limits, Place, Record, escape_for_database
 from corolistener.host import files
 
 MOST = 10_000
@@ -37,7 +37,7 @@ AGAIN_S = 2.0
 
 
 class Say(Protocol):
-    """A callback that writes a log entry. The callback may call `Recorder.add`."""
+    """A callback that writes a log entry. The callback may call `Recorder.queue_event`."""
 
     def __call__(self, code: str, **fields: object) -> None: ...
 
@@ -52,8 +52,8 @@ class Origin(NamedTuple):
 class Recorder:
     """Records events during the whole life of a daemon.
 
-    Any thread may call `add`, even before `start`. `add` never waits for a disk. `intake` is the optional path of the file that
-    preserves queued events if the daemon is killed (effects/store/intake).
+    Any thread may call `queue_event`, even before `start`. `queue_event` never waits for a disk. `intake` is the optional path
+    of the file that preserves queued events if the daemon is killed (effects/store/intake).
     """
 
     def __init__(self, place: Place, limits: Limits, origin: Origin, say: Say, intake: Path | None = None) -> None:
@@ -65,8 +65,8 @@ class Recorder:
         self._refused = itertools.count()
         self._deleted = 0
         self._closing, self._arrived = threading.Event(), threading.Event()
-        self._writer = threading.Thread(target=self._write, name="store", daemon=True)
-        self._mover = threading.Thread(target=self._move, name="store-remote", daemon=True)
+        self._writer = threading.Thread(target=self._write_local_until_closed, name="store", daemon=True)
+        self._mover = threading.Thread(target=self._move_to_remote_until_closed, name="store-remote", daemon=True)
         self._intake: Intake | None = None
         self._unprotected = ""
         if intake is not None:
@@ -77,12 +77,12 @@ class Recorder:
         while self._intake is not None and self._intake.left:
             self._waiting.put(self._intake.left.pop(0))
 
-    def add(self, record: Record) -> None:
+    def queue_event(self, record: Record) -> None:
         """Queue an event. If the queue is full (MOST), drop the event. A later log entry reports the number of lost events."""
         if self._waiting.qsize() < MOST:
             with self._adding:  # the lock ensures that events are queued in the order of their numbers
                 event = Queued(self._born_ns, self._process, next(self._numbers), record)
-                self._waiting.put((event, self._intake.put(event) if self._intake is not None else NOWHERE))
+                self._waiting.put((event, self._intake.append_event(event) if self._intake is not None else NOWHERE))
         else:
             next(self._refused)
 
@@ -107,18 +107,18 @@ class Recorder:
 
     # The following methods run in the thread that writes the local file.
 
-    def _write(self) -> None:
+    def _write_local_until_closed(self) -> None:
         local, told = _Attempts(self._place.local, self._limits, self._say, bool(self._place.remote)), 0
         while not (self._closing.is_set() and self._waiting.empty()):
-            self._take(local)
-            rows = [self._row(each[0]) for each in self._taken if each is not None]
-            while rows and not local.succeed(partial(self._store, rows)):
+            self._take_batch(local)
+            rows = [self._event_to_row(each[0]) for each in self._taken if each is not None]
+            while rows and not local.try_and_log(partial(self._insert_locally, rows)):
                 if self._closing.is_set():
                     return
                 self._closing.wait(AGAIN_S)
             for each in self._taken:
                 if each is not None and self._intake is not None:
-                    self._intake.erase(each[1])
+                    self._intake.erase_event(each[1])
             self._taken = []
             if lost := next(self._refused) - told:
                 self._say("events-lost", events=lost, why=f"{MOST} events waited for the disk")
@@ -126,19 +126,19 @@ class Recorder:
             if self._place.remote and self._mover.ident is None:
                 self._mover.start()
             self._arrived.set()
-        local.succeed(Database.close)
+        local.try_and_log(Database.close)
 
-    def _take(self, local: "_Attempts") -> None:
+    def _take_batch(self, local: "_Attempts") -> None:
         """Wait for an event, then take up to BATCH events from the queue."""
         try:
             self._taken = [self._waiting.get(timeout=IDLE_S)]
         except queue.Empty:
-            local.succeed(Database.close)
+            local.try_and_log(Database.close)
             self._taken = [self._waiting.get()]
         while len(self._taken) < BATCH and not self._waiting.empty():
             self._taken.append(self._waiting.get())
 
-    def _row(self, event: Queued) -> Row:
+    def _event_to_row(self, event: Queued) -> Row:
         record = event.record
         vm = next((value for name, value in record.fields if name == "vm"), "")
         return {
@@ -152,37 +152,37 @@ class Recorder:
             "severity": record.severity,
             "code": record.code,
             "fields": dict(record.fields),
-            "vm": storable(vm) or None,
+            "vm": escape_for_database(vm) or None,
             "nodes": f",{','.join(record.nodes)}," if record.nodes else None,
         }
 
-    def _store(self, rows: list[Row], local: Database) -> None:
-        self._deleted += local.add(rows)
+    def _insert_locally(self, rows: list[Row], local: Database) -> None:
+        self._deleted += local.insert_and_trim(rows)
 
     # The following methods run in the thread that moves events to the remote database.
 
-    def _move(self) -> None:
+    def _move_to_remote_until_closed(self) -> None:
         remote, told, complete = _Attempts(self._place.remote, self._limits, self._say), 0, False
         while not complete:
             self._arrived.wait()
             self._arrived.clear()
             complete = not self._writer.is_alive()
-            if not remote.succeed(self._move_all):
+            if not remote.try_and_log(self._move_all_events):
                 self._arrived.set()
             elif lost := self._deleted - told:
                 self._say("events-lost", events=lost, why="too many events waited for the remote database")
                 told += lost
             self._closing.wait(AGAIN_S)
 
-    def _move_all(self, remote: Database) -> None:
+    def _move_all_events(self, remote: Database) -> None:
         """Move all local events to the remote database. Each call connects again, because an idle connection could be dead."""
         with closing(Database(self._place.local, self._limits)) as local, closing(remote):
-            while rows := local.oldest(BATCH):
+            while rows := local.oldest_events(BATCH):
                 last = rows[-1]["id"]
                 for row in rows:
                     del row["id"]
-                remote.add(rows)
-                local.forget(last)
+                remote.insert_and_trim(rows)
+                local.delete_events_up_to(last)
 
 
 class _Attempts:
@@ -192,7 +192,8 @@ class _Attempts:
         self._database, self._say = Database(place, limits, spool), say
         self._why = ""
 
-    def succeed(self, work: Callable[[Database], None]) -> bool:
+    def try_and_log(self, work: Callable[[Database], None]) -> bool:
+        """Run `work` on the database, and return whether it has succeeded."""
         try:
             work(self._database)
         except Exception as error:  # noqa: BLE001 - the thread must survive any error, and log it

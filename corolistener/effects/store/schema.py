@@ -78,7 +78,7 @@ EVENT = Table(
 """
 
 
-def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
+def _define_period_table(name: str, key: tuple[str, ...], **columns: Any) -> Table:
     """Define a state history table. Each row records a state that the node `observer` saw from `since` to `until`. The times
     come from the observer's clock. `until` is NULL for the current state. An observer has at most one current row for each
     `key`."""
@@ -94,16 +94,18 @@ def _periods(name: str, key: tuple[str, ...], **columns: Any) -> Table:
     )
 
 
-MASTERSHIP = _periods("mastership", (), quorate=Boolean, master=BigInteger, answer=JSON)
-NODE = _periods("node", ("node",), node=BigInteger, member=Boolean, eligible=Boolean, priority=BigInteger, answer=JSON)
-VM = _periods("vm", ("vm",), vm=Text, state=Text, answer=JSON)
+MASTERSHIP = _define_period_table("mastership", (), quorate=Boolean, master=BigInteger, answer=JSON)
+NODE = _define_period_table(
+    "node", ("node",), node=BigInteger, member=Boolean, eligible=Boolean, priority=BigInteger, answer=JSON
+)
+VM = _define_period_table("vm", ("vm",), vm=Text, state=Text, answer=JSON)
 """In the tables MASTERSHIP, NODE and VM, the column `answer` has all facts that the command `why` needs (history/overview)."""
-PLACEMENT = _periods("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
-OBLIGATION = _periods("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
+PLACEMENT = _define_period_table("placement", ("vm",), vm=Text, node=BigInteger, generation=BigInteger)
+OBLIGATION = _define_period_table("obligation", ("vm",), vm=Text, node=BigInteger, why=Text)
 """The history of VMs that should be running, but that no node is starting."""
-CONFIGURATION = _periods("configuration", (), version=BigInteger, sha256=Text)
+CONFIGURATION = _define_period_table("configuration", (), version=BigInteger, sha256=Text)
 """The history of corosync.conf versions. Rows migrated from the first schema have only 8 digits of the checksum."""
-HOOK_RUN = _periods("hook_run", (), hook=Text, verb=Text, status=Text, output=Text)
+HOOK_RUN = _define_period_table("hook_run", (), hook=Text, verb=Text, status=Text, output=Text)
 VERSION = Table(
     "alembic_version",
     METADATA,
@@ -113,16 +115,16 @@ VERSION = Table(
 """Alembic's table, with one row: the version of the schema."""
 
 
-def create(connection: Connection) -> None:
+def create_tables(connection: Connection) -> None:
     """Create the tables in an empty database."""
     METADATA.create_all(connection)
     connection.execute(insert(VERSION).values(version_num=HEAD))
 
 
-def for_new_file() -> str:
-    """Return the text of sqlite.sql: the statements that `create` runs for an SQLite file."""
+def sqlite_schema_script() -> str:
+    """Return the text of sqlite.sql: the statements that `create_tables` runs for an SQLite file."""
     with create_engine("sqlite://").begin() as connection:
-        create(connection)
+        create_tables(connection)
         made = connection.exec_driver_sql(
             "SELECT sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY type DESC, name"
         )
@@ -131,4 +133,4 @@ def for_new_file() -> str:
 
 
 if __name__ == "__main__":
-    Path(__file__).with_name("sqlite.sql").write_text(for_new_file(), encoding="ascii")
+    Path(__file__).with_name("sqlite.sql").write_text(sqlite_schema_script(), encoding="ascii")

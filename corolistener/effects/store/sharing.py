@@ -8,7 +8,7 @@ from datetime import datetime
 import msgspec
 
 from corolistener.effects.store.reader import Past, Reader, Row, Wanted
-from corolistener.effects.store.record import CLUSTER_STATE, FAILURE, LOSS, order_of, storable
+from corolistener.effects.store.record import CLUSTER_STATE, FAILURE, LOSS, escape_for_database, incident_sort_key
 from corolistener.errors import PeerError
 from corolistener.wire.pull import EVENTS_MOST
 
@@ -64,60 +64,60 @@ Question = Newest | During | At
 _question, _sent = msgspec.msgpack.Decoder(Question), msgspec.msgpack.Decoder(Sent)
 
 
-def encoded(question: Question) -> bytes:
+def encode_query(question: Question) -> bytes:
     """Encode a query for another node."""
     return msgspec.msgpack.encode(question)
 
 
-def answer(place: str, question: bytes) -> bytes:
+def answer_remote_query(place: str, question: bytes) -> bytes:
     """Run another node's query on the store at `place`, and encode the answer. Raises PeerError, ConfigError, EffectError."""
     try:
-        sent = look_up(place, _question.decode(question))
+        sent = run_query(place, _question.decode(question))
     except (msgspec.DecodeError, ValueError) as error:
         raise PeerError(0, f"invalid event query: {error}") from None
     for each in sent.events:  # MessagePack cannot carry bytes that are not UTF-8
-        each["fields"] = {name: storable(value) for name, value in each["fields"].items()}
+        each["fields"] = {name: escape_for_database(value) for name, value in each["fields"].items()}
     while len(packed := zlib.compress(msgspec.msgpack.encode(sent))) > EVENTS_MOST:
         sent = Sent(sent.events[len(sent.events) // 2 + 1 :], False)
     return packed
 
 
-def look_up(place: str, question: Question) -> Sent:
+def run_query(place: str, question: Question) -> Sent:
     """Run a query on the store at `place`, and return the result. Raises ConfigError or EffectError."""
     with closing(Reader(place)) as reader:
         match question:
             case Newest(wanted, most):
                 most = max(1, min(most, MOST))
-                found = reader.newest(wanted, most + 1)
+                found = reader.newest_events(wanted, most + 1)
                 return Sent(found[-most:], len(found) <= most)
             case During():
-                return _during(reader, question)
+                return _events_during_incident(reader, question)
             case At(time, vm):
-                return Sent([], True, reader.pasts(time, vm))
+                return Sent([], True, reader.cluster_states_at(time, vm))
 
 
-def _during(reader: Reader, question: During) -> Sent:
-    begin, first = order_of(question.incident), dict[int, Row]()
-    for each in reader.arrived(Wanted(codes=(LOSS, FAILURE, CLUSTER_STATE)), 0):
+def _events_during_incident(reader: Reader, question: During) -> Sent:
+    begin, first = incident_sort_key(question.incident), dict[int, Row]()
+    for each in reader.events_after_id(Wanted(codes=(LOSS, FAILURE, CLUSTER_STATE)), 0):
         fields = each["fields"]
         if (
-            order_of(fields["epoch"])[:2] > begin[:2]
+            incident_sort_key(fields["epoch"])[:2] > begin[:2]
             if each["code"] == CLUSTER_STATE
-            else order_of(fields["incident"]) >= begin
+            else incident_sort_key(fields["incident"]) >= begin
         ):
             first.setdefault(each["node"], each)
     preferred, others, complete = [], [], True
     for start in first.values():
-        span = reader.span(start, question.ms)
-        some = reader.within(span, Wanted(codes=question.codes), MOST)
-        more = reader.within(span, Wanted(), OTHERS_MOST)
+        span = reader.id_range_around(start, question.ms)
+        some = reader.events_in_range(span, Wanted(codes=question.codes), MOST)
+        more = reader.events_in_range(span, Wanted(), OTHERS_MOST)
         complete = complete and len(some) < MOST and len(more) < OTHERS_MOST
         preferred += some[::-1]
         others += [each for each in more[::-1] if each["code"] not in question.codes]
     return Sent(others + preferred, complete)
 
 
-def received(answer: bytes) -> Sent:
+def decode_answer(answer: bytes) -> Sent:
     """Decode the answer of another node. Raises PeerError."""
     if not answer:
         raise PeerError(0, "the node sent no events: its store is disabled or unreadable, or it runs another version")

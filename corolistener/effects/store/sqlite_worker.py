@@ -12,7 +12,7 @@ import sys
 from typing import Any
 
 
-def _execute(file: sqlite3.Connection, sql: str, rows: list[Any]) -> tuple[list[str], list[Any], int]:
+def _execute_statement(file: sqlite3.Connection, sql: str, rows: list[Any]) -> tuple[list[str], list[Any], int]:
     cursor = file.executemany(sql, rows) if len(rows) > 1 else file.execute(sql, *rows)
     columns = [each[0] for each in cursor.description or ()]
     return columns, cursor.fetchall(), cursor.rowcount
@@ -26,16 +26,16 @@ def main(uri: str, lock_s: str) -> None:
             sql, rows = pickle.load(sys.stdin.buffer)
             try:
                 file = file or sqlite3.connect(uri, uri=True, timeout=float(lock_s), isolation_level=None)
-                answer: object = _execute(file, sql, rows)
+                answer: object = _execute_statement(file, sql, rows)
             except (sqlite3.Error, ValueError, OverflowError) as error:
                 answer = error
             pickle.dump(answer, answers)
             answers.flush()
     if file is not None:
-        _leave(file)
+        _checkpoint_and_exit(file)
 
 
-def _leave(file: sqlite3.Connection) -> None:
+def _checkpoint_and_exit(file: sqlite3.Connection) -> None:
     """End without a close, which would delete the WAL and its index. On a full disk, only their blocks let the store work."""
     with contextlib.suppress(sqlite3.Error):
         file.rollback()

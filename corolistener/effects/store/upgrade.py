@@ -9,16 +9,16 @@ from sqlalchemy import URL, Connection, NullPool, create_engine
 from sqlalchemy.exc import DBAPIError
 
 
-def configuration() -> Config:
+def alembic_config() -> Config:
     """Build Alembic's configuration in memory, without a configuration file."""
     config = Config()
     config.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
     return config
 
 
-def upgrade(connection: Connection) -> None:
+def upgrade_schema(connection: Connection) -> None:
     """Upgrade to the newest schema, in the transaction of the caller."""
-    config = configuration()
+    config = alembic_config()
     config.attributes["connection"] = connection
     command.upgrade(config, "head")
 
@@ -27,7 +27,7 @@ def upgrade_file(path: Path) -> None:
     """Upgrade an SQLite file in one transaction, so that a killed process cannot leave a partially upgraded schema."""
     with create_engine(URL.create("sqlite", database=str(path)), poolclass=NullPool).begin() as connection:
         connection.exec_driver_sql("BEGIN IMMEDIATE")  # sqlite3 does not begin a transaction for schema changes
-        upgrade(connection)
+        upgrade_schema(connection)
 
 
 def main(path: str) -> None:

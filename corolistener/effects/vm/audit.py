@@ -9,11 +9,11 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.effects.vm.connections import Connection, Domain, plainly
-from corolistener.effects.vm.domain_xml import canonical
+from corolistener.effects.vm.connections import Connection, Domain, wrap_errors_as_fault
+from corolistener.effects.vm.domain_xml import canonical_definition
 from corolistener.effects.vm.drivers.latch import has_common_locks
-from corolistener.effects.vm.inspection import texts_of
-from corolistener.effects.vm.storages import POOL, Disk, mirror_of
+from corolistener.effects.vm.inspection import read_xml_texts
+from corolistener.effects.vm.storages import POOL, Disk, mirror_name_of
 
 FILE_POOLS = ("dir", "fs", "netfs")
 BLOCK_POOLS = ("logical", "disk", "iscsi", "scsi", "mpath", "zfs")
@@ -50,10 +50,10 @@ class Audit(NamedTuple):
     fragile: bool = False
 
 
-def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> dict[str, Audit]:
+def audit_vms(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> dict[str, Audit]:
     """Audit the VMs with these stored definitions. Volumes in `groups` may be inactive, and are skipped. Raises Fault."""
 
-    def work() -> dict[str, Audit]:
+    def connect_and_audit() -> dict[str, Audit]:
         libvirt.registerErrorHandler(lambda *_: None, None)
         with contextlib.closing(libvirt.open(uri)) as connection:
             defined = {each.UUIDString(): each for each in connection.listAllDomains() if each.isPersistent()}
@@ -61,21 +61,23 @@ def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> di
             for name, text in texts.items():
                 top = ElementTree.fromstring(text)
                 here = defined.get(top.findtext("uuid"))
-                differs = here is not None and canonical(texts_of(here).written) != text
+                differs = here is not None and canonical_definition(read_xml_texts(here).written) != text
                 host_cpu = top.get("type") == "kvm" and top.find("cpu[@mode='host-passthrough']") is not None
-                risks = set(_risks(connection, top))
+                risks = set(_disk_risks(connection, top))
                 fragile = False
                 if here is not None and here.isActive():
                     live = ElementTree.fromstring(here.XMLDesc())
-                    risks.update(_risks(connection, live))
+                    risks.update(_disk_risks(connection, live))
                     fragile = _has_fragile_image(connection, here, live)
-                found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu, frozenset(risks), fragile)
+                found[name] = Audit(
+                    differs, tuple(_missing_storage(connection, top, groups)), host_cpu, frozenset(risks), fragile
+                )
             return found
 
-    return plainly(work)()
+    return wrap_errors_as_fault(connect_and_audit)()
 
 
-def _risks(connection: Connection, top: ElementTree.Element) -> Iterator[Risk]:
+def _disk_risks(connection: Connection, top: ElementTree.Element) -> Iterator[Risk]:
     for disk in top.iterfind("devices/disk"):
         source = disk.find("source")
         if source is None or disk.find("readonly") is not None or disk.find("transient") is not None:
@@ -91,15 +93,16 @@ def _risks(connection: Connection, top: ElementTree.Element) -> Iterator[Risk]:
 
 
 def _has_fragile_image(connection: Connection, domain: Domain, live: ElementTree.Element) -> bool:
-    """A mirror is not opened (safety rule 52), so libvirt's checkpoints stand for its bitmaps."""
-    images = {each.path for each in _uses(connection, live, "", QCOW2_DISKS) if each.writes}
-    mirrored = {each for each in images if mirror_of(Disk("", "block", each), {})}
+    """Return whether the instance writes to a qcow2 image that the latch could damage. A mirror is not opened (safety rule 52),
+    so libvirt's checkpoints stand for its bitmaps."""
+    images = {each.path for each in _disk_uses_of_vm(connection, live, "", QCOW2_DISKS) if each.writes}
+    mirrored = {each for each in images if mirror_name_of(Disk("", "block", each), {})}
     if mirrored and domain.listAllCheckpoints():
         return True
-    return any(map(is_fragile, images - mirrored))
+    return any(map(is_fragile_qcow2, images - mirrored))
 
 
-def is_fragile(path: str) -> bool:
+def is_fragile_qcow2(path: str) -> bool:
     """Return whether a qcow2 has lazy refcounts or stored bitmaps, and no common lock. Asking QEMU would taint the VM."""
     if has_common_locks(path):
         return False
@@ -115,7 +118,7 @@ def is_fragile(path: str) -> bool:
 
 def _pool_type(connection: Connection, source: ElementTree.Element) -> str:
     if name := source.get("pool"):
-        with contextlib.suppress(libvirt.libvirtError):  # `_lack` reports it
+        with contextlib.suppress(libvirt.libvirtError):  # `_missing_pool_or_volume` reports it
             return ElementTree.fromstring(connection.storagePoolLookupByName(name).XMLDesc()).get("type", "")
     return ""
 
@@ -130,27 +133,29 @@ class Use(NamedTuple):
     given: bool
 
 
-def uses(uri: str, texts: Iterable[bytes]) -> list[Use]:
+def list_disk_uses(uri: str, texts: Iterable[bytes]) -> list[Use]:
     """Return the disks of the VMs that libvirt knows, and of these stored definitions. Raises Fault."""
 
-    def work() -> list[Use]:
+    def connect_and_list() -> list[Use]:
         libvirt.registerErrorHandler(lambda *_: None, None)
         with contextlib.closing(libvirt.open(uri)) as connection:
             user = ElementTree.fromstring(connection.getCapabilities()).findtext("host/secmodel[model='dac']/baselabel")
-            defined = [texts_of(each).written.encode() for each in connection.listAllDomains()]
+            defined = [read_xml_texts(each).written.encode() for each in connection.listAllDomains()]
             tops = {top.findtext("name", ""): top for top in map(ElementTree.fromstring, (*defined, *texts))}
-            return [use for name in sorted(tops) for use in _uses(connection, tops[name], user)] if user else []
+            return [use for name in sorted(tops) for use in _disk_uses_of_vm(connection, tops[name], user)] if user else []
 
-    return plainly(work)()
+    return wrap_errors_as_fault(connect_and_list)()
 
 
-def _uses(connection: Connection, top: ElementTree.Element, default: str, disks: str = "devices/disk") -> Iterator[Use]:
+def _disk_uses_of_vm(
+    connection: Connection, top: ElementTree.Element, default: str, disks: str = "devices/disk"
+) -> Iterator[Use]:
     user = top.findtext(f"{DAC}[@type='static']/label", default)
     for disk in top.iterfind(disks):
         for source in disk.iter("source"):
             path, given = source.get("file") or source.get("dev") or "", "dev" in source.attrib
             if pool := source.get("pool"):
-                with contextlib.suppress(libvirt.libvirtError):  # `_lack` reports it
+                with contextlib.suppress(libvirt.libvirtError):  # `_missing_pool_or_volume` reports it
                     found = connection.storagePoolLookupByName(pool)
                     path = found.storageVolLookupByName(source.get("volume", "")).path()
                     given = ElementTree.fromstring(found.XMLDesc()).get("type") != "scsi"
@@ -163,22 +168,22 @@ def _uses(connection: Connection, top: ElementTree.Element, default: str, disks:
 def pool_paths(uri: str, storages: Collection[str]) -> dict[str, str]:
     """Return the path of each of these storages, which are pools. Raises Fault."""
 
-    def work() -> dict[str, str]:
+    def connect_and_read_paths() -> dict[str, str]:
         with contextlib.closing(libvirt.open(uri)) as connection:
             tops = {POOL + each.name(): ElementTree.fromstring(each.XMLDesc()) for each in connection.listAllStoragePools()}
             return {name: path for name, top in tops.items() if name in storages and (path := top.findtext("target/path"))}
 
-    return plainly(work)()
+    return wrap_errors_as_fault(connect_and_read_paths)()
 
 
-def _missing(connection: Connection, top: ElementTree.Element, groups: Collection[str]) -> Iterator[str]:
+def _missing_storage(connection: Connection, top: ElementTree.Element, groups: Collection[str]) -> Iterator[str]:
     for source in top.iterfind("devices/disk[@device='disk']/source"):
         path, pool = source.get("file") or source.get("dev"), source.get("pool")
         if source.get("startupPolicy") == "optional":
             continue
         if path and os.path.dirname(os.path.normpath(path)) not in groups and _is_absent(path):
             yield f"disk {path}"
-        elif pool and (lack := _lack(connection, pool, source.get("volume", ""), groups)):
+        elif pool and (lack := _missing_pool_or_volume(connection, pool, source.get("volume", ""), groups)):
             yield lack
 
 
@@ -190,7 +195,7 @@ def _is_absent(path: str) -> bool:
     return False
 
 
-def _lack(connection: Connection, name: str, volume: str, groups: Collection[str]) -> str:
+def _missing_pool_or_volume(connection: Connection, name: str, volume: str, groups: Collection[str]) -> str:
     """Return what is missing of a pool and its volume, or ''. libvirt's list may be old, and a start refreshes it."""
     lack = f"active pool {name}"
     with contextlib.suppress(libvirt.libvirtError):

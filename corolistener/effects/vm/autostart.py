@@ -18,11 +18,18 @@ import libvirt
 
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
-from corolistener.effects.vm.connections import Connection, Fault, Lines, code, plainly, words
+from corolistener.effects.vm.connections import (
+    Connection,
+    Fault,
+    Lines,
+    libvirt_error_code,
+    libvirt_error_message,
+    wrap_errors_as_fault,
+)
 from corolistener.effects.vm.pool_use import PoolUse
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storage_watch import MONITOR_PORTS
-from corolistener.effects.vm.storages import Disk, storage_of
+from corolistener.effects.vm.storages import Disk, find_shared_storage
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.host import files
 from corolistener.host.threads import detached
@@ -79,7 +86,7 @@ class Autostart:
         self._storing = asyncio.Lock()
         self._attempts = asyncio.Semaphore(ATTEMPTS_MOST)
 
-    def measured(self, capacity: Capacity | None) -> None:
+    def on_capacity_measured(self, capacity: Capacity | None) -> None:
         """Take this node's capacity; None if it cannot run VMs now."""
         if capacity is None:
             self._ready.clear()
@@ -88,69 +95,72 @@ class Autostart:
         self._urgent = bool(capacity.lacks or self._unreached)
         self._ready.set()
 
-    def manage(self, rows: Mapping[VmName, Placed]) -> None:
+    def set_managed_vms(self, rows: Mapping[VmName, Placed]) -> None:
         self._vms = [row.vm for row in rows.values()]
 
-    async def run(self, has_booted: bool) -> None:
+    async def start_pools_and_networks(self, has_booted: bool) -> None:
         """Return when nothing is left to start. `has_booted`: the ledger knows this node from an earlier boot.
 
         Without that, a missing list means a setup or an upgrade on a running host, whose user may have stopped a pool.
         """
-        await asyncio.gather(*(self._start_all(kind, has_booted) for kind in KINDS))
+        await asyncio.gather(*(self._start_all_of_kind(kind, has_booted) for kind in KINDS))
 
-    async def _start_all(self, kind: Kind, has_booted: bool) -> None:
+    async def _start_all_of_kind(self, kind: Kind, has_booted: bool) -> None:
         file = Path(self._settings.locks, f"autostart-{kind.name}s")
-        pending = await self._list(kind, file, has_booted)
-        await detached(partial(_store, file, self._boot, pending))
+        pending = await self._load_or_list_pending(kind, file, has_booted)
+        await detached(partial(_write_pending_list, file, self._boot, pending))
 
-        async def start(uuid: str) -> None:
-            await self._start(kind, uuid)
+        async def start_and_unlist(uuid: str) -> None:
+            await self._retry_until_started(kind, uuid)
             async with self._storing:
                 pending.remove(uuid)
-                await detached(partial(_store, file, self._boot, pending))
+                await detached(partial(_write_pending_list, file, self._boot, pending))
 
-        await asyncio.gather(*map(start, sorted(pending)))
+        await asyncio.gather(*map(start_and_unlist, sorted(pending)))
 
-    async def _list(self, kind: Kind, file: Path, has_booted: bool) -> set[str]:
-        if (stored := await detached(partial(_stored, file, self._boot))) is not None:
+    async def _load_or_list_pending(self, kind: Kind, file: Path, has_booted: bool) -> set[str]:
+        if (stored := await detached(partial(_read_pending_list, file, self._boot))) is not None:
             return stored
         if has_booted:
-            await detached(partial(_store, file, UNLISTED + self._boot, set()))
-        elif await detached(partial(_stored, file, UNLISTED + self._boot)) is None:
+            await detached(partial(_write_pending_list, file, UNLISTED + self._boot, set()))
+        elif await detached(partial(_read_pending_list, file, UNLISTED + self._boot)) is None:
             return set()
         while True:
             with contextlib.suppress(Fault):
-                return await self._call(lambda lines: _failed(lines, kind))
-            await self._pause()
+                return await self._call_libvirt_when_ready(lambda lines: _find_failed_autostarts(lines, kind))
+            await self._sleep_before_retry()
 
-    async def _start(self, kind: Kind, uuid: str) -> None:
+    async def _retry_until_started(self, kind: Kind, uuid: str) -> None:
         logged = False
-        while (attempt := await self._attempt(kind, uuid)).why:
+        while (attempt := await self._attempt_start(kind, uuid)).why:
             if attempt.name and not logged:
                 self._told("autostart-waits", {"kind": kind.name, "name": attempt.name, "why": attempt.why})
                 logged = True
-            await self._pause()
+            await self._sleep_before_retry()
         if attempt.name:
             self._told("autostarted", {"kind": kind.name, "name": attempt.name})
 
-    async def _attempt(self, kind: Kind, uuid: str) -> Attempt:
+    async def _attempt_start(self, kind: Kind, uuid: str) -> Attempt:
         try:
             async with self._attempts:
-                return await self._call(lambda lines: _try(lines, kind, uuid, self._unreached, self._is_used))
+                return await self._call_libvirt_when_ready(
+                    lambda lines: _start_pool_or_network(lines, kind, uuid, self._unreached, self._is_pool_used)
+                )
         except Fault as error:
             return Attempt() if error.code in UNDEFINED else Attempt(why=str(error))
 
-    def _is_used(self, pool: str) -> bool:
-        return self._use.is_used(pool, self._vms)
+    def _is_pool_used(self, pool: str) -> bool:
+        return self._use.is_pool_used(pool, self._vms)
 
-    async def _call(self, work: Callable[[Lines], T]) -> T:
+    async def _call_libvirt_when_ready(self, work: Callable[[Lines], T]) -> T:
         await self._ready.wait()
         if (lines := self._lines()) is None:
             raise Fault("libvirt does not answer")
-        return await detached(plainly(partial(work, lines)))
+        return await detached(wrap_errors_as_fault(partial(work, lines)))
 
-    async def _pause(self) -> None:
-        """One more quick attempt follows the return of a share."""
+    async def _sleep_before_retry(self) -> None:
+        """Sleep for CALM_S, or for URGENT_S while this node lacks something that VMs need. One more quick attempt follows the
+        return of a share."""
         for _ in range(CALM_S // URGENT_S):
             was_urgent = self._urgent
             await asyncio.sleep(URGENT_S)
@@ -158,7 +168,7 @@ class Autostart:
                 return
 
 
-def _stored(file: Path, boot: str) -> set[str] | None:
+def _read_pending_list(file: Path, boot: str) -> set[str] | None:
     """Return the list that an earlier daemon of this boot has left."""
     with contextlib.suppress(OSError, ValueError):
         written_in, *uuids = file.read_text().split()
@@ -167,45 +177,47 @@ def _stored(file: Path, boot: str) -> set[str] | None:
     return None
 
 
-def _store(file: Path, boot: str, uuids: set[str]) -> None:
+def _write_pending_list(file: Path, boot: str, uuids: set[str]) -> None:
     """A failure is ignored, because this daemon has the list in its memory."""
     text = "\n".join([boot, *sorted(uuids)])
     with contextlib.suppress(OSError):
         files.put(file, text.encode(), files.Owner(0o600), file.with_suffix(".new"))
 
 
-def _is_due(thing: Any) -> bool:
+def _awaits_autostart(thing: Any) -> bool:
     return bool(thing.autostart()) and not thing.isActive()
 
 
 def _has_no_driver(error: libvirt.libvirtError) -> bool:
     """Return whether libvirt lacks the driver, or its daemon (virtstoraged). A late daemon does its own autostart."""
-    if code(error) == libvirt.VIR_ERR_SYSTEM_ERROR:
+    if libvirt_error_code(error) == libvirt.VIR_ERR_SYSTEM_ERROR:
         return error.get_int1() in (errno.ENOENT, errno.ECONNREFUSED)
-    return code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_NO_CONNECT)
+    return libvirt_error_code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_NO_CONNECT)
 
 
-def _failed(lines: Lines, kind: Kind) -> set[str]:
+def _find_failed_autostarts(lines: Lines, kind: Kind) -> set[str]:
     """Return the UUIDs of those that have autostart, and are not active. Blocks. Raises libvirtError."""
-    with lines.fresh() as connection:
+    with lines.open_fresh_connection() as connection:
         try:
-            return {each.UUIDString() for each in kind.every(connection) if _is_due(each)}
+            return {each.UUIDString() for each in kind.every(connection) if _awaits_autostart(each)}
         except libvirt.libvirtError as error:
             if not _has_no_driver(error):
                 raise
             return set()
 
 
-def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str], is_used: Callable[[str], bool]) -> Attempt:
+def _start_pool_or_network(
+    lines: Lines, kind: Kind, uuid: str, unreached: list[str], is_used: Callable[[str], bool]
+) -> Attempt:
     """Start one, if that is still due. Blocks. Raises libvirtError if it cannot be found."""
-    with lines.fresh() as connection:
+    with lines.open_fresh_connection() as connection:
         try:
             thing = kind.find(connection, uuid)
         except libvirt.libvirtError as error:
             if not _has_no_driver(error):
                 raise
             return Attempt()
-        if not _is_due(thing):
+        if not _awaits_autostart(thing):
             return Attempt()
         if kind.name == "pool" and not is_used(thing.XMLDesc()):
             return Attempt(thing.name(), "the cluster does not use it; `virsh pool-start` starts it")
@@ -214,7 +226,7 @@ def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str], is_used: Cal
         try:
             thing.create()
         except libvirt.libvirtError as error:
-            return Attempt(thing.name(), words(error))
+            return Attempt(thing.name(), libvirt_error_message(error))
         return Attempt(thing.name())
 
 
@@ -226,16 +238,16 @@ def _awaited_storage(xml: str, unreached: list[str]) -> str | None:
     top = ElementTree.fromstring(xml)
     if ports := PORTS.get(top.get("type", "")):
         hosts = top.findall("source/host")
-        if any(_accepts(each, ports) for each in hosts):
+        if any(_accepts_connection(each, ports) for each in hosts):
             return None
         return ", ".join(each.attrib["name"] for each in hosts)
     if top.get("type") != "dir":
         return None
     shares = [each for each in unreached if each.startswith("/")]
-    return storage_of(Disk("", "dir", top.findtext("target/path", "")), shares, {})
+    return find_shared_storage(Disk("", "dir", top.findtext("target/path", "")), shares, {})
 
 
-def _accepts(host: ElementTree.Element, ports: tuple[str, ...]) -> bool:
+def _accepts_connection(host: ElementTree.Element, ports: tuple[str, ...]) -> bool:
     """Return whether a pool's <host> accepts a connection at one of its addresses. Blocks."""
     if "port" in host.attrib:
         ports = (host.attrib["port"],)

@@ -86,7 +86,7 @@ Hear = Callable[[Told], None]
 """A callback for libvirt's events. It is called in libvirt's thread."""
 
 
-def words(error: Exception) -> str:
+def libvirt_error_message(error: Exception) -> str:
     """libvirt's error message on one line. Of a refusal by our hook, only the hook's own line."""
     text = (error.get_error_message() if isinstance(error, libvirt.libvirtError) else None) or str(error)
     if HOOK_FAILED in text and HOOKS_LINE in text:
@@ -94,35 +94,35 @@ def words(error: Exception) -> str:
     return " ".join(text.split()) or type(error).__name__
 
 
-def code(error: Exception) -> int:
+def libvirt_error_code(error: Exception) -> int:
     """Return libvirt's error code, or 0 if the error did not come from libvirt."""
     return int(error.get_error_code() or 0) if isinstance(error, libvirt.libvirtError) else 0
 
 
-def plainly(work: Callable[[], T]) -> Callable[[], T]:
+def wrap_errors_as_fault(work: Callable[[], T]) -> Callable[[], T]:
     """Wrap `work` so that it raises Fault instead of libvirtError.
 
     The traceback of a libvirtError holds references to domain objects. Releasing the last reference to a domain can close its
     connection, and closing can hang. So the traceback must not leave the worker thread.
     """
 
-    def plain() -> T:
+    def call_and_convert_error() -> T:
         try:
             return work()
         except libvirt.libvirtError as error:
-            why, number = words(error), code(error)
+            why, number = libvirt_error_message(error), libvirt_error_code(error)
         raise Fault(why, number)
 
-    return plain
+    return call_and_convert_error
 
 
-async def within(limit_s: float, work: Callable[[], T]) -> T:
+async def call_libvirt_with_timeout(limit_s: float, work: Callable[[], T]) -> T:
     """Run `work` in a thread and return its result.
 
     Raises Fault, or TimeoutError after `limit_s` (the thread keeps running).
     """
     async with asyncio.timeout(limit_s):  # wait_for is avoided because it may swallow a cancellation
-        return await detached(plainly(work))
+        return await detached(wrap_errors_as_fault(work))
 
 
 class Lines:
@@ -138,14 +138,14 @@ class Lines:
         self._ends: list[Callable[[], object]] = []
         self.kind = ""
 
-    def connect(self) -> None:
+    def connect_for_events(self) -> None:
         """Open the connection that receives events. Raises libvirtError, Fault."""
-        _run_event_loop()
+        _start_event_loop_once()
         ear = libvirt.open(self._uri)
         with contextlib.suppress(libvirt.libvirtError):  # a hypervisor without a daemon supports no keepalives
             ear.setKeepAlive(KEEPALIVE_S, KEEPALIVES)
         self.kind = str(ear.getType())
-        ends = listen(ear, self._hear)
+        ends = register_event_callbacks(ear, self._hear)
         with self._changed:
             self._ear, self._ends = ear, ends
             late = self._closed
@@ -154,19 +154,19 @@ class Lines:
             raise Fault("closed")
 
     @contextlib.contextmanager
-    def line(self) -> Iterator[Connection]:
+    def borrow_connection(self) -> Iterator[Connection]:
         """Borrow a connection from the pool for this thread's exclusive use. Raises libvirtError, Fault."""
         if self.kind == ALONE:
             yield self._ear
             return
-        connection = self._take()
+        connection = self._acquire_connection()
         try:
             yield connection
         finally:
-            self._give(connection)
+            self._release_connection(connection)
 
     @contextlib.contextmanager
-    def fresh(self) -> Iterator[Connection]:
+    def open_fresh_connection(self) -> Iterator[Connection]:
         """Open a connection outside the pool, to ask about networks, secrets or pools. Raises libvirtError.
 
         virtqemud keeps its own connection to their daemons for each client, and never reopens it after their restart.
@@ -178,15 +178,15 @@ class Lines:
         try:
             yield connection
         finally:
-            _end(connection)
+            _close_quietly(connection)
 
-    def warm(self) -> None:
+    def prefill_pool(self) -> None:
         """Open connections in advance, so that connecting does not delay an urgent VM suspend. Raises libvirtError, Fault."""
         with contextlib.ExitStack() as stack:
             for _ in range(LINES_WARM):
-                stack.enter_context(self.line())
+                stack.enter_context(self.borrow_connection())
 
-    def _take(self) -> Connection:
+    def _acquire_connection(self) -> Connection:
         with self._changed:
             while True:
                 if self._closed or self._ear is None:
@@ -208,14 +208,14 @@ class Lines:
                 self._changed.notify()
             raise
 
-    def _give(self, connection: Connection) -> None:
+    def _release_connection(self, connection: Connection) -> None:
         with self._changed:
             closed = self._closed
             if not closed:
                 self._idle.append(connection)
                 self._changed.notify()
         if closed:
-            _end(connection)
+            _close_quietly(connection)
 
     def close(self) -> None:
         """Close all connections. A connection in use is closed when its call returns. Blocks for as long as libvirtd hangs."""
@@ -230,62 +230,66 @@ class Lines:
                 each()
         for connection in (ear, *idle):
             if connection is not None:
-                _end(connection)
+                _close_quietly(connection)
 
 
-def _end(connection: Connection) -> None:
+def _close_quietly(connection: Connection) -> None:
     with contextlib.suppress(libvirt.libvirtError):
         connection.close()
 
 
-def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
+def register_event_callbacks(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
     """Register callbacks for libvirt's events, and return the functions that unregister the callbacks.
 
     The caller must run these functions, because a connection with registered callbacks never closes.
     """
 
-    def lifecycle(_c: object, domain: Domain, event: int, detail: int, _o: object) -> None:
+    def on_lifecycle_event(_c: object, domain: Domain, event: int, detail: int, _o: object) -> None:
         hear(Told("lifecycle", domain.name(), event, detail, id=domain.ID()))
 
-    def changed(_c: object, domain: Domain, *_: object) -> None:
+    def on_domain_changed(_c: object, domain: Domain, *_: object) -> None:
         hear(Told("changed", domain.name()))
 
-    def replaced(_c: object, domain: Domain, old: str | None, _new: object, _alias: object, why: int, _o: object) -> None:
+    def on_disk_change(_c: object, domain: Domain, old: str | None, _new: object, _alias: object, why: int, _o: object) -> None:
         missing = why == libvirt.VIR_DOMAIN_EVENT_DISK_CHANGE_MISSING_ON_START
         hear(Told("missing" if missing else "changed", domain.name(), path=old or ""))
 
     passed: dict[tuple[str, str, int], float] = {}
 
-    def refused(_c: object, domain: Domain, _path: str, alias: str, action: int, _o: object) -> None:
+    def on_io_error(_c: object, domain: Domain, _path: str, alias: str, action: int, _o: object) -> None:
         key, now = (domain.name(), alias, action), time.monotonic()
         if key not in passed or now >= passed[key] + REFUSED_S:
             passed[key] = now
             hear(Told("refused", domain.name(), detail=action, path=alias))
 
-    def pooled(_c: object, pool: Any, event: int, detail: int, _o: object) -> None:
+    def on_pool_event(_c: object, pool: Any, event: int, detail: int, _o: object) -> None:
         hear(Told("pool", pool.name(), event, detail))
 
-    def networked(_c: object, network: Any, event: int, detail: int, _o: object) -> None:
+    def on_network_event(_c: object, network: Any, event: int, detail: int, _o: object) -> None:
         hear(Told("network", network.name(), event, detail))
 
-    def closed(_c: object, reason: int, _o: object) -> None:
+    def on_connection_closed(_c: object, reason: int, _o: object) -> None:
         hear(Told("closed", detail=reason))
 
-    number = connection.domainEventRegisterAny(None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, lifecycle, None)
+    number = connection.domainEventRegisterAny(None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, on_lifecycle_event, None)
     ends: list[Callable[[], object]] = [partial(connection.domainEventDeregisterAny, number)]
-    for name, call in (*((each, changed) for each in EVENTS), ("DISK_CHANGE", replaced), ("IO_ERROR", refused)):
+    for name, call in (
+        *((each, on_domain_changed) for each in EVENTS),
+        ("DISK_CHANGE", on_disk_change),
+        ("IO_ERROR", on_io_error),
+    ):
         with contextlib.suppress(libvirt.libvirtError):  # not every hypervisor supports every event
             kind = getattr(libvirt, f"VIR_DOMAIN_EVENT_ID_{name}")
             number = connection.domainEventRegisterAny(None, kind, call, None)
             ends.append(partial(connection.domainEventDeregisterAny, number))
     with contextlib.suppress(libvirt.libvirtError):
-        number = connection.storagePoolEventRegisterAny(None, libvirt.VIR_STORAGE_POOL_EVENT_ID_LIFECYCLE, pooled, None)
+        number = connection.storagePoolEventRegisterAny(None, libvirt.VIR_STORAGE_POOL_EVENT_ID_LIFECYCLE, on_pool_event, None)
         ends.append(partial(connection.storagePoolEventDeregisterAny, number))
     with contextlib.suppress(libvirt.libvirtError):
-        number = connection.networkEventRegisterAny(None, libvirt.VIR_NETWORK_EVENT_ID_LIFECYCLE, networked, None)
+        number = connection.networkEventRegisterAny(None, libvirt.VIR_NETWORK_EVENT_ID_LIFECYCLE, on_network_event, None)
         ends.append(partial(connection.networkEventDeregisterAny, number))
     with contextlib.suppress(libvirt.libvirtError):
-        connection.registerCloseCallback(closed, None)
+        connection.registerCloseCallback(on_connection_closed, None)
         ends.append(connection.unregisterCloseCallback)
     return ends
 
@@ -294,7 +298,7 @@ _once = threading.Lock()
 _turning: list[threading.Thread] = []
 
 
-def _run_event_loop() -> None:
+def _start_event_loop_once() -> None:
     """Start libvirt's event loop before the first connection. The loop is process-wide and cannot be stopped."""
     with _once:
         if _turning:
@@ -302,24 +306,24 @@ def _run_event_loop() -> None:
         # Without an error handler, libvirt also prints every error to stderr.
         libvirt.registerErrorHandler(lambda _context, _error: None, None)
         libvirt.virEventRegisterDefaultImpl()
-        thread = threading.Thread(target=_turn, name="libvirt", daemon=True)
+        thread = threading.Thread(target=_run_event_loop_forever, name="libvirt", daemon=True)
         _turning.append(thread)
         thread.start()
 
 
-def _turn() -> None:
+def _run_event_loop_forever() -> None:
     while True:
         # virEventRunDefaultImpl runs one iteration of the loop. An error affects only that iteration, so it is ignored.
         with contextlib.suppress(libvirt.libvirtError):
             libvirt.virEventRunDefaultImpl()
 
 
-def in_this_loop(hear: Callable[[Told], None]) -> Callable[[Told], None]:
+def forwarder_to_running_loop(hear: Callable[[Told], None]) -> Callable[[Told], None]:
     """Return a callback that forwards events from libvirt's thread to the running asyncio loop."""
     loop = asyncio.get_running_loop()
 
-    def forward(news: Told) -> None:
+    def forward_event(news: Told) -> None:
         with contextlib.suppress(RuntimeError):  # the event loop is already closed
             loop.call_soon_threadsafe(hear, news)
 
-    return forward
+    return forward_event

@@ -8,58 +8,64 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.effects.vm.connections import Connection, Domain
-from corolistener.effects.vm.inspection import texts_of
+from corolistener.effects.vm.inspection import read_xml_texts
 from corolistener.errors import EffectError
 from corolistener.host.hypervisor import image_use
 
 
-def users(uri: str, paths: set[str]) -> list[str]:
+def vms_naming_paths(uri: str, paths: set[str]) -> list[str]:
     """Return the VMs whose instance or definition names one of the paths."""
     found = set()
-    with _domains(uri, 0, "cannot list its VMs") as domains:
+    with _connect_and_list_domains(uri, 0, "cannot list its VMs") as domains:
         for domain in domains:
             for flags in (0, libvirt.VIR_DOMAIN_XML_INACTIVE):
-                if any(_names(domain, each, paths) for each in ElementTree.fromstring(domain.XMLDesc(flags)).iter("source")):
+                if any(
+                    _source_names_any_path(domain, each, paths)
+                    for each in ElementTree.fromstring(domain.XMLDesc(flags)).iter("source")
+                ):
                     found.add(domain.name())
     return sorted(found)
 
 
-def harmful_users(uri: str, paths: set[str]) -> list[tuple[str, str, str]]:
+def vms_that_would_harm_qcow2(uri: str, paths: set[str]) -> list[tuple[str, str, str]]:
     """Return each VM whose instance or definition would harm a qcow2 image at one of the paths, with that path and the harm."""
     found = set()
-    with _domains(uri, 0, "cannot list its VMs") as domains:
+    with _connect_and_list_domains(uri, 0, "cannot list its VMs") as domains:
         for domain in domains:
-            disks = (disk for text in texts_of(domain) for disk in ElementTree.fromstring(text).iterfind("devices/disk"))
+            disks = (disk for text in read_xml_texts(domain) for disk in ElementTree.fromstring(text).iterfind("devices/disk"))
             for disk in disks:
                 source = disk.find("source")
                 if source is not None and (harm := image_use.harm(disk)):
-                    found |= {(domain.name(), path, harm) for path in paths if _names(domain, source, {path})}
+                    found |= {(domain.name(), path, harm) for path in paths if _source_names_any_path(domain, source, {path})}
     return sorted(found)
 
 
-def grown(uri: str, paths: set[str], size: int) -> None:
+def resize_raw_disks_in_guests(uri: str, paths: set[str], size: int) -> None:
     """Tell running guests the new size of a raw disk. The disk in a qcow2 image keeps its size, or it would take the room."""
-    with _domains(uri, libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE, "has not told the guest; run `virsh blockresize`") as domains:
+    with _connect_and_list_domains(
+        uri, libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE, "has not told the guest; run `virsh blockresize`"
+    ) as domains:
         for domain in domains:
             for disk in ElementTree.fromstring(domain.XMLDesc()).iterfind("devices/disk/driver[@type='raw']/.."):
                 target = disk.find("target")
-                if target is not None and any(_names(domain, each, paths) for each in disk.iterfind("source")):
+                if target is not None and any(_source_names_any_path(domain, each, paths) for each in disk.iterfind("source")):
                     domain.blockResize(target.get("dev"), size, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
 
 
-def written(uri: str) -> list[tuple[str, str]]:
+def writable_paths_of_instances(uri: str) -> list[tuple[str, str]]:
     """Return each instance with each path to which it may write."""
     found = []
     libvirt.registerErrorHandler(lambda *_: None, None)
-    with _connected(uri, "cannot list its VMs") as connection:
-        places = _pools(connection)
+    with _open_libvirt(uri, "cannot list its VMs") as connection:
+        places = _pool_paths_on_connection(connection)
         for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
-            found += [(domain.name(), path) for path in written_by(domain.XMLDesc(), places)]
+            found += [(domain.name(), path) for path in writable_paths_of_definition(domain.XMLDesc(), places)]
     return found
 
 
-def written_by(definition: str | bytes, places: Mapping[str, str]) -> Iterator[str]:
-    """Yield the paths of the writable disks, and of the targets of their copy jobs. `places`: the result of `pools`."""
+def writable_paths_of_definition(definition: str | bytes, places: Mapping[str, str]) -> Iterator[str]:
+    """Yield the paths of the writable disks, and of the targets of their copy jobs. `places`: the result of
+    `read_pool_paths`."""
     for disk in ElementTree.fromstring(definition).iterfind("devices/disk"):
         if disk.find("readonly") is not None:
             continue
@@ -70,13 +76,13 @@ def written_by(definition: str | bytes, places: Mapping[str, str]) -> Iterator[s
                 yield f"{place}/{source.get('volume')}"
 
 
-def pools(uri: str) -> dict[str, str]:
+def read_pool_paths(uri: str) -> dict[str, str]:
     """Return the path of each storage pool."""
-    with _connected(uri, "cannot list its pools") as connection:
-        return _pools(connection)
+    with _open_libvirt(uri, "cannot list its pools") as connection:
+        return _pool_paths_on_connection(connection)
 
 
-def _pools(connection: Connection) -> dict[str, str]:
+def _pool_paths_on_connection(connection: Connection) -> dict[str, str]:
     found = {}
     with contextlib.suppress(libvirt.libvirtError):  # the storage driver is optional
         for pool in connection.listAllStoragePools():
@@ -84,8 +90,8 @@ def _pools(connection: Connection) -> dict[str, str]:
     return found
 
 
-def _names(domain: Domain, source: ElementTree.Element, paths: set[str]) -> bool:
-    """Links are followed only in /dev, because a share may hang."""
+def _source_names_any_path(domain: Domain, source: ElementTree.Element, paths: set[str]) -> bool:
+    """Return whether a disk's <source> leads to one of the paths. Links are followed only in /dev, because a share may hang."""
     path = source.get("dev") or source.get("file") or ""
     if "pool" in source.attrib:
         for pool in domain.connect().listAllStoragePools():
@@ -96,13 +102,13 @@ def _names(domain: Domain, source: ElementTree.Element, paths: set[str]) -> bool
 
 
 @contextlib.contextmanager
-def _domains(uri: str, flags: int, failure: str) -> Iterator[list[Domain]]:
-    with _connected(uri, failure) as connection:
+def _connect_and_list_domains(uri: str, flags: int, failure: str) -> Iterator[list[Domain]]:
+    with _open_libvirt(uri, failure) as connection:
         yield connection.listAllDomains(flags)
 
 
 @contextlib.contextmanager
-def _connected(uri: str, failure: str) -> Iterator[Connection]:
+def _open_libvirt(uri: str, failure: str) -> Iterator[Connection]:
     try:
         with contextlib.closing(libvirt.open(uri)) as connection:
             yield connection

@@ -13,8 +13,8 @@ from xml.etree.ElementTree import Element, SubElement
 
 from corolistener.core.model.preferences import NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.requests import Policy
-from corolistener.effects.vm.belongings.kinds import Kind, Place, places_of
-from corolistener.effects.vm.needs import consoles_of, cpu_of, needs_of
+from corolistener.effects.vm.belongings.kinds import Kind, Place, belonging_places
+from corolistener.effects.vm.needs import console_addresses, required_cpu, required_resources
 from corolistener.effects.vm.storages import Disk
 from corolistener.ids import NodeId
 
@@ -28,8 +28,9 @@ COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
 - `ending`: present if we asked the guest to shut down.
 - `definition`: the checksum of the VM's definition. A migration target needs this value, because the VM is not defined there
   yet.
-- `id`, `birth`: libvirt's id of the instance that was labelled, and its `jobs.birth_of`.
-- `disks`: a fingerprint of each disk that the definition had when the instance was first labelled (see `astray`).
+- `id`, `birth`: libvirt's id of the instance that was labelled, and its `jobs.instance_birth_stamp`.
+- `disks`: a fingerprint of each disk that the definition had when the instance was first labelled (see
+  `describe_live_only_changes`).
 """
 VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
 """Namespace of `<corovm:vm manage="yes" priority="5" start-order="2" failback="yes">`. It may contain any number of
@@ -70,7 +71,7 @@ class Content:
     - `needs`: the other things that the VM requires from its node (effects/vm/needs).
     - `media`: the images in CD and floppy drives. `consoles`: the node's addresses on which consoles listen.
     - `belongings`: where libvirt keeps the VM's other files.
-    - `cpu`: the required CPU model and features (see `cpu_of`).
+    - `cpu`: the required CPU model and features (see `required_cpu`).
     - `suspended`: who suspended the instance, according to the instance's label.
     - `ending`: True if the label shows that we requested a shutdown.
     - `unlatched`: True if the label shows that the instance comes from a source without a latch.
@@ -111,11 +112,11 @@ class Content:
     mistakes: tuple[str, ...] = ()
 
 
-def content(xml: str) -> Content:
+def parse_content(xml: str) -> Content:
     """Parse a domain's XML. Raises ElementTree.ParseError if it is invalid."""
     top = ElementTree.fromstring(xml)
     metadata = top.find("metadata")
-    policy, mistakes = policy_of(metadata.find(f"{{{VM}}}vm") if metadata is not None else None)
+    policy, mistakes = parse_policy(metadata.find(f"{{{VM}}}vm") if metadata is not None else None)
     memory, mark = top.find("memory"), Element("copy")
     if metadata is not None:
         mark = next(metadata.iterfind(f"{{{COPY}}}copy"), mark)
@@ -124,15 +125,15 @@ def content(xml: str) -> Content:
         id=int(top.get("id", "-1")),
         memory_kib=0 if memory is None else round(float(memory.text or 0) * KIB.get(memory.get("unit", "KiB").lower(), 1)),
         cpus=int(top.findtext("vcpu", "1")),
-        disks=tuple(_disks(top)),
-        data=frozenset(_data(top)),
+        disks=tuple(_required_disks(top)),
+        data=frozenset(_data_image_locations(top)),
         began=began if (began := mark.get("disks")) is not None and FINGERPRINTS.fullmatch(began) else None,
-        bound=_bound(top),
-        needs=tuple(needs_of(top)),
-        media=tuple(_media(top)),
-        consoles=consoles_of(top),
-        cpu=cpu_of(top),
-        belongings=tuple(places_of(top)),
+        bound=_node_bound_device(top),
+        needs=tuple(required_resources(top)),
+        media=tuple(_removable_media(top)),
+        consoles=console_addresses(top),
+        cpu=required_cpu(top),
+        belongings=tuple(belonging_places(top)),
         generation=int(mark.get("generation", "")) if NUMBER.fullmatch(mark.get("generation", "")) else 0,
         labelled_id=mark.get("id", ""),
         birth=mark.get("birth", ""),
@@ -150,9 +151,9 @@ def content(xml: str) -> Content:
     )
 
 
-def _disks(top: Element) -> Iterator[Disk]:
+def _required_disks(top: Element) -> Iterator[Disk]:
     """Yield every disk that a VM needs to run, including backing images. CDs and floppies are skipped: if their files are
-    missing, the VM starts with an empty drive (`optional_media`)."""
+    missing, the VM starts with an empty drive (`with_optional_media`)."""
     for disk in top.iterfind("devices/disk"):
         target = disk.find("target")
         name = target.get("dev", "") if target is not None else ""
@@ -162,18 +163,18 @@ def _disks(top: Element) -> Iterator[Disk]:
         while layer is not None:
             source = layer.find("source")
             if source is not None:
-                yield disk_of(name, layer.get("type", "file"), source)
+                yield parse_disk_source(name, layer.get("type", "file"), source)
             layer = layer.find("backingStore")
 
 
-def _media(top: Element) -> Iterator[Disk]:
+def _removable_media(top: Element) -> Iterator[Disk]:
     for drive in top.iterfind("devices/disk"):
         source, kind = drive.find("source"), drive.get("type", "file")
         if source is not None and drive.get("device") in ("cdrom", "floppy") and kind != "network":
-            yield disk_of("", kind, source)
+            yield parse_disk_source("", kind, source)
 
 
-def disk_of(target: str, kind: str, source: Element) -> Disk:
+def parse_disk_source(target: str, kind: str, source: Element) -> Disk:
     """Return the disk that an element `source` describes."""
     match kind:
         case "network":
@@ -186,7 +187,7 @@ def disk_of(target: str, kind: str, source: Element) -> Disk:
             )
 
 
-def _data(top: Element) -> Iterator[str]:
+def _data_image_locations(top: Element) -> Iterator[str]:
     """Yield the top image of each disk that keeps the VM's data."""
     for disk in top.iterfind("devices/disk"):
         source, passing = disk.find("source"), disk.find("readonly") is not None or disk.find("transient") is not None
@@ -196,27 +197,27 @@ def _data(top: Element) -> Iterator[str]:
         yield ":".join(filter(None, map(source.get, keys)))
 
 
-def fingerprint(places: Iterable[str]) -> str:
+def disk_set_fingerprint(places: Iterable[str]) -> str:
     """Return a short checksum of a set of disks."""
-    return digest("\n".join(sorted(places)).encode())[:12]
+    return definition_checksum("\n".join(sorted(places)).encode())[:12]
 
 
-def fingerprints(places: Iterable[str]) -> str:
+def per_disk_fingerprints(places: Iterable[str]) -> str:
     """Return the value of the label's attribute `disks`."""
-    return " ".join(fingerprint([each]) for each in sorted(places))
+    return " ".join(disk_set_fingerprint([each]) for each in sorted(places))
 
 
-def astray(written: Content, live: Content) -> list[str]:
+def describe_live_only_changes(written: Content, live: Content) -> list[str]:
     """Describe the disks that were changed only in the instance, for example by `virsh attach-disk --live`.
 
     A difference that comes from an edit of the definition is omitted, because the user wants the next start to differ.
     """
-    began = (fingerprints(written.data) if live.began is None else live.began).split()
-    added = [f"with {each}" for each in sorted(live.data - written.data) if fingerprint([each]) not in began]
-    return added + [f"without {each}" for each in sorted(written.data - live.data) if fingerprint([each]) in began]
+    began = (per_disk_fingerprints(written.data) if live.began is None else live.began).split()
+    added = [f"with {each}" for each in sorted(live.data - written.data) if disk_set_fingerprint([each]) not in began]
+    return added + [f"without {each}" for each in sorted(written.data - live.data) if disk_set_fingerprint([each]) in began]
 
 
-def writable(xml: bytes) -> tuple[str, ...]:
+def exclusively_written_disks(xml: bytes) -> tuple[str, ...]:
     """Return the locations of a VM's disks that are neither read-only nor shareable, in the format of libvirt's hook.
 
     Backing images are not included, because many VMs read them. The result is empty if `xml` is empty.
@@ -236,7 +237,8 @@ def writable(xml: bytes) -> tuple[str, ...]:
     return tuple(sorted(found))
 
 
-def _bound(top: Element) -> str:
+def _node_bound_device(top: Element) -> str:
+    """Describe the first device or file system that ties the VM to its node, or return ''."""
     for filesystem in top.iterfind("devices/filesystem/source"):
         if filesystem not in top.findall(VIRTIOFS):
             return f"filesystem {' '.join(filesystem.attrib.values())}"
@@ -246,50 +248,53 @@ def _bound(top: Element) -> str:
     return next((f"a device of the node ({what})" for what, path in PASSED.items() if top.find(path) is not None), "")
 
 
-def policy_of(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
+def parse_policy(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
     """Parse the policy from our metadata element. Returns the policy, with defaults for missing values, and the errors."""
     mistakes: list[str] = []
     if vm is None:
         return Policy(0, 0, frozenset(), frozenset(), frozenset(), None), ()
 
-    def number(text: str, what: str) -> int:
+    def parse_number(text: str, what: str) -> int:
         if re.fullmatch(r"-?[0-9]{1,9}", text.strip()):
             return int(text)
         mistakes.append(f"{what} {text!r} is not a number")
         return 0
 
-    def group(tag: str) -> frozenset[str]:
+    def parse_group_names(tag: str) -> frozenset[str]:
         return frozenset(each.text.strip() for each in vm.iterfind(f"{{*}}{tag}") if each.text and each.text.strip())
 
-    def flag(key: str) -> bool | None:
+    def parse_flag(key: str) -> bool | None:
         if (text := vm.get(key, "")) not in ("", "yes", "no"):
             mistakes.append(f"{key} {text!r} is neither yes nor no")
         return {"yes": True, "no": False}.get(text)
 
-    managed = flag("manage")
-    scores = {number(each.text or "", "prefer"): number(each.get("score", "100"), "score") for each in vm.iterfind("{*}prefer")}
+    managed = parse_flag("manage")
+    scores = {
+        parse_number(each.text or "", "prefer"): parse_number(each.get("score", "100"), "score")
+        for each in vm.iterfind("{*}prefer")
+    }
     prefer = sorted((NodeId(node), min(score, SCORE_MOST)) for node, score in scores.items() if min(node, score) > 0)
-    nodes = (number(each.text or "", "node") for each in vm.iterfind("{*}node"))
+    nodes = (parse_number(each.text or "", "node") for each in vm.iterfind("{*}node"))
     policy = Policy(
-        priority=number(vm.get("priority", "0"), "priority"),
-        start_order=number(vm.get("start-order", "0"), "start-order"),
-        together=group("together"),
-        apart=group("apart"),
+        priority=parse_number(vm.get("priority", "0"), "priority"),
+        start_order=parse_number(vm.get("start-order", "0"), "start-order"),
+        together=parse_group_names("together"),
+        apart=parse_group_names("apart"),
         nodes=frozenset(NodeId(each) for each in nodes if each > 0),
         managed=managed,
         prefer=tuple(prefer[:NODES_MOST]) or None,
-        failback=flag("failback"),
+        failback=parse_flag("failback"),
     )
     return policy, tuple(mistakes)
 
 
-def merged(old: Policy, new: Policy) -> Policy:
+def merge_policies(old: Policy, new: Policy) -> Policy:
     """Return the policy `new`, with missing values taken from `old`."""
     said = {name: value for name in Policy.__slots__ if (value := getattr(new, name)) is not None}
     return replace(old, **said)
 
 
-def _unknown(xml: str) -> Element:
+def _unknown_metadata_parts(xml: str) -> Element:
     """Return our metadata element of a domain, with only the attributes and children that this release does not know."""
     old = ElementTree.fromstring(xml).find(f"metadata/{{{VM}}}vm")
     if old is None:
@@ -301,12 +306,12 @@ def _unknown(xml: str) -> Element:
     return top
 
 
-def vm_element(policy: Policy, xml: str = "<domain/>") -> str | None:
+def format_policy_element(policy: Policy, xml: str = "<domain/>") -> str | None:
     """Return the XML metadata element that stores the policy in a definition, or None if it would be empty.
 
     The element keeps what a later release has written into the definition `xml`.
     """
-    top = _unknown(xml)
+    top = _unknown_metadata_parts(xml)
     if policy.managed is not None:
         top.set("manage", "yes" if policy.managed else "no")
     for key, number in (("priority", policy.priority), ("start-order", policy.start_order)):
@@ -322,15 +327,15 @@ def vm_element(policy: Policy, xml: str = "<domain/>") -> str | None:
     return ElementTree.tostring(top, "unicode") if top.attrib or len(top) else None
 
 
-def rules_of(text: bytes) -> str:
+def extract_rules_element(text: bytes) -> str:
     """Return the metadata element with the rules of a definition, or ''."""
     found = ElementTree.fromstring(text).find(f"metadata/{{{VM}}}vm") if VM.encode() in text else None
     if found is None:
         return ""
-    return vm_element(policy_of(found)[0], text.decode()) or NO_RULES
+    return format_policy_element(parse_policy(found)[0], text.decode()) or NO_RULES
 
 
-def without_latch(text: str) -> str:
+def with_unlatched_label(text: str) -> str:
     """Return the XML for the target of a migration, with a label that says that the source has no latch."""
     changed, labels = re.subn(f"<{COPY_KEY}:copy(?= )", rf"\g<0>{UNLATCHED}", text.replace(UNLATCHED, ""))
     if not labels:
@@ -338,7 +343,7 @@ def without_latch(text: str) -> str:
     return changed
 
 
-def copy_element(
+def format_label_element(
     generation: int,
     definition: str,
     suspended: str = "",
@@ -356,22 +361,22 @@ def copy_element(
     return f'<copy generation="{generation}" definition="{definition}"{more}/>'
 
 
-def optional_media(xml: str) -> str:
+def with_optional_media(xml: str) -> str:
     """Make the CDs and floppies in a definition optional: if an image is missing, the VM starts with an empty drive."""
 
-    def optional(drive: re.Match[str]) -> str:
+    def make_drive_optional(drive: re.Match[str]) -> str:
         if OPTIONAL.search(drive[0]):
             return drive[0]
         return POLICY.sub("", drive[0]).replace("<source ", "<source startupPolicy='optional' ", 1)
 
-    return MEDIUM.sub(optional, xml)
+    return MEDIUM.sub(make_drive_optional, xml)
 
 
-def canonical(xml: str) -> bytes:
+def canonical_definition(xml: str) -> bytes:
     """Return the definition in canonical form, so that a VM's XML is identical on all nodes and libvirt versions.
 
-    The result omits the instance's label and the attributes that `optional_media` adds. The result includes secrets (console
-    passwords), because the VM needs them on any node.
+    The result omits the instance's label and the attributes that `with_optional_media` adds. The result includes secrets
+    (console passwords), because the VM needs them on any node.
     """
     text = ElementTree.canonicalize(xml, strip_text=True, exclude_tags=[f"{{{COPY}}}copy"])
     text = MEDIUM.sub(lambda drive: POLICY.sub("", drive[0]), text)
@@ -382,6 +387,6 @@ def canonical(xml: str) -> bytes:
     return text.replace("<metadata></metadata>", "").encode()
 
 
-def digest(text: bytes) -> str:
+def definition_checksum(text: bytes) -> str:
     """Return the SHA-256 of a definition's text in hex. This checksum identifies the definition."""
     return hashlib.sha256(text).hexdigest()

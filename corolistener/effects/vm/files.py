@@ -39,7 +39,7 @@ class DefinitionFiles:
         self._seen: dict[tuple[str, VmName], Stamp] = {}
         self._inotify = -1
 
-    async def wait(self) -> None:
+    async def wait_until_check_due(self) -> None:
         """Wait until a check is due: after EVERY_S, or sooner if a file was written."""
         loop, written = asyncio.get_running_loop(), asyncio.Event()
         await asyncio.sleep(LEAST_S)
@@ -58,12 +58,12 @@ class DefinitionFiles:
             loop.remove_reader(descriptor)
 
     def close(self) -> None:
-        """Stop watching. No call of `wait` may be in progress."""
+        """Stop watching. No call of `wait_until_check_due` may be in progress."""
         descriptor, self._inotify = self._inotify, -1
         if descriptor >= 0:
             os.close(descriptor)
 
-    def changed(self) -> frozenset[VmName]:
+    def poll_changed_vms(self) -> frozenset[VmName]:
         """Return the VMs whose files were written, created or removed since the last call. Blocks: call it in a thread.
 
         Never raises. An unreadable directory counts as empty. This is acceptable because the daemon also rereads all running

@@ -13,8 +13,8 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.protocol.events import AddressesSeen, Event
-from corolistener.effects.vm.connections import AGENTS_MOST, Domain, Fault, plainly
-from corolistener.effects.vm.inspection import find, texts_of
+from corolistener.effects.vm.connections import AGENTS_MOST, Domain, Fault, wrap_errors_as_fault
+from corolistener.effects.vm.inspection import find_domain, read_xml_texts
 from corolistener.host.threads import detached
 from corolistener.host.vm_addresses import usable
 from corolistener.ids import VmName
@@ -39,12 +39,12 @@ class GuestAddresses:
         self._asking: dict[VmName, asyncio.Task[None]] = {}
         self._answers: dict[VmName, tuple[str, ...]] = {}
 
-    def follow(self, names: Collection[VmName]) -> None:
+    def set_watched_vms(self, names: Collection[VmName]) -> None:
         """Set the VMs whose addresses are needed. Without any, libvirt is not asked."""
         if self._names != frozenset(names):
             self._names = frozenset(names)
             self._due.set()
-            self._task = self._task or asyncio.get_running_loop().create_task(self._watch())
+            self._task = self._task or asyncio.get_running_loop().create_task(self._report_addresses_forever())
 
     def close(self) -> None:
         if self._task is not None:
@@ -52,62 +52,63 @@ class GuestAddresses:
         for task in self._asking.values():
             task.cancel()
 
-    async def _watch(self) -> None:
+    async def _report_addresses_forever(self) -> None:
         told = AddressesSeen()
         while True:
             self._due.clear()
             with contextlib.suppress(Fault):  # the hypervisor's own connection reports that libvirt is away
-                seen = await self._read() if self._names else AddressesSeen()
+                seen = await self._collect_addresses() if self._names else AddressesSeen()
                 if seen != told:
                     self._observe(told := seen)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(EVERY_S):
                     await self._due.wait()
 
-    async def _read(self) -> AddressesSeen:
-        found = await detached(plainly(partial(_written, self._uri, self._names)))
+    async def _collect_addresses(self) -> AddressesSeen:
+        found = await detached(wrap_errors_as_fault(partial(_read_metadata_addresses, self._uri, self._names)))
         agents = {name for name, addresses in found.items() if addresses is None}
-        new = {name: asyncio.create_task(self._ask(name)) for name in sorted(agents - self._asking.keys())}
+        new = {name: asyncio.create_task(self._ask_agent_and_store(name)) for name in sorted(agents - self._asking.keys())}
         self._asking |= new
         if new:
             await asyncio.wait(new.values(), timeout=ANSWER_S)
         self._answers = {name: self._answers.get(name, ()) for name in agents}
         return AddressesSeen(tuple((name, found[name] or self._answers.get(name, ())) for name in found))
 
-    async def _ask(self, name: VmName) -> None:
+    async def _ask_agent_and_store(self, name: VmName) -> None:
         try:
             async with self._agents:
-                self._answers[name] = await detached(plainly(partial(_answer, self._uri, name)))
+                self._answers[name] = await detached(wrap_errors_as_fault(partial(_query_agent_addresses, self._uri, name)))
         except Fault:  # the VM is suspended or gone, or its agent does not answer
             self._answers[name] = ()
         finally:
             del self._asking[name]
 
 
-def _written(uri: str, names: Collection[VmName]) -> dict[VmName, tuple[str, ...] | None]:
+def _read_metadata_addresses(uri: str, names: Collection[VmName]) -> dict[VmName, tuple[str, ...] | None]:
     """Return the addresses in the metadata of the VMs that have an instance; None if the agent must be asked. Blocks."""
     with contextlib.closing(libvirt.open(uri)) as connection:
-        domains = ((name, find(connection, name)) for name in sorted(names))
-        return {name: _of(it) for name, it in domains if it is not None and it.isActive()}
+        domains = ((name, find_domain(connection, name)) for name in sorted(names))
+        return {name: _metadata_addresses_of(it) for name, it in domains if it is not None and it.isActive()}
 
 
-def _of(domain: Domain) -> tuple[str, ...] | None:
-    live, written = map(ElementTree.fromstring, texts_of(domain))
+def _metadata_addresses_of(domain: Domain) -> tuple[str, ...] | None:
+    """Return the addresses in the VM's metadata; None if it has none and its agent is connected."""
+    live, written = map(ElementTree.fromstring, read_xml_texts(domain))
     told = usable(word for top in (live, written) for word in top.findtext(f"metadata/{{{PING}}}ping", "").split())
     if told or live.find(AGENT) is None:
         return told
     return None
 
 
-def _answer(uri: str, name: VmName) -> tuple[str, ...]:
+def _query_agent_addresses(uri: str, name: VmName) -> tuple[str, ...]:
     """Ask a VM's agent for its addresses. Blocks for as long as the agent hangs."""
     with contextlib.closing(libvirt.open(uri)) as connection:
         domain = connection.lookupByName(name)
-        live = ElementTree.fromstring(texts_of(domain).live)
-        return of_agent(live, domain.interfaceAddresses(libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT))
+        live = ElementTree.fromstring(read_xml_texts(domain).live)
+        return addresses_on_network_cards(live, domain.interfaceAddresses(libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT))
 
 
-def of_agent(top: ElementTree.Element, interfaces: Mapping[str, Any]) -> tuple[str, ...]:
+def addresses_on_network_cards(top: ElementTree.Element, interfaces: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the addresses on the VM's network cards. Those of a bridge for containers exist in many other machines too."""
     cards = {each.get("address", "").lower() for each in top.iterfind("devices/interface/mac")}
     own = (each for each in interfaces.values() if (each.get("hwaddr") or "").lower() in cards)

@@ -25,11 +25,11 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import NEVER_RESUMED, ObservedInstance, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import jobs, operations, sending
-from corolistener.effects.vm.connections import Lines, plainly
+from corolistener.effects.vm.connections import Lines, wrap_errors_as_fault
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.operations import Call, Guard, Keep
-from corolistener.effects.vm.settings import VmSettings, target
+from corolistener.effects.vm.settings import VmSettings, migration_target
 from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.stop_causes import STOPPED_S, Ends
 from corolistener.effects.vm.upkeep import Tell
@@ -44,7 +44,7 @@ leaves workers for urgent calls."""
 ABORT_S = 0.5
 
 
-def name_of(action: VmAction) -> VmName:
+def vm_name_of_action(action: VmAction) -> VmName:
     return action.vm.name if isinstance(action, StartVm) else action.name
 
 
@@ -83,15 +83,15 @@ class CallsInFlight:
         self.late: set[VmName] = set()
         """VMs whose suspend call finished late, after its caller had stopped waiting."""
 
-    def rogue(self, name: VmName, kind: type[VmAction]) -> bool:
+    def has_abandoned_call(self, name: VmName, kind: type[VmAction]) -> bool:
         """Whether a libvirt call of this kind is still running for the VM, although its caller has stopped waiting."""
         return any(isinstance(each.action, kind) and each.call.given_up.is_set() for each in self._air.get(name, ()))
 
-    def starting(self, name: VmName) -> bool:
+    def is_start_in_flight(self, name: VmName) -> bool:
         """Whether a start is in flight."""
         return any(isinstance(each.action, StartVm) for each in self._air.get(name, ()))
 
-    def careful(self, observed: ObservedInstance) -> ObservedInstance:
+    def adjust_for_pending_calls(self, observed: ObservedInstance) -> ObservedInstance:
         """Adjust the observed state for libvirt calls that are in flight or were cancelled.
 
         - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
@@ -102,11 +102,11 @@ class CallsInFlight:
         if observed.state is VmState.RUNNING:
             self.late.discard(name)
             return observed
-        if self.rogue(name, ResumeVm):
+        if self.has_abandoned_call(name, ResumeVm):
             return replace(observed, state=VmState.RUNNING)
-        if observed.pause is Pause.STARTING and self.starting(name):
+        if observed.pause is Pause.STARTING and self.is_start_in_flight(name):
             return replace(observed, pause=Pause.CALL)
-        if observed.pause is Pause.CALL and (name in self.late or self.rogue(name, SuspendVm)):
+        if observed.pause is Pause.CALL and (name in self.late or self.has_abandoned_call(name, SuspendVm)):
             return replace(observed, pause=Pause.OTHER, late=True)
         return observed
 
@@ -117,32 +117,36 @@ class CallsInFlight:
         call = Call(lines, guard, self._driver)
         match action:
             case StartVm():
-                if not self.rogue(action.vm.name, StopVm):
-                    ends.begin(action.vm.name)
-                return await self._fly(action, call, lambda: operations.start(call, action, text, keep, self._me), slow=True)
+                if not self.has_abandoned_call(action.vm.name, StopVm):
+                    ends.record_own_start(action.vm.name)
+                return await self._run_tracked_call(
+                    action, call, lambda: operations.start_vm_paused(call, action, text, keep, self._me), slow=True
+                )
             case ResumeVm():
-                return await self._fly(action, call, lambda: operations.resume(call, action))
+                return await self._run_tracked_call(action, call, lambda: operations.resume_vm(call, action))
             case SuspendVm():
-                return await self._suspend(action, call)
+                return await self._suspend_until_calls_end(action, call)
             case StopVm():
-                return await self._stop(action, call, ends)
+                return await self._stop_until_calls_end(action, call, ends)
             case MarkVm():
-                return await self._fly(action, call, lambda: operations.mark(call, action))
+                return await self._run_tracked_call(action, call, lambda: operations.update_label(call, action))
             case LatchVm():
                 self._refuse_overtaking(action, call)
-                return await self._fly(action, call, lambda: sending.latch(call, action))
+                return await self._run_tracked_call(action, call, lambda: sending.set_latch(call, action))
             case MigrateVm():
                 self._refuse_overtaking(action, call)
-                return await self._migrate(action, call, settings)
+                return await self._migrate_and_track(action, call, settings)
             case SteerMigration():
-                return await self._steer(action, call)
+                return await self._steer_migration(action, call)
             case ShutDownVm():
-                ends.pressed(action.name, True)
-                return await self._fly(action, call, lambda: operations.shut_down(call, action), slow=True)
+                ends.set_power_button_pressed(action.name, True)
+                return await self._run_tracked_call(
+                    action, call, lambda: operations.press_power_button(call, action), slow=True
+                )
             case EditVm():
-                return await self._fly(action, call, lambda: operations.edit(call, action), slow=True)
+                return await self._run_tracked_call(action, call, lambda: operations.edit_policy(call, action), slow=True)
 
-    async def _fly(
+    async def _run_tracked_call(
         self,
         action: VmAction,
         call: Call,
@@ -157,15 +161,15 @@ class CallsInFlight:
         """
         if slow:
             await self._slow.acquire()
-        task = asyncio.wrap_future(started(plainly(work), urgent=isinstance(action, SuspendVm)))
-        name, flight = name_of(action), Flight(action, call, task)
+        task = asyncio.wrap_future(started(wrap_errors_as_fault(work), urgent=isinstance(action, SuspendVm)))
+        name, flight = vm_name_of_action(action), Flight(action, call, task)
         self._air.setdefault(name, []).append(flight)
 
-        def landed(_: object) -> None:
+        def on_call_returned(_: object) -> None:
             back()
             if slow:
                 self._slow.release()
-            self._log_aborted(action, call)
+            self._log_aborted_jobs(action, call)
             if call.began_dump.is_set():
                 self._told("vm-memory-dump", {"vm": name})
             if isinstance(action, SuspendVm) and call.given_up.is_set():
@@ -175,42 +179,46 @@ class CallsInFlight:
                 del self._air[name]
             self._landed(name)
 
-        task.add_done_callback(landed)
+        task.add_done_callback(on_call_returned)
         try:
             return await shielded(task)
         except asyncio.CancelledError:
             call.given_up.set()
             raise
 
-    def _log_aborted(self, action: VmAction, call: Call) -> None:
+    def _log_aborted_jobs(self, action: VmAction, call: Call) -> None:
         """Log the aborted jobs, also if the action has failed. libvirt tells their users only that they were cancelled."""
         while call.aborted and isinstance(action, SuspendVm | StopVm):
             self._told("vm-job-aborted", {"vm": action.name, "job": call.aborted.pop(), "reason": action.reason.value})
 
-    def _others(self, name: VmName, call: Call, *kinds: type[VmAction]) -> list[Flight]:
+    def _other_calls_of_kind(self, name: VmName, call: Call, *kinds: type[VmAction]) -> list[Flight]:
         return [each for each in self._air.get(name, ()) if each.call is not call and isinstance(each.action, kinds)]
 
     def _refuse_overtaking(self, action: LatchVm | MigrateVm, call: Call) -> None:
         """Raise EffectError if a call that hangs could still release this latch, or migrate without it."""
         releases = isinstance(action, LatchVm) and not action.closed
-        if self._others(action.name, call, LatchVm, MigrateVm if releases else ResumeVm):
+        if self._other_calls_of_kind(action.name, call, LatchVm, MigrateVm if releases else ResumeVm):
             raise EffectError(type(action).__name__, "libvirt has not answered an earlier call; try again")
 
-    async def _suspend(self, action: SuspendVm, call: Call) -> Outcome:
+    async def _suspend_until_calls_end(self, action: SuspendVm, call: Call) -> Outcome:
+        """Abandon the VM's other calls, and repeat the suspend until none is in flight that could resume the VM."""
         name = action.name
         for each in self._air.get(name, ()):
             each.call.given_up.set()
         while True:
             # Wait for the end of an aborted migration, because libvirt resumes the VM at that point.
-            risky = self._others(name, call, ResumeVm, *([MigrateVm] if self._driver.kind.aborts else []))
-            migrating = bool(self._others(name, call, MigrateVm))
-            starting = bool(self._others(name, call, StartVm))
-            outcome = await self._fly(action, call, partial(operations.suspend, call, action, starting, migrating))
+            risky = self._other_calls_of_kind(name, call, ResumeVm, *([MigrateVm] if self._driver.kind.aborts else []))
+            migrating = bool(self._other_calls_of_kind(name, call, MigrateVm))
+            starting = bool(self._other_calls_of_kind(name, call, StartVm))
+            outcome = await self._run_tracked_call(
+                action, call, partial(operations.suspend_vm, call, action, starting, migrating)
+            )
             if not risky:
                 return outcome
             await asyncio.wait({each.task for each in risky}, timeout=ABORT_S)
 
-    async def _stop(self, action: StopVm, call: Call, ends: Ends) -> Outcome:
+    async def _stop_until_calls_end(self, action: StopVm, call: Call, ends: Ends) -> Outcome:
+        """Abandon the VM's other calls, and repeat the stop until none is in flight that could start or resume the VM."""
         name = action.name
         for each in self._air.get(name, ()):
             each.call.given_up.set()
@@ -218,49 +226,53 @@ class CallsInFlight:
         force = not self._stranded(name)
         at_once = force and self._loses_mirror(action)
 
-        def stop() -> Outcome:
+        def kill_and_destroy() -> Outcome:
             unresumed = False
-            if at_once or (force and jobs.is_left_behind(name)):
+            if at_once or (force and jobs.is_stopped_by_latched_migration(name)):
                 # After SIGTERM, QEMU reads its disks once more. On a frozen mirror, only a reset would end that read.
                 # It also stores the bitmaps of a qcow2, which the target of its migration may have changed.
-                unresumed = leftovers.kill_at_once(action.uuid, partial(jobs.awaits_finish, name))
+                unresumed = leftovers.kill_at_once(action.uuid, partial(jobs.is_arrival_unfinished, name))
             # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
-            if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid, force):
+            if action.reason is Reason.STORAGE and not self._driver.ensure_instance_ended(action.uuid, force):
                 raise EffectError("StopVm", "its process does not end: it waits for the storage")
-            outcome = operations.stop(call, action)
+            outcome = operations.stop_vm(call, action)
             return replace(outcome, facts=(*outcome.facts, NEVER_RESUMED)) if unresumed else outcome
 
         while True:
-            risky = self._others(name, call, StartVm, ResumeVm, MigrateVm)
-            ends.ask(name)
-            outcome = await self._fly(action, call, stop, lambda: ends.ask(name, STOPPED_S))
+            risky = self._other_calls_of_kind(name, call, StartVm, ResumeVm, MigrateVm)
+            ends.record_own_stop_request(name)
+            outcome = await self._run_tracked_call(
+                action, call, kill_and_destroy, lambda: ends.record_own_stop_request(name, STOPPED_S)
+            )
             if not risky:
                 return outcome
             await asyncio.wait({each.task for each in risky}, timeout=ABORT_S)
 
-    async def _migrate(self, action: MigrateVm, call: Call, settings: VmSettings) -> Outcome:
+    async def _migrate_and_track(self, action: MigrateVm, call: Call, settings: VmSettings) -> Outcome:
         try:
-            to = target(settings.migrate_uri, self._driver.kind, action.address, settings.migrate_tls, action.via)
+            to = migration_target(settings.migrate_uri, self._driver.kind, action.address, settings.migrate_tls, action.via)
         except ValueError as error:
             raise EffectError("MigrateVm", str(error)) from error
         loop = asyncio.get_running_loop()
         self.progress[action.name], self._migrations[action.name] = (0, 0), call
         try:
-            return await self._fly(action, call, lambda: sending.migrate(call, action, to), slow=True)
+            return await self._run_tracked_call(action, call, lambda: sending.migrate_vm(call, action, to), slow=True)
         except asyncio.CancelledError:
-            loop.create_task(detached(plainly(lambda: operations.abort(call, action.name)))).add_done_callback(heard)
+            loop.create_task(
+                detached(wrap_errors_as_fault(lambda: operations.abort_current_job(call, action.name)))
+            ).add_done_callback(heard)
             raise
         finally:
             self.progress.pop(action.name, None)
             self._migrations.pop(action.name, None)
 
-    async def _steer(self, action: SteerMigration, call: Call) -> Outcome:
+    async def _steer_migration(self, action: SteerMigration, call: Call) -> Outcome:
         own = self._migrations.get(action.name)
         if own is not None and action.abort:
             own.given_up.set()  # libvirt may not have the job yet
-        if own is not None and not self._others(action.name, call, MigrateVm):
+        if own is not None and not self._other_calls_of_kind(action.name, call, MigrateVm):
             return Outcome(Result.LATER)
-        counters = await detached(plainly(lambda: sending.steer(call, action)))
+        counters = await detached(wrap_errors_as_fault(lambda: sending.steer_migration(call, action)))
         if counters is not None and counters.round and action.name in self.progress:
             self.progress[action.name] = counters.sent, counters.left
         return Outcome(Result.DONE, counters=counters)
@@ -276,9 +288,9 @@ class BackgroundTasks:
         """Run `work` in the background, until `close`."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             task.get_loop().call_exception_handler({"message": "hypervisor", "exception": error, "task": task})

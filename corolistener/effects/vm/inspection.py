@@ -19,12 +19,20 @@ from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.belongings.kinds import Kind, Place
 from corolistener.effects.vm.belongings.local_files import is_local
-from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
-from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
+from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, libvirt_error_code
+from corolistener.effects.vm.domain_xml import (
+    Content,
+    canonical_definition,
+    definition_checksum,
+    describe_live_only_changes,
+    disk_set_fingerprint,
+    exclusively_written_disks,
+    parse_content,
+)
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.meanings import GONE, Job, Meaning, meaning_of
+from corolistener.effects.vm.meanings import GONE, Job, Meaning, meaning_of_state
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
-from corolistener.effects.vm.storages import POOL, Disk, mirror_of, storage_of
+from corolistener.effects.vm.storages import POOL, Disk, find_shared_storage, mirror_name_of
 from corolistener.host.hypervisor.baseline import UNRECORDED, Stamp, stamp_of
 from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
@@ -45,13 +53,13 @@ class Rules:
     pools: Mapping[str, str]
     driver: Qemu = field(default_factory=Qemu)
 
-    def mirror_of(self, disk: Disk) -> str:
+    def mirror_name_of(self, disk: Disk) -> str:
         """Return the name of the mirror that a disk is, or ''."""
-        return mirror_of(disk, self.pools) if self.settings.mirror_group else ""
+        return mirror_name_of(disk, self.pools) if self.settings.mirror_group else ""
 
-    def share_of(self, disk: Disk) -> str | None:
-        """Like `storage_of`, without the mirrors. No host would promote one for a medium, or under another name."""
-        found = storage_of(disk, self.settings.shared_storage, self.pools)
+    def shared_storage_of(self, disk: Disk) -> str | None:
+        """Like `find_shared_storage`, without the mirrors. No host would promote one for a medium, or under another name."""
+        found = find_shared_storage(disk, self.settings.shared_storage, self.pools)
         return None if self.settings.mirror_group and found == mirrors.DIRECTORY else found
 
 
@@ -66,12 +74,12 @@ class Parsed:
     live_xml: str
 
 
-def _parsed(now: str, secure: str, was: Parsed | None) -> Parsed:
+def _parse_unless_unchanged(now: str, secure: str, was: Parsed | None) -> Parsed:
     """Parse both texts, unless they are those of `was`. Every running VM is read once a minute, and few have changed."""
-    source = digest(f"{now}\0{secure}".encode())
+    source = definition_checksum(f"{now}\0{secure}".encode())
     if was is not None and was.source == source:
         return was
-    return Parsed(source, content(now), content(secure), canonical(secure), now)
+    return Parsed(source, parse_content(now), parse_content(secure), canonical_definition(secure), now)
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,66 +123,66 @@ class Inspection:
     stamp: Stamp = field(default=Stamp(), compare=False)
 
 
-def find(connection: Connection, name: VmName) -> Domain | None:
+def find_domain(connection: Connection, name: VmName) -> Domain | None:
     """Return the libvirt domain with this name, or None if it does not exist."""
     try:
         return connection.lookupByName(name)
     except libvirt.libvirtError as error:
-        if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
+        if libvirt_error_code(error) == libvirt.VIR_ERR_NO_DOMAIN:
             return None
         raise
 
 
-def texts_of(domain: Domain) -> jobs.Texts:
+def read_xml_texts(domain: Domain) -> jobs.Texts:
     """Return the XML of a domain, without waiting for a long job."""
-    return jobs.locked_texts(domain.name()) or jobs.Texts(domain.XMLDesc(0), domain.XMLDesc(DEFINITION))
+    return jobs.xml_from_files_if_locked(domain.name()) or jobs.Texts(domain.XMLDesc(0), domain.XMLDesc(DEFINITION))
 
 
-def look(lines: Lines, rules: Rules, name: VmName, was: Inspection | None = None) -> Inspection | None:
+def inspect_vm(lines: Lines, rules: Rules, name: VmName, was: Inspection | None = None) -> Inspection | None:
     """Return the current state of one VM, or None if libvirt has no VM with this name. `was` only saves work."""
     if name in rules.driver.hosts:
         return None
-    with lines.line() as connection:
+    with lines.borrow_connection() as connection:
         for _ in range(LOOKS_MOST):
-            domain = find(connection, name)
+            domain = find_domain(connection, name)
             if domain is None:
                 return None
             try:
-                inspected = read(domain, rules, name, was.parsed if was is not None else None)
+                inspected = inspect_domain(domain, rules, name, was.parsed if was is not None else None)
             except libvirt.libvirtError as error:
-                if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
+                if libvirt_error_code(error) == libvirt.VIR_ERR_NO_DOMAIN:
                     continue  # the domain disappeared during the read
-                if code(error) == libvirt.VIR_ERR_OPERATION_TIMEOUT and jobs.locked_texts(name):
+                if libvirt_error_code(error) == libvirt.VIR_ERR_OPERATION_TIMEOUT and jobs.xml_from_files_if_locked(name):
                     continue  # the job began during the read
                 raise
-            after = find(connection, name)
+            after = find_domain(connection, name)
             if after is not None and (max(after.ID(), -1), after.UUIDString()) == (inspected.id, inspected.uuid):
                 return inspected
         raise Fault(f"{name} kept changing while its state was being read")
 
 
-def look_by_uuid(lines: Lines, rules: Rules, uuid: str) -> Inspection | None:
-    """Like `look`, for a VM whose name is unknown."""
-    with lines.line() as connection:
+def inspect_vm_by_uuid(lines: Lines, rules: Rules, uuid: str) -> Inspection | None:
+    """Like `inspect_vm`, for a VM whose name is unknown."""
+    with lines.borrow_connection() as connection:
         names = [each.name() for each in connection.listAllDomains() if each.UUIDString() == uuid]
-    return look(lines, rules, VmName(names[0])) if names else None
+    return inspect_vm(lines, rules, VmName(names[0])) if names else None
 
 
-def survey(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
+def inspect_all_vms(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
     """The current state of every VM in libvirt."""
-    with lines.line() as connection:
+    with lines.borrow_connection() as connection:
         names = sorted(VmName(domain.name()) for domain in connection.listAllDomains())
-    found = ((name, look(lines, rules, name)) for name in names)
+    found = ((name, inspect_vm(lines, rules, name)) for name in names)
     return {name: inspected for name, inspected in found if inspected is not None}
 
 
-def _uncopied(written: Content, live: Content, rules: Rules) -> str:
+def _describe_uncopied_state(written: Content, live: Content, rules: Rules) -> str:
     """Return the state on this node that the cluster does not copy, in words."""
     copied = {Tie(kind.need) for content in (written, live) for kind in copied_places(content, rules) if kind.need}
-    return " and ".join(sorted(map(need_texts.format_need, set(_own_state(written, live, rules)) - copied)))
+    return " and ".join(sorted(map(need_texts.format_need, set(_unshared_state_ties(written, live, rules)) - copied)))
 
 
-def stamp_now(driver: Qemu, name: VmName) -> Stamp:
+def read_file_stamp(driver: Qemu, name: VmName) -> Stamp:
     """Return the stamp of a VM's files. If they cannot be read, it equals no stamp of the keeper."""
     try:
         return Stamp() if driver.folders is None else stamp_of(driver.folders, name)
@@ -182,39 +190,40 @@ def stamp_now(driver: Qemu, name: VmName) -> Stamp:
         return Stamp(definition=UNRECORDED)
 
 
-def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = None) -> Inspection:
+def inspect_domain(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = None) -> Inspection:
     """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
-    stamp = stamp_now(rules.driver, name)
-    now, secure = texts_of(domain)
-    job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
-    outgoing = jobs.outgoing(name) if job == Job.MIGRATION.value else None
-    transfers = jobs.is_handed_over(name) if outgoing is None else jobs.transfers(name)
-    active, state, reason, number = rules.driver.standing(domain)
-    meaning = meaning_of(state, reason)
+    stamp = read_file_stamp(rules.driver, name)
+    now, secure = read_xml_texts(domain)
+    # before the state, so that the end of a migration is never seen with an older state
+    job = rules.driver.current_job_name(name)
+    outgoing = jobs.outgoing_migration(name) if job == Job.MIGRATION.value else None
+    transfers = jobs.is_handed_over(name) if outgoing is None else jobs.is_transferring(name)
+    active, state, reason, number = rules.driver.read_full_state(domain)
+    meaning = meaning_of_state(state, reason)
     text, defined = b"", bool(domain.isPersistent())
     try:
-        parsed = _parsed(now, secure, parsed)
+        parsed = _parse_unless_unchanged(now, secure, parsed)
         live, written = parsed.live, parsed.written
         if defined or not meaning.arrives:
             text = parsed.text
-        rules = _with_pools(domain, rules, (*written.disks, *live.disks))
-        vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
-        vm = with_volumes(vm, _volumes((secure, now), rules.settings.volume_groups))
+        rules = _rules_with_pool_paths(domain, rules, (*written.disks, *live.disks))
+        vm, why = build_vm_and_why_unmanaged(name, written, live, rules, definition_checksum(text) if text else live.definition)
+        vm = with_volumes(vm, _exclusive_logical_volumes((secure, now), rules.settings.volume_groups))
         if text:
-            vm = replace(vm, later=origin.with_disks_fingerprint(vm.later, fingerprint(written.data)))
+            vm = replace(vm, later=origin.with_disks_fingerprint(vm.later, disk_set_fingerprint(written.data)))
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
     runs = meaning.state or VmState.RUNNING
     released = written.policy.managed is False
-    pause = paused(domain, state, reason, live, rules.driver)
+    pause = find_pause_reason(domain, state, reason, live, rules.driver)
     observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, "", job == Job.MIGRATION.value)
     if active:
-        obstacle = immovable(domain, live, job, rules)
-        observed = replace(observed, immovable=obstacle, snapshots=_snapshots(domain, rules.driver))
+        obstacle = why_cannot_migrate(domain, live, job, rules)
+        observed = replace(observed, immovable=obstacle, snapshots=_why_snapshots_block_migration(domain, rules.driver))
         observed = replace(observed, latched=jobs.may_be_latched(name), unlatched=live.unlatched)
-        observed = replace(observed, job=_judged(outgoing, domain, live, rules), transfers=transfers)
-        if _is_stopped_in_vain(domain, observed, job, rules.driver):
+        observed = replace(observed, job=_with_migration_obstacle(outgoing, domain, live, rules), transfers=transfers)
+        if _is_paused_only_by_latch(domain, observed, job, rules.driver):
             observed = replace(observed, pause=Pause.NODE, transfers=False)
     return Inspection(
         name=name,
@@ -223,74 +232,74 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         why=why,
         observed=observed if active else None,
         text=text,
-        autostart=_autostart(domain),
+        autostart=_has_autostart(domain),
         mistakes=written.mistakes,
-        own="" if why else _uncopied(written, live, rules),
+        own="" if why else _describe_uncopied_state(written, live, rules),
         meaning=meaning,
-        saved=0 if active else saved(domain),
+        saved=0 if active else saved_memory_generation(domain),
         defined=defined,
         written=None if active else Report(vm, None, unmanaged=why, let_go=released),
         job=job,
-        labelled=(live.labelled_id, live.birth) == (str(number), jobs.birth_of(name)),
+        labelled=(live.labelled_id, live.birth) == (str(number), jobs.instance_birth_stamp(name)),
         belongings=copied_places(live, rules),
         parsed=parsed,
         stamp=stamp,
     )
 
 
-def _judged(job: OutgoingJob | None, domain: Domain, live: Content, rules: Rules) -> OutgoingJob | None:
+def _with_migration_obstacle(job: OutgoingJob | None, domain: Domain, live: Content, rules: Rules) -> OutgoingJob | None:
     """Return the job with what would forbid a migration of our own."""
     if job is None:
         return None
     transient = not domain.isPersistent()
-    if transient and _shares_tpm(live, rules):
+    if transient and _is_tpm_state_shared(live, rules):
         return replace(job, why="it is transient, so libvirt could delete its TPM state on the share; `virsh define` it first")
-    return replace(job, why=job.why or immovable(domain, live, "", rules), transient=transient)
+    return replace(job, why=job.why or why_cannot_migrate(domain, live, "", rules), transient=transient)
 
 
-def _with_pools(domain: Domain, rules: Rules, disks: tuple[Disk, ...]) -> Rules:
+def _rules_with_pool_paths(domain: Domain, rules: Rules, disks: tuple[Disk, ...]) -> Rules:
     """Return the rules with the paths of the pools that these disks use. Those of managed VMs are known already."""
     pools = dict(rules.pools)
     for name in {each.place for each in disks if each.kind == "volume" and POOL + each.place not in pools}:
         with contextlib.suppress(libvirt.libvirtError):
-            pools[POOL + name] = _path_of(domain.connect().storagePoolLookupByName(name).XMLDesc(0))
+            pools[POOL + name] = _pool_target_path(domain.connect().storagePoolLookupByName(name).XMLDesc(0))
     return replace(rules, pools=pools)
 
 
-def _path_of(pool_xml: str) -> str:
+def _pool_target_path(pool_xml: str) -> str:
     return ElementTree.fromstring(pool_xml).findtext("target/path", "")
 
 
-def _volumes(texts: tuple[str, ...], groups: tuple[str, ...]) -> list[str]:
+def _exclusive_logical_volumes(texts: tuple[str, ...], groups: tuple[str, ...]) -> list[str]:
     """Return the logical volumes to which only this VM writes."""
-    places = (place for text in texts if groups for place in writable(text.encode()))
+    places = (place for text in texts if groups for place in exclusively_written_disks(text.encode()))
     return [place for place in places if place.rpartition("/")[0] in groups]
 
 
-def _autostart(domain: Domain) -> bool:
+def _has_autostart(domain: Domain) -> bool:
     with contextlib.suppress(libvirt.libvirtError):  # a VM that is not defined here has no autostart
         return bool(domain.autostart())
     return False
 
 
-def saved(domain: Domain) -> int:
+def saved_memory_generation(domain: Domain) -> int:
     """Return the generation number that is recorded in the VM's saved memory image, or 0 if there is no image or no number."""
     with contextlib.suppress(libvirt.libvirtError, ElementTree.ParseError, ValueError):
         if domain.hasManagedSaveImage():
-            return content(domain.managedSaveGetXMLDesc()).generation
+            return parse_content(domain.managedSaveGetXMLDesc()).generation
     return 0
 
 
-def _snapshots(domain: Domain, driver: Qemu) -> str:
-    """Like `immovable`, for the records of snapshots."""
-    if not (count := driver.snapshots(domain)):
+def _why_snapshots_block_migration(domain: Domain, driver: Qemu) -> str:
+    """Like `why_cannot_migrate`, for the records of snapshots."""
+    if not (count := driver.count_snapshots(domain)):
         return ""
     some = "a snapshot" if count == 1 else f"{count} snapshots"
     mend = commands.virsh_command("snapshot-delete", domain.name(), "SNAPSHOT")
     return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
 
 
-def immovable(domain: Domain, live: Content, job: str, rules: Rules) -> str:
+def why_cannot_migrate(domain: Domain, live: Content, job: str, rules: Rules) -> str:
     """Return why libvirt would refuse to migrate the VM, and the command that fixes this. Returns '' if the VM can migrate."""
     if live.copying:
         mend = commands.virsh_command("blockjob --abort", domain.name(), live.copying)
@@ -299,45 +308,45 @@ def immovable(domain: Domain, live: Content, job: str, rules: Rules) -> str:
         return f"libvirt cannot migrate its transient disk {live.transient}"
     if live.directories and domain.connect().getLibVersion() < VIRTIOFS_MIGRATES:
         return "libvirt before 10.5 cannot migrate a VM with virtiofs"
-    if _shares_tpm(live, rules) and not jobs.hands_tpm_over(domain.name()):
+    if _is_tpm_state_shared(live, rules) and not jobs.can_migrate_shared_tpm(domain.name()):
         needed = "swtpm 0.8 and a file system that libvirt knows as shared"
         return f"its TPM state is on a share, which needs {needed}; on a local disk, the cluster copies it"
-    return jobs.obstacle(domain.name(), job)
+    return jobs.why_job_blocks_migration(domain.name(), job)
 
 
-def _shares_tpm(live: Content, rules: Rules) -> bool:
+def _is_tpm_state_shared(live: Content, rules: Rules) -> bool:
     """Return whether other nodes have the very files of the TPM.
 
     The declared storage counts whatever its file system is: if libvirt takes it for local, a migration deletes the state.
     """
-    return any(kind.need == TPM_STATE and not _is_private(place, rules) for kind, place in live.belongings)
+    return any(kind.need == TPM_STATE and not _is_private_to_node(place, rules) for kind, place in live.belongings)
 
 
-def paused(domain: Domain, state: int, reason: int, live: Content, driver: Qemu) -> Pause:
+def find_pause_reason(domain: Domain, state: int, reason: int, live: Content, driver: Qemu) -> Pause:
     """Return why an instance is suspended.
 
     The reasons USER and NODE come from the label in the instance's metadata. The label may still contain USER after the
     instance has been resumed.
     """
-    meaning = meaning_of(state, reason)
+    meaning = meaning_of_state(state, reason)
     if meaning.state is not VmState.SUSPENDED:
         return Pause.USER if live.suspended == Pause.USER.value else meaning.pause
     pause = meaning.pause
     if pause is Pause.BUSY and meaning.goes_on:
         if driver.is_dumped_while_paused(domain):
             return Pause.OTHER
-        if working(domain, driver):
+        if has_job_in_progress(domain, driver):
             return Pause.BUSY
         # A job may have ended since `state` was read. Its pause must not count as a failure. An event causes the next read.
-        return Pause.OTHER if driver.state(domain)[0] == state else Pause.BUSY
+        return Pause.OTHER if driver.read_state_and_reason(domain)[0] == state else Pause.BUSY
     if (pause is Pause.WATCHDOG and live.dumps) or driver.is_resumed_after_dump(domain, state, reason):
         return Pause.BUSY
-    if pause is Pause.IO_ERROR and _lacks_space(domain):
+    if pause is Pause.IO_ERROR and _has_no_space_error(domain):
         return Pause.NO_SPACE
     return LABELS.get(live.suspended, pause) if pause is Pause.CALL else pause
 
 
-def _is_stopped_in_vain(domain: Domain, observed: ObservedInstance, job: str, driver: Qemu) -> bool:
+def _is_paused_only_by_latch(domain: Domain, observed: ObservedInstance, job: str, driver: Qemu) -> bool:
     """Return whether only the latch has kept libvirt from resuming a guest whose memory no other host has."""
     if job or not observed.latched:
         return False
@@ -348,39 +357,39 @@ def _is_stopped_in_vain(domain: Domain, observed: ObservedInstance, job: str, dr
     return False
 
 
-def _lacks_space(domain: Domain) -> bool:
+def _has_no_space_error(domain: Domain) -> bool:
     with contextlib.suppress(libvirt.libvirtError):
         return libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE in domain.diskErrors().values()
     return False
 
 
-def working(domain: Domain, driver: Qemu) -> bool:
+def has_job_in_progress(domain: Domain, driver: Qemu) -> bool:
     """Whether a job (migration, dump, save or snapshot) is in progress.
 
     Only the source of a migration has job statistics, so an "unsupported" error from libvirt means that the VM is migrating to
     this node.
     """
-    if driver.job(VmName(domain.name())) in (Job.SNAPSHOT.value, Job.SAVE.value, Job.DUMP.value):
+    if driver.current_job_name(VmName(domain.name())) in (Job.SNAPSHOT.value, Job.SAVE.value, Job.DUMP.value):
         return True  # jobInfo() would wait until QEMU has written the memory, which can take minutes
     try:
         return bool(domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE)
     except libvirt.libvirtError as error:
-        return bool(code(error) == libvirt.VIR_ERR_OPERATION_UNSUPPORTED)
+        return bool(libvirt_error_code(error) == libvirt.VIR_ERR_OPERATION_UNSUPPORTED)
 
 
-def judge(name: VmName, written: Content, live: Content, rules: Rules, definition: str) -> tuple[Vm, str]:
+def build_vm_and_why_unmanaged(name: VmName, written: Content, live: Content, rules: Rules, definition: str) -> tuple[Vm, str]:
     """Return the VM's description for the placement planner, and the reason why the VM is unmanaged ("" for a managed VM)."""
     policy = written.policy
     disks = tuple(dict.fromkeys((*written.disks, *live.disks, *written.directories, *live.directories)))
     lies = {disk: _storage_of_disk(disk, rules) for disk in disks}
     unshared = [str(disk) for disk, storage in lies.items() if storage is None]
     local = next(iter(unshared), "") or written.bound or live.bound
-    state = [_storage_of_state(place, rules) for place in _state(written, live).values()]
+    state = [_storage_of_state(place, rules) for place in _required_state_places(written, live).values()]
     needs: tuple[Need, ...] = (
         *written.needs,
-        *_mirrors(disks, rules),
-        *_own_state(written, live, rules),
-        *_own_disks(unshared, astray(written, live)),
+        *_mirror_needs(disks, rules),
+        *_unshared_state_ties(written, live, rules),
+        *_disk_ties(unshared, describe_live_only_changes(written, live)),
     )
     vm = Vm(
         name=name,
@@ -395,30 +404,32 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
         definition=definition,
         uuid=written.uuid,
         later=preferences.with_preferences(
-            build_vm_later(needs, live.cpu, _loses(written, rules)), policy.prefer or (), bool(policy.failback)
+            build_vm_later(needs, live.cpu, _node_local_media_and_consoles(written, rules)),
+            policy.prefer or (),
+            bool(policy.failback),
         ),
     )
-    why = _unmanaged(policy, local, rules.settings.manage)
+    why = _why_unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
     return (replace(vm, definition="") if why else vm), why
 
 
 def _storage_of_disk(disk: Disk, rules: Rules) -> str | None:
-    return mirrors.DIRECTORY if rules.mirror_of(disk) else rules.share_of(disk)
+    return mirrors.DIRECTORY if rules.mirror_name_of(disk) else rules.shared_storage_of(disk)
 
 
-def _mirrors(disks: tuple[Disk, ...], rules: Rules) -> list[str]:
+def _mirror_needs(disks: tuple[Disk, ...], rules: Rules) -> list[str]:
     """Return the needs for the mirrors among these disks."""
-    return [need_texts.mirror_need(name) for name in map(rules.mirror_of, disks) if name]
+    return [need_texts.mirror_need(name) for name in map(rules.mirror_name_of, disks) if name]
 
 
-def _loses(written: Content, rules: Rules) -> Losses:
+def _node_local_media_and_consoles(written: Content, rules: Rules) -> Losses:
     """Return the media outside the shared storage, and the addresses of consoles."""
-    local = (each for each in written.media if rules.share_of(each) is None)
+    local = (each for each in written.media if rules.shared_storage_of(each) is None)
     return Losses(media=frozenset(each.place for each in local if each.place), consoles=frozenset(written.consoles))
 
 
-def _own_disks(unshared: list[str], changed: list[str]) -> list[Tie]:
+def _disk_ties(unshared: list[str], changed: list[str]) -> list[Tie]:
     """Return the ties for local disks, and for disks that were changed only in the instance."""
     ties = [Tie(LOCAL_DISK, TieCause.PLACE, each) for each in unshared]
     if changed:
@@ -426,20 +437,20 @@ def _own_disks(unshared: list[str], changed: list[str]) -> list[Tie]:
     return ties
 
 
-def _state(written: Content, live: Content) -> dict[Kind, Place]:
+def _required_state_places(written: Content, live: Content) -> dict[Kind, Place]:
     """Return the places of the files that a start needs. libvirt silently makes a missing one anew."""
     return {kind: place for kind, place in (*written.belongings, *live.belongings) if kind.need}
 
 
 def _storage_of_state(place: Place, rules: Rules) -> str | None:
     disk = Disk("", "block" if names_devices(place.path) else "file", place.path)
-    return rules.share_of(disk)
+    return rules.shared_storage_of(disk)
 
 
-def _own_state(written: Content, live: Content, rules: Rules) -> list[Tie]:
+def _unshared_state_ties(written: Content, live: Content, rules: Rules) -> list[Tie]:
     """Return the ties for the state outside the shared storage."""
     ties = []
-    for kind, place in _state(written, live).items():
+    for kind, place in _required_state_places(written, live).items():
         if kind.need and _storage_of_state(place, rules) is None:
             ties.append(Tie(kind.need) if is_local(place) else Tie(kind.need, TieCause.PLACE, place.path))
     return ties
@@ -448,10 +459,10 @@ def _own_state(written: Content, live: Content, rules: Rules) -> list[Tie]:
 def copied_places(found: Content, rules: Rules) -> dict[Kind, Place]:
     """Return the places of the belongings that the cluster copies."""
     places = found.belongings if rules.driver.kind is QEMU else ()
-    return {kind: place for kind, place in places if not kind.need or _is_private(place, rules)}
+    return {kind: place for kind, place in places if not kind.need or _is_private_to_node(place, rules)}
 
 
-def _is_private(place: Place, rules: Rules) -> bool:
+def _is_private_to_node(place: Place, rules: Rules) -> bool:
     return _storage_of_state(place, rules) is None and is_local(place)
 
 
@@ -463,7 +474,7 @@ def _allowed_nodes(policy: Policy, local: str, me: NodeId) -> frozenset[NodeId] 
     return here & policy.nodes if policy.nodes else here
 
 
-def _unmanaged(policy: Policy, local: str, manage: Manage) -> str:
+def _why_unmanaged(policy: Policy, local: str, manage: Manage) -> str:
     if policy.managed is False:
         return "its metadata says manage no"
     match manage:
@@ -482,11 +493,11 @@ def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str],
     pools = [storage for storage in declared if storage.startswith(POOL)]
     if not pools:
         return {}, frozenset()
-    with lines.fresh() as connection:
+    with lines.open_fresh_connection() as connection:
         for storage in pools:
             try:
                 pool = connection.storagePoolLookupByName(storage.removeprefix(POOL))
-                paths[storage] = _path_of(pool.XMLDesc(0))
+                paths[storage] = _pool_target_path(pool.XMLDesc(0))
                 if pool.isActive():
                     reached.add(storage)
             except libvirt.libvirtError:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from corolistener.core.model.reports import UNKNOWN_JOB, OutgoingJob
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
-from corolistener.effects.vm.meanings import LOCKING, Job, job_named
+from corolistener.effects.vm.meanings import LOCKING, Job, job_name_for_operation
 from corolistener.host.hypervisor import domain_log
 from corolistener.ids import VmName
 
@@ -46,36 +46,36 @@ class Texts(NamedTuple):
     written: str
 
 
-def _status(name: str) -> str:
+def _read_status_file(name: str) -> str:
     try:
         return Path(STATUS, f"{name}.xml").read_text(encoding="utf-8", errors="replace")
     except OSError:
         return ""
 
 
-def pid_of(name: str) -> int | None:
+def qemu_pid_of(name: str) -> int | None:
     """Return the pid of the instance's QEMU, or None."""
-    head = HEAD.search(_status(name))
+    head = HEAD.search(_read_status_file(name))
     return None if head is None else int(head["pid"])
 
 
-def hands_tpm_over(name: str) -> bool:
+def can_migrate_shared_tpm(name: str) -> bool:
     """Return whether the instance's swtpm can pass shared state to the target of a migration."""
-    return "can_migrate_shared_storage='yes'" in _status(name)
+    return "can_migrate_shared_storage='yes'" in _read_status_file(name)
 
 
 def may_be_latched(name: str) -> bool:
     """Return whether the instance has ever got a command like that for the latch. Asking QEMU would taint every VM."""
-    return "<taint flag='custom-monitor'/>" in _status(name)
+    return "<taint flag='custom-monitor'/>" in _read_status_file(name)
 
 
-def is_left_behind(name: str) -> bool:
+def is_stopped_by_latched_migration(name: str) -> bool:
     """Return whether a latched migration has stopped the guest. A newer libvirt changes the reason after a failed resume."""
-    head = HEAD.search(_status(name))
+    head = HEAD.search(_read_status_file(name))
     return head is not None and head["reason"] in ("migration", "api error") and may_be_latched(name)
 
 
-def birth_of(name: str) -> str:
+def instance_birth_stamp(name: str) -> str:
     """Return a value that only this instance has, or ''. libvirt's ids repeat on other nodes, and after its restart."""
     try:
         return str(Path(STATUS, f"{name}.pid").stat().st_mtime_ns)
@@ -83,30 +83,30 @@ def birth_of(name: str) -> str:
         return ""
 
 
-def _operation(job: str, status: str) -> str:
+def _job_operation_key(job: str, status: str) -> str:
     """Return the key of `meanings.JOBS`. The status file calls a revert a start in libvirt 9, and a snapshot in libvirt 11."""
     if head := HEAD.search(status):
         if job == "snapshot" and head["reason"] == "starting up":
             return "SNAPSHOT_REVERT"
-        if job == "start" and b"-loadvm" in _arguments(head["pid"]):
+        if job == "start" and b"-loadvm" in _read_command_line(head["pid"]):
             return "SNAPSHOT_REVERT"
-        if job == "start" and b"-incoming" in _arguments(head["pid"]):
+        if job == "start" and b"-incoming" in _read_command_line(head["pid"]):
             return "RESTORE"
     return job.upper().replace(" ", "_")
 
 
-def _arguments(pid: str) -> list[bytes]:
+def _read_command_line(pid: str) -> list[bytes]:
     try:
         return Path("/proc", pid, "cmdline").read_bytes().split(b"\0")
     except OSError:
         return []
 
 
-def locked_texts(name: str) -> Texts | None:
+def xml_from_files_if_locked(name: str) -> Texts | None:
     """Return the VM's XML from libvirt's files, if a job may keep libvirt from answering. Otherwise return None."""
-    status, tag, rest = _status(name).partition("<domain ")
+    status, tag, rest = _read_status_file(name).partition("<domain ")
     found = JOB.search(status)
-    if found is None or _operation(found[1], status) not in LOCKING:
+    if found is None or _job_operation_key(found[1], status) not in LOCKING:
         return None
     try:
         written = Path(DEFINITIONS, f"{name}.xml").read_text(encoding="utf-8")
@@ -115,17 +115,17 @@ def locked_texts(name: str) -> Texts | None:
     return Texts(tag + rest.rpartition("</domstatus>")[0], written)
 
 
-def job_of(name: str) -> str:
+def current_job_name(name: str) -> str:
     """Return the name of the VM's `Job`, or DISK and the disk of a block job. Returns '' if no job is known."""
-    status = _status(name).partition("<domain ")[0]
+    status = _read_status_file(name).partition("<domain ")[0]
     if found := JOB.search(status):
-        return job_named(_operation(found[1], status))
+        return job_name_for_operation(_job_operation_key(found[1], status))
     return DISK + found[1] if (found := BLOCK_JOB.search(status)) else ""
 
 
-def outgoing(name: str) -> OutgoingJob | None:
+def outgoing_migration(name: str) -> OutgoingJob | None:
     """Return the job that migrates the VM away, or None."""
-    element = OUTGOING.search(_status(name).partition("<domain ")[0])
+    element = OUTGOING.search(_read_status_file(name).partition("<domain ")[0])
     if element is None:
         return None
     instead = f"`{commands.vm_command('migrate', name)}`"
@@ -140,21 +140,21 @@ def outgoing(name: str) -> OutgoingJob | None:
     return OutgoingJob(found["started"])
 
 
-def transfers(name: str) -> bool:
+def is_transferring(name: str) -> bool:
     """Return whether the VM is migrating away, and its target has accepted it."""
-    return domain_log.transfers(name, _status(name).encode())
+    return domain_log.transfers(name, _read_status_file(name).encode())
 
 
-def awaits_finish(name: str) -> bool:
+def is_arrival_unfinished(name: str) -> bool:
     """Return whether the instance is arriving, and libvirt has not begun the phase in which it resumes the guest."""
-    return bool(UNFINISHED.search(_status(name)))
+    return bool(UNFINISHED.search(_read_status_file(name)))
 
 
 def is_handed_over(name: VmName) -> bool:
-    return domain_log.is_handed_over(name, _status(name).encode())
+    return domain_log.is_handed_over(name, _read_status_file(name).encode())
 
 
-def obstacle(name: str, job: str) -> str:
+def why_job_blocks_migration(name: str, job: str) -> str:
     """Return why this job keeps the VM from migrating, and the command that ends the job; '' without a job."""
     if job.startswith(DISK):
         return (
@@ -173,7 +173,9 @@ class JobFiles:
     def __init__(self) -> None:
         self._files = DefinitionFiles((STATUS,))
 
-    def changed(self, known: Mapping[VmName, str], differs: Callable[[VmName], bool] = lambda name: False) -> list[VmName]:
+    def poll_changed_vms(
+        self, known: Mapping[VmName, str], differs: Callable[[VmName], bool] = lambda name: False
+    ) -> list[VmName]:
         """Return the VMs whose job is no longer the `known` job, or whose new status `differs`. Blocks: call it in a thread."""
-        names = self._files.changed().union(filter(known.get, known))
-        return [name for name in names if job_of(name) != known.get(name, "") or differs(name)]
+        names = self._files.poll_changed_vms().union(filter(known.get, known))
+        return [name for name in names if current_job_name(name) != known.get(name, "") or differs(name)]

@@ -26,7 +26,7 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
-from corolistener.effects.vm.inflight import VmAction, name_of
+from corolistener.effects.vm.inflight import VmAction, vm_name_of_action
 from corolistener.effects.vm.operations import ABSENT
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe
@@ -88,18 +88,21 @@ class LateWrites:
                 writer = Writer(*RECORD.decode(file.read_bytes()))
                 self._writers[writer.vm.name] = writer
 
-    def observe(self, event: Event) -> None:
+    def forward_or_hold_back(self, event: Event) -> None:
         """Pass a report on, or hold it back."""
         match event:
             case InstanceChanged(name, None) as end if name in self._writers:
-                self._ended(name).ends.append(end)
+                self._ensure_flush_started(name).ends.append(end)
                 return
             case InstanceChanged(_, ObservedInstance() as instance):
-                self._exists(instance)
+                self._register_writer(instance)
             case Listed(instances):
                 for instance in instances:
-                    self._exists(instance)
-                gone = [self._ended(name) for name in sorted(self._writers.keys() - {each.vm.name for each in instances})]
+                    self._register_writer(instance)
+                gone = [
+                    self._ensure_flush_started(name)
+                    for name in sorted(self._writers.keys() - {each.vm.name for each in instances})
+                ]
                 for writer in gone:
                     writer.ends.append(InstanceChanged(writer.vm.name, None, None))
                 event = replace(event, instances=(*instances, *(writer.lingering for writer in gone)))
@@ -107,43 +110,44 @@ class LateWrites:
                 pass
         self._observe(event)
 
-    async def catch_up(self, running: Collection[str]) -> None:
+    async def flush_vanished_writers(self, running: Collection[str]) -> None:
         """Flush the writers that have ended unseen, and wait briefly. `running`: the UUIDs of the VMs that have a process."""
         gone = [name for name, writer in self._writers.items() if writer.vm.uuid not in running]
-        await asyncio.gather(*(self._wait(name, PATIENCE_S) for name in gone))
+        await asyncio.gather(*(self._start_and_await_flush(name, PATIENCE_S) for name in gone))
 
-    async def after(self, action: VmAction, outcome: Outcome) -> None:
+    async def await_flush_after_action(self, action: VmAction, outcome: Outcome) -> None:
         """Wait for the writes of an instance that the action has ended, or has found to be gone. Raises EffectError."""
-        name = name_of(action)
+        name = vm_name_of_action(action)
         destroyed = isinstance(action, StopVm) or INCOMING_DESTROYED in outcome.facts
         gone = destroyed or (isinstance(action, SuspendVm) and outcome == ABSENT)
         if isinstance(action, MigrateVm) and outcome.result is Result.DONE:
-            self._forget(name)  # QEMU has flushed the disks
-        elif gone and not await self._wait(name, ACTION_S):
+            self._drop_writer_and_report_end(name)  # QEMU has flushed the disks
+        elif gone and not await self._start_and_await_flush(name, ACTION_S):
             raise EffectError(type(action).__name__, WAITS)
 
-    def _forget(self, name: VmName) -> None:
+    def _drop_writer_and_report_end(self, name: VmName) -> None:
         """Report the end of an instance whose writes are complete."""
         if (writer := self._writers.pop(name, None)) is None:
             return
-        self._store(writer, None)
+        self._write_or_delete_record(writer, None)
         for event in writer.ends:
             self._observe(event)
         if writer.flushed is not None:
             writer.flushed.set()
 
-    def _exists(self, instance: ObservedInstance) -> None:
+    def _register_writer(self, instance: ObservedInstance) -> None:
         vm, old = instance.vm, self._writers.get(instance.vm.name)
         writer = Writer(vm, instance.generation, tuple(self._paths_of(vm.name)))
         if writer == old:
             return
         if old is not None and (old.flushed is not None or old.vm.uuid != vm.uuid or not writer.paths):
-            self._forget(vm.name)  # a user has started it again; the flush after the new instance covers both
+            # a user has started it again; the flush after the new instance covers both
+            self._drop_writer_and_report_end(vm.name)
         if writer.paths:
             self._writers[vm.name] = writer
-            self._store(writer, RECORD.encode((vm, writer.generation, writer.paths)))
+            self._write_or_delete_record(writer, RECORD.encode((vm, writer.generation, writer.paths)))
 
-    def _store(self, writer: Writer, record: bytes | None) -> None:
+    def _write_or_delete_record(self, writer: Writer, record: bytes | None) -> None:
         if self._directory is None:
             return
         file = self._directory / f"{writer.vm.uuid}.json"
@@ -155,38 +159,39 @@ class LateWrites:
                 file.with_suffix(".new").write_bytes(record)
                 file.with_suffix(".new").replace(file)
 
-    def _ended(self, name: VmName) -> Writer:
+    def _ensure_flush_started(self, name: VmName) -> Writer:
         writer = self._writers[name]
         if writer.flushed is None:
             writer.flushed = asyncio.Event()
-            self._spawn(self._flush(writer))
+            self._spawn(self._flush_until_answered(writer))
         return writer
 
-    async def _wait(self, name: VmName, limit_s: float) -> bool:
-        flushed = self._ended(name).flushed if name in self._writers else None
+    async def _start_and_await_flush(self, name: VmName, limit_s: float) -> bool:
+        """Return False if the storage has not answered the VM's last writes within `limit_s`."""
+        flushed = self._ensure_flush_started(name).flushed if name in self._writers else None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
                 return flushed is None or await flushed.wait()
         return False
 
-    async def _flush(self, writer: Writer) -> None:
+    async def _flush_until_answered(self, writer: Writer) -> None:
         name = writer.vm.name
 
-        def tell() -> None:
+        def report_lingering_instance() -> None:
             if self._writers.get(name) is writer and writer.ends:
                 self._observe(InstanceChanged(name, writer.lingering))
 
-        timer = asyncio.get_running_loop().call_later(PATIENCE_S, tell)
+        timer = asyncio.get_running_loop().call_later(PATIENCE_S, report_lingering_instance)
         try:
             while self._writers.get(name) is writer:
-                if self._hangs(name) or not await self._flushed(writer.paths):
+                if self._hangs(name) or not await self._run_flush_worker(writer.paths):
                     await asyncio.sleep(AGAIN_S)
                 elif self._writers.get(name) is writer:
-                    self._forget(name)
+                    self._drop_writer_and_report_end(name)
         finally:
             timer.cancel()
 
-    async def _flushed(self, paths: tuple[str, ...]) -> bool:
+    async def _run_flush_worker(self, paths: tuple[str, ...]) -> bool:
         """Run a worker for as long as the storage needs. Return False if the worker has failed."""
         try:
             ended = await self._programs.run([sys.executable, "-I", "-S", storage_probe.__file__, *paths], {}, b"")

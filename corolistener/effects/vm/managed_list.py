@@ -15,17 +15,17 @@ STORAGES = "storages.json"
 """Beside it: `[vms] shared_storage`. The list cannot hold that, because an empty list allows every start."""
 
 
-def keep(state: str, lines: Iterable[str]) -> None:
+def write_managed_list(state: str, lines: Iterable[str]) -> None:
     """Replace the list with these lines, and sync it to disk. Blocks. Raises EffectError."""
-    _write(Path(state, NAME), "".join(f"{line}\n" for line in sorted(set(lines))))
+    _replace_file(Path(state, NAME), "".join(f"{line}\n" for line in sorted(set(lines))))
 
 
-def keep_storages(state: str, storages: Iterable[str]) -> None:
+def write_shared_storages(state: str, storages: Iterable[str]) -> None:
     """Name the storages on which the hook protects images. Blocks. Raises EffectError."""
-    _write(Path(state, STORAGES), json.dumps(list(storages)))
+    _replace_file(Path(state, STORAGES), json.dumps(list(storages)))
 
 
-def _write(path: Path, text: str) -> None:
+def _replace_file(path: Path, text: str) -> None:
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         put(path, text.encode(errors="surrogateescape"), Owner(0o644), path.with_name(f".{path.name}.new"))

@@ -138,28 +138,30 @@ LOCKING = ("RESTORE", "SAVE", "DUMP", "SNAPSHOT", "SNAPSHOT_REVERT")
 """The jobs during which libvirt 11 may answer no request for the VM's XML."""
 
 
-def _number(name: str) -> int | None:
+def _libvirt_constant(name: str) -> int | None:
     return getattr(libvirt, f"VIR_DOMAIN_{name}", None)
 
 
 _MEANINGS = {
-    (_number(state), _number(f"{state}_{reason}")): meaning for state in STATES for reason, meaning in STATES[state].items()
+    (_libvirt_constant(state), _libvirt_constant(f"{state}_{reason}")): meaning
+    for state in STATES
+    for reason, meaning in STATES[state].items()
 }
-_STOPS = {_number(f"EVENT_STOPPED_{detail}"): by_user for detail, by_user in STOPS.items()}
+_STOPS = {_libvirt_constant(f"EVENT_STOPPED_{detail}"): by_user for detail, by_user in STOPS.items()}
 _OF_NEW_REASONS = {libvirt.VIR_DOMAIN_PAUSED: IN_JOB, libvirt.VIR_DOMAIN_SHUTOFF: GONE, libvirt.VIR_DOMAIN_CRASHED: PANICKED}
 
 
-def meaning_of(state: int, reason: int) -> Meaning:
+def meaning_of_state(state: int, reason: int) -> Meaning:
     """Return the meaning of a state. For a value of a later libvirt, assume that the instance runs or may run soon."""
     return _MEANINGS.get((state, reason)) or _OF_NEW_REASONS.get(state, RUNS)
 
 
-def is_wilful(detail: int) -> bool | None:
+def is_deliberate_stop(detail: int) -> bool | None:
     """Return the meaning of a STOPPED event. An unknown detail counts as a crash, so that the VM is not forgotten."""
     return _STOPS.get(detail, False)
 
 
-def job_named(operation: str) -> str:
+def job_name_for_operation(operation: str) -> str:
     """Return our name for a job, or ''. A job of a later libvirt keeps its own name."""
     if operation not in JOBS:
         return operation.lower()

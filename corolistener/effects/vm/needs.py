@@ -54,91 +54,91 @@ CONSOLES = (("devices/graphics", "listen"), ("devices/graphics/listen[@type='add
 """The same for consoles. These addresses are no needs, because an instance gets another one (effects/vm/starting)."""
 
 
-def needs_of(top: Element) -> Iterator[str]:
+def required_resources(top: Element) -> Iterator[str]:
     """Yield the resources that a VM definition requires. Omits disks, and omits devices that bind the VM to its node."""
     if top.get("type") == "kvm":
         yield f"file {KVM}"
-        yield from sorted(resources_for_cpu(cpu_of(top)))
+        yield from sorted(resources_for_cpu(required_cpu(top)))
     machine = top.find("os/type")
     if machine is not None and machine.get("machine"):
         yield f"machine {machine.get('machine')}"
-    yield from _files(top)
-    yield from _hugepages(top)
-    yield from _networks(top)
-    yield from _pinned(top)
-    yield from (f"address {each}" for each in _addresses(top, ADDRESSES))
-    yield from _of_libvirt(top)
-    yield from _arguments(top)
-    for path in _values(top, CREATED):
-        yield from _directory(path)
+    yield from _file_needs(top)
+    yield from _hugepage_needs(top)
+    yield from _network_needs(top)
+    yield from _pinning_needs(top)
+    yield from (f"address {each}" for each in _host_ip_addresses(top, ADDRESSES))
+    yield from _libvirt_resource_needs(top)
+    yield from _command_line_needs(top)
+    for path in _attribute_values(top, CREATED):
+        yield from _parent_directory_needs(path)
     for tag in ENDS:
         for end in top.iterfind(f"devices/{tag}"):
-            yield from _end(end)
+            yield from _character_device_needs(end)
 
 
-def _values(top: Element, attributes: Iterable[tuple[str, str]]) -> list[str]:
+def _attribute_values(top: Element, attributes: Iterable[tuple[str, str]]) -> list[str]:
     """Return the values of these attributes, each given as (path of the element, key)."""
     return [value for tag, key in attributes for each in top.iterfind(tag) if (value := each.get(key))]
 
 
-def _directory(path: str) -> Iterator[str]:
+def _parent_directory_needs(path: str) -> Iterator[str]:
     """Yield the directory in which QEMU creates the file `path`, unless libvirt creates that directory."""
     if path.startswith("/") and not PRIVATE.match(path):
         yield f"directory {os.path.dirname(path)}"
 
 
-def _pinned(top: Element) -> Iterator[str]:
+def _pinning_needs(top: Element) -> Iterator[str]:
     """Yield the highest processor and the highest NUMA node to which the VM is pinned. Every host has number 0."""
     for directory, attributes in SETS.items():
-        parts = [part for value in _values(top, attributes) for part in value.split(",") if "^" not in part]
+        parts = [part for value in _attribute_values(top, attributes) for part in value.split(",") if "^" not in part]
         if highest := max((int(number) for part in parts for number in re.findall("[0-9]{1,9}", part)), default=0):
             yield f"directory {directory}{highest}"
 
 
-def consoles_of(top: Element) -> tuple[str, ...]:
+def console_addresses(top: Element) -> tuple[str, ...]:
     """Return the host's IP addresses on which the VM's consoles listen."""
-    return tuple(dict.fromkeys(_addresses(top, CONSOLES)))
+    return tuple(dict.fromkeys(_host_ip_addresses(top, CONSOLES)))
 
 
-def _addresses(top: Element, attributes: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _host_ip_addresses(top: Element, attributes: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield the values of these attributes that are IP addresses of one host."""
-    for text in _values(top, attributes):
+    for text in _attribute_values(top, attributes):
         with contextlib.suppress(ValueError):  # a host name may mean another address on each node
             address = ipaddress.ip_address(text)
             if not (address.is_unspecified or address.is_loopback or address.is_multicast):
                 yield text
 
 
-def _of_libvirt(top: Element) -> Iterator[str]:
+def _libvirt_resource_needs(top: Element) -> Iterator[str]:
     """Yield the pools, the secrets and the security drivers that libvirt must have."""
-    yield from (f"pool {each}" for each in _values(top, (("devices/disk[@device='disk']/source", "pool"),)))
-    for uuid in _values(top, (("devices/disk//secret", "uuid"), ("devices/tpm/backend/encryption", "secret"))):
+    yield from (f"pool {each}" for each in _attribute_values(top, (("devices/disk[@device='disk']/source", "pool"),)))
+    for uuid in _attribute_values(top, (("devices/disk//secret", "uuid"), ("devices/tpm/backend/encryption", "secret"))):
         yield f"secret {uuid}"
     yield from (f"secret-for {each.get('type')} {each.get('usage')}" for each in top.iterfind("devices/disk//secret[@usage]"))
-    yield from (f"security-driver {each}" for each in _values(top, (("seclabel", "model"),)) if each != "none")
+    yield from (f"security-driver {each}" for each in _attribute_values(top, (("seclabel", "model"),)) if each != "none")
 
 
-def _arguments(top: Element) -> Iterator[str]:
+def _command_line_needs(top: Element) -> Iterator[str]:
     """Yield the files that `<qemu:commandline>` names. If QEMU may create one, only its directory is needed."""
-    for option, value in pairwise(_values(top, (("{*}commandline/{*}arg", "value"),))):
+    for option, value in pairwise(_attribute_values(top, (("{*}commandline/{*}arg", "value"),))):
         for path in PATH.findall(value) if option != "-append" else ():
             if option.lstrip("-") in READING:
                 yield f"file {path.replace(',,', ',')}"
             else:
-                yield from _directory(path.replace(",,", ","))
+                yield from _parent_directory_needs(path.replace(",,", ","))
 
 
-def _files(top: Element) -> Iterator[str]:
+def _file_needs(top: Element) -> Iterator[str]:
     """Yield the files that the definition names by absolute path."""
     paths = [each.text or "" for tag in FILES for each in top.iterfind(tag)]
-    paths += _values(top, FILE_ATTRIBUTES) + [path for tag, path in DEVICES.items() if top.find(tag) is not None]
+    paths += _attribute_values(top, FILE_ATTRIBUTES) + [path for tag, path in DEVICES.items() if top.find(tag) is not None]
     yield from (f"file {path.strip()}" for path in paths if path.strip().startswith("/"))
 
 
-def _hugepages(top: Element) -> Iterator[str]:
+def _hugepage_needs(top: Element) -> Iterator[str]:
     """Yield the sizes of the huge pages that back the VM's memory, and how much memory they must provide together."""
     for page in top.iterfind("memoryBacking/hugepages"):
-        sizes = [_kib(each) for each in page.iterfind("page")]
+        sizes = [_page_size_kib(each) for each in page.iterfind("page")]
         yield from (f"hugepages {size} KiB" for size in sizes if size)
         yield from () if sizes else ("hugepages of any size",)
         memory = top.findtext("memory[@unit='KiB']", "")
@@ -146,7 +146,7 @@ def _hugepages(top: Element) -> Iterator[str]:
             yield f"hugepage-memory {memory} KiB"
 
 
-def _networks(top: Element) -> Iterator[str]:
+def _network_needs(top: Element) -> Iterator[str]:
     """Yield the bridges, networks, devices and filters of the VM's network interfaces."""
     for interface in top.iterfind("devices/interface"):
         source = interface.find("source")
@@ -154,11 +154,13 @@ def _networks(top: Element) -> Iterator[str]:
             if source is not None and interface.get("type") == kind and source.get(key):
                 yield f"{word} {source.get(key)}"
     yield from (f"filter {each.get('filter')}" for each in top.iterfind("devices/interface/filterref[@filter]"))
-    yield from (f"device {each}" for each in _values(top, (("devices/interface/target[@managed='no']", "dev"),)))
-    yield from (f"network {each}" for each in _values(top, (("devices/graphics/listen[@type='network']", "network"),)))
+    yield from (f"device {each}" for each in _attribute_values(top, (("devices/interface/target[@managed='no']", "dev"),)))
+    yield from (
+        f"network {each}" for each in _attribute_values(top, (("devices/graphics/listen[@type='network']", "network"),))
+    )
 
 
-def cpu_of(top: Element) -> str:
+def required_cpu(top: Element) -> str:
     """Return the VM's CPU model and its features, marked + (required) or - (not required).
 
     Returns '' if libvirt does not compare the VM's CPU with the node's CPU.
@@ -170,12 +172,12 @@ def cpu_of(top: Element) -> str:
     return " ".join((model.strip(), *(f"{'+' if required else '-'}{name}" for required, name in sorted(features))))
 
 
-def _kib(page: Element) -> int:
+def _page_size_kib(page: Element) -> int:
     size = page.get("size", "")
     return int(size) * KIB.get(page.get("unit", "").lower(), 0) if re.fullmatch("[0-9]{1,9}", size) else 0
 
 
-def _end(end: Element) -> Iterator[str]:
+def _character_device_needs(end: Element) -> Iterator[str]:
     """Yield the resource that a serial port or channel requires: a device, or the directory in which QEMU creates a file."""
     source = end.find("source")
     path = source.get("path", "") if source is not None else ""
@@ -183,12 +185,12 @@ def _end(end: Element) -> Iterator[str]:
         return
     created = end.get("type") == "file" or (end.get("type") == "unix" and source.get("mode") != "connect")
     if created:
-        yield from _directory(path)
+        yield from _parent_directory_needs(path)
     elif end.get("type") in ("dev", "pipe") or (end.get("type") == "unix" and source.find("reconnect[@enabled='yes']") is None):
         yield f"file {path}"
 
 
-def on_disk(need: str) -> bool:
+def exists_on_this_node(need: str) -> bool:
     """Whether the needed file, directory, huge pages, address or network device exists on this node. Blocks if a disk hangs."""
     kind, _, name = need.partition(" ")
     match kind:
@@ -198,13 +200,13 @@ def on_disk(need: str) -> bool:
             return os.path.isdir(name)
         case "hugepages":
             size = name.removesuffix(" KiB") if name.endswith(" KiB") else "*"
-            return any(map(_pages, HUGEPAGES.glob(f"hugepages-{size}kB/nr_hugepages")))
+            return any(map(_read_page_count, HUGEPAGES.glob(f"hugepages-{size}kB/nr_hugepages")))
         case "hugepage-memory":
             sizes = {path: re.sub("[^0-9]", "", path.parent.name) for path in HUGEPAGES.glob("hugepages-*kB/nr_hugepages")}
             wanted = name.removesuffix(" KiB")
-            return wanted.isdecimal() and sum(_pages(path) * int(size) for path, size in sizes.items()) >= int(wanted)
+            return wanted.isdecimal() and sum(_read_page_count(path) * int(size) for path, size in sizes.items()) >= int(wanted)
         case "address":
-            return can_listen(name)
+            return can_listen_on(name)
         case _:
             try:
                 return bool(socket.if_nametoindex(name))
@@ -212,7 +214,7 @@ def on_disk(need: str) -> bool:
                 return False
 
 
-def can_listen(address: str) -> bool:
+def can_listen_on(address: str) -> bool:
     """Whether this node has the address."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
@@ -222,7 +224,7 @@ def can_listen(address: str) -> bool:
     return True
 
 
-def _pages(path: Path) -> int:
+def _read_page_count(path: Path) -> int:
     try:
         return int(path.read_text())
     except (OSError, ValueError):

@@ -13,7 +13,7 @@ from xml.etree.ElementTree import Element, SubElement
 
 import libvirt
 
-from corolistener.effects.vm.connections import Connection, code
+from corolistener.effects.vm.connections import Connection, libvirt_error_code
 
 PLAIN = ("486", "-vme", "-pse")
 """A minimal CPU model that every x86 node supports. To test one CPU feature, we add the feature to this model."""
@@ -22,23 +22,27 @@ SECRETS = Path("/etc/libvirt/secrets")
 MODELS = "host/secmodel/model"
 
 
-def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
+def needs_missing_in_libvirt(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
     """Return the required resources that libvirt lacks. Checks only libvirt's resources. Blocks. Raises libvirtError."""
     missing = set[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")
-        if kind in ("network", "pool", "filter", "secret", "security-driver") and not _has(connection, kind, name):
+        if kind in ("network", "pool", "filter", "secret", "security-driver") and not _has_resource(connection, kind, name):
             missing.add(need)
-        if kind == "cpu" and not _compatible(connection, *name.split()):
+        if kind == "cpu" and not _is_cpu_compatible(connection, *name.split()):
             missing.add(need)
-        if kind == "cpu-feature" and not _compatible(connection, *PLAIN, f"+{name}") and _compatible(connection, *PLAIN):
+        if (
+            kind == "cpu-feature"
+            and not _is_cpu_compatible(connection, *PLAIN, f"+{name}")
+            and _is_cpu_compatible(connection, *PLAIN)
+        ):
             missing.add(need)
-        if kind in ("secret-for", "machine") and connection.getType() != "QEMU" and not _has(connection, kind, name):
+        if kind in ("secret-for", "machine") and connection.getType() != "QEMU" and not _has_resource(connection, kind, name):
             missing.add(need)
     return frozenset(missing)
 
 
-def _has(connection: Connection, kind: str, name: str) -> bool:
+def _has_resource(connection: Connection, kind: str, name: str) -> bool:
     """Whether libvirt has this active network or pool, this filter, this secret with a value, or this security driver.
 
     Also returns False if the responsible driver or daemon (virtnetworkd) is missing, because a VM could not start then either.
@@ -53,19 +57,19 @@ def _has(connection: Connection, kind: str, name: str) -> bool:
         if kind == "pool":
             return bool(connection.storagePoolLookupByName(name).isActive())
         if kind == "secret":
-            return _has_value(connection.secretLookupByUUIDString(name))
+            return _secret_has_value(connection.secretLookupByUUIDString(name))
         if kind == "security-driver":
             return name in [each.text for each in ElementTree.fromstring(connection.getCapabilities()).iterfind(MODELS)]
         if kind == "secret-for":
             usage, _, what = name.partition(" ")
-            return usage not in USAGES or _has_value(connection.secretLookupByUsage(USAGES[usage], what))
+            return usage not in USAGES or _secret_has_value(connection.secretLookupByUsage(USAGES[usage], what))
         connection.nwfilterLookupByName(name)
     except libvirt.libvirtError:
         return False
     return True
 
 
-def _has_value(secret: Any) -> bool:
+def _secret_has_value(secret: Any) -> bool:
     """libvirt answers no question about the value of a private secret, but keeps it in a file unless it is ephemeral."""
     flags = ElementTree.fromstring(secret.XMLDesc()).attrib
     if flags.get("private") != "yes":
@@ -74,7 +78,7 @@ def _has_value(secret: Any) -> bool:
     return suffixes != [".xml"]
 
 
-def _compatible(connection: Connection, model: str = "", *features: str) -> bool:
+def _is_cpu_compatible(connection: Connection, model: str = "", *features: str) -> bool:
     cpu = Element("cpu", match="minimum")
     SubElement(cpu, "model").text = model
     for each in features:
@@ -87,4 +91,5 @@ def _compatible(connection: Connection, model: str = "", *features: str) -> bool
     try:
         return int(connection.compareCPU(xml)) != int(libvirt.VIR_CPU_COMPARE_INCOMPATIBLE)
     except libvirt.libvirtError as error:
-        return code(error) != int(libvirt.VIR_ERR_INTERNAL_ERROR)  # this error means that libvirt does not know the model
+        # this error means that libvirt does not know the model
+        return libvirt_error_code(error) != int(libvirt.VIR_ERR_INTERNAL_ERROR)

@@ -9,11 +9,11 @@ from functools import partial
 
 from corolistener.core.model.needs import limit_lacks
 from corolistener.core.model.vm import Capacity
-from corolistener.effects.vm.connections import Lines, within
-from corolistener.effects.vm.devices.networks import Networks, without_device
+from corolistener.effects.vm.connections import Lines, call_libvirt_with_timeout
+from corolistener.effects.vm.devices.networks import Networks, needs_with_missing_device
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.needs import ON_DISK, on_disk
-from corolistener.effects.vm.needs_of_libvirt import unknown
+from corolistener.effects.vm.needs import ON_DISK, exists_on_this_node
+from corolistener.effects.vm.needs_of_libvirt import needs_missing_in_libvirt
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
@@ -36,29 +36,29 @@ class Room:
         self.lacks: frozenset[str] = frozenset()
         self.measured_at = 0.0
 
-    def forget(self) -> None:
+    def forget_reported_capacity(self) -> None:
         """Clear the cached capacity, so that the next measurement is reported even if nothing has changed."""
         self._told = None
 
-    async def measure(self, lines: Lines, storages: frozenset[str]) -> Capacity | None:
+    async def measure_if_changed(self, lines: Lines, storages: frozenset[str]) -> Capacity | None:
         """Return the capacity if it or `examined` is new, else None. `storages` are reached. Raises Fault, TimeoutError."""
         needs = self.needs
 
-        def ask() -> tuple[int, int, frozenset[str]]:
-            with lines.line() as connection:
+        def query_libvirt() -> tuple[int, int, frozenset[str]]:
+            with lines.borrow_connection() as connection:
                 info = connection.getInfo()
-                memory_kib = int(info[1]) * 1024 - self._driver.own_kib(connection)
-                missing = unknown(connection, needs)
+                memory_kib = int(info[1]) * 1024 - self._driver.host_own_memory_kib(connection)
+                missing = needs_missing_in_libvirt(connection, needs)
             if missing:
-                with lines.fresh() as connection:
-                    missing = unknown(connection, missing)
+                with lines.open_fresh_connection() as connection:
+                    missing = needs_missing_in_libvirt(connection, missing)
             return memory_kib, int(info[2]), missing
 
-        memory_kib, cpus, missing = await within(ASK_S, ask)
-        networks = await self._networks.measure(lines, needs, ASK_S)
-        missing = missing.union(without_device(networks))
+        memory_kib, cpus, missing = await call_libvirt_with_timeout(ASK_S, query_libvirt)
+        networks = await self._networks.refresh_and_get(lines, needs, ASK_S)
+        missing = missing.union(needs_with_missing_device(networks))
         local = [each for each in needs if each.startswith(ON_DISK)]
-        there = await self._find(local, _place, on_disk)
+        there = await self._filter_in_threads(local, _disk_group_key, exists_on_this_node)
         self.lacks = limit_lacks([*missing, *(each for each in local if each not in there)])
         self.measured_at = asyncio.get_running_loop().time()
         capacity = Capacity(
@@ -70,7 +70,7 @@ class Room:
             memory_overcommit_percent=self._settings.memory_overcommit_percent,
             vm_limit=self._settings.max_per_node,
             lacks=self.lacks,
-            migration_address=address_in(self._settings.migrate_network),
+            migration_address=own_address_in_network(self._settings.migrate_network),
             networks=networks,
         )
         if (capacity, needs) == (self._told, self.examined):
@@ -78,7 +78,9 @@ class Room:
         self._told, self.examined = capacity, needs
         return capacity
 
-    async def _find(self, wanted: Iterable[str], place: Callable[[str], str], there: Callable[[str], bool]) -> frozenset[str]:
+    async def _filter_in_threads(
+        self, wanted: Iterable[str], place: Callable[[str], str], there: Callable[[str], bool]
+    ) -> frozenset[str]:
         """Return the items of `wanted` for which the function `there` returns True.
 
         The checks run in threads, because a disk may hang. Items with the same `place` share a thread, because starting
@@ -87,10 +89,13 @@ class Room:
         places = defaultdict[str, list[str]](list)
         for each in wanted:
             places[place(each)].append(each)
-        found = await asyncio.gather(*(self._probe(name, partial(_present, some, there)) for name, some in places.items()))
+        found = await asyncio.gather(
+            *(self._probe_with_timeout(name, partial(_filter_present, some, there)) for name, some in places.items())
+        )
         return frozenset[str]().union(*found)
 
-    async def _probe(self, place: str, look: Callable[[], frozenset[str]]) -> frozenset[str]:
+    async def _probe_with_timeout(self, place: str, look: Callable[[], frozenset[str]]) -> frozenset[str]:
+        """Return the result of `look`, or an empty set after PROBE_S. A probe of this place that is in flight is reused."""
         probe = self._probes.get(place)
         if probe is None:
             probe = asyncio.get_running_loop().create_task(detached(look))
@@ -100,7 +105,7 @@ class Room:
         return probe.result() if done else frozenset()
 
 
-def address_in(network: str) -> str:
+def own_address_in_network(network: str) -> str:
     """Return the address with which this node sends into `network`, if it lies in that network; else ''. Sends nothing."""
     if not network:
         return ""
@@ -114,11 +119,11 @@ def address_in(network: str) -> str:
     return address if ipaddress.ip_address(address) in net else ""
 
 
-def _present(some: Iterable[str], there: Callable[[str], bool]) -> frozenset[str]:
+def _filter_present(some: Iterable[str], there: Callable[[str], bool]) -> frozenset[str]:
     return frozenset(filter(there, some))
 
 
-def _place(need: str) -> str:
+def _disk_group_key(need: str) -> str:
     """Return a key that groups a VM's needed resources by disk.
 
     The key is the resource's kind and the first two directories of its path. Paths with the same key are usually on one disk.

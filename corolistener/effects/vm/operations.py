@@ -38,19 +38,19 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
-from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
+from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, libvirt_error_code, libvirt_error_message
 from corolistener.effects.vm.drivers import latch, preparing
 from corolistener.effects.vm.drivers.qemu import RESUMED_AFTER_DUMP, Qemu
-from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
-from corolistener.effects.vm.meanings import IN_JOB, Job, Meaning, meaning_of
+from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find_domain, has_job_in_progress
+from corolistener.effects.vm.meanings import IN_JOB, Job, Meaning, meaning_of_state
 from corolistener.effects.vm.starting import (
     Text,
-    about_memory,
-    consoles_here,
-    discard,
-    newest,
-    text_of,
-    with_consoles,
+    choose_definition,
+    discard_outdated_memory,
+    local_console_replacements,
+    read_canonical_definition,
+    saved_memory_refusal,
+    with_console_addresses,
     with_free_ports,
 )
 from corolistener.errors import EffectError
@@ -106,91 +106,91 @@ class Call:
     """The jobs of libvirt that the action has aborted."""
     began_dump: threading.Event = field(default_factory=threading.Event)
 
-    def step(self, action: str) -> None:
+    def raise_if_abandoned(self, action: str) -> None:
         """Raise EffectError if the action was abandoned. Call this before each step that cannot be undone."""
         if self.given_up.is_set():
             raise EffectError(action, "given up")
 
     @contextlib.contextmanager
-    def on(self, name: VmName, uuid: str) -> Iterator[tuple[Connection, Domain | None]]:
+    def borrow_domain(self, name: VmName, uuid: str) -> Iterator[tuple[Connection, Domain | None]]:
         """Yield a connection and the domain. Raises EffectError if the name now belongs to a different VM."""
-        with self.lines.line() as connection:
-            domain = find(connection, name)
-            if domain is not None and is_other(domain, uuid):
+        with self.lines.borrow_connection() as connection:
+            domain = find_domain(connection, name)
+            if domain is not None and has_other_uuid(domain, uuid):
                 raise EffectError(name, f"another VM of this name is here, with UUID {domain.UUIDString()}")
             yield connection, domain
 
 
-def is_other(domain: Domain, uuid: str) -> bool:
+def has_other_uuid(domain: Domain, uuid: str) -> bool:
     """Whether the domain's UUID differs from `uuid`. Returns False if `uuid` is '' (unknown)."""
     return bool(uuid) and domain.UUIDString() != uuid
 
 
-def refused_start(error: Fault) -> Outcome | None:
+def classify_start_failure(error: Fault) -> Outcome | None:
     """Return the outcome of a failed start, if the error shows whether a retry can help."""
     if error.code in HOPELESS:
         return Outcome(Result.REFUSED, str(error))
-    return Outcome(Result.LATER, str(error)) if is_locked(error.code, str(error)) else None
+    return Outcome(Result.LATER, str(error)) if is_image_lock_error(error.code, str(error)) else None
 
 
-def is_locked(error_code: int, why: str) -> bool:
+def is_image_lock_error(error_code: int, why: str) -> bool:
     """Whether a start failed on the lock of an image: QEMU's own lock, or that of a lock manager ("resource busy")."""
     return error_code == libvirt.VIR_ERR_RESOURCE_BUSY or LOCKED.search(why) is not None
 
 
-def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Outcome:
+def start_vm_paused(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Outcome:
     """Start the VM suspended, from its newest definition. The instance's label records the VM's generation.
 
     On the VM's origin, the newest definition is libvirt's. On any other node, it is the ledger's (core/model/origin).
     """
-    with call.on(action.vm.name, action.vm.uuid) as (connection, domain):
-        if domain is not None and call.driver.active(domain):
+    with call.borrow_domain(action.vm.name, action.vm.uuid) as (connection, domain):
+        if domain is not None and call.driver.has_instance(domain):
             return Outcome(Result.DONE, facts=(("kept", "yes"),))
         own, facts = origin.is_at(action.vm, me), dict[str, str]()
-        found, why = newest(domain, action.vm, text, own)
+        found, why = choose_definition(domain, action.vm, text, own)
         if why:
             return Outcome(Result.REFUSED, why)
-        domain = defined(call, connection, domain, action.vm, found, keep, facts)
+        domain = ensure_defined(call, connection, domain, action.vm, found, keep, facts)
         if (why := call.guard(domain, True)) and not (own and why.startswith(NOT_SHARED)):
             raise EffectError("StartVm", f"it would not be ours: {why}")
         if domain.hasManagedSaveImage():
             # Never start with a saved memory image: libvirt would restore that memory, even if another node has changed the
             # disks.
-            call.step("StartVm")
-            if not (why := discard(domain, action.generation)):
-                return Outcome(Result.REFUSED, about_memory(action.vm, me))
+            call.raise_if_abandoned("StartVm")
+            if not (why := discard_outdated_memory(domain, action.generation)):
+                return Outcome(Result.REFUSED, saved_memory_refusal(action.vm, me))
             facts["discarded"] = why
         if domain.autostart():
             domain.setAutostart(0)
-        call.step("StartVm")
-        write_label(_create(call, connection, domain, facts), action.generation)
+        call.raise_if_abandoned("StartVm")
+        write_label(_create_paused_instance(call, connection, domain, facts), action.generation)
     return Outcome(Result.DONE, facts=tuple(facts.items()))
 
 
-def defined(
+def ensure_defined(
     call: Call, connection: Connection, domain: Domain | None, vm: Vm, found: bytes, keep: Keep, facts: dict[str, str]
 ) -> Domain:
     """Define the domain from the text `found`, and return it. If `found` is empty, the present definition is used.
 
     An existing definition of the same VM is first saved as a backup, and then replaced.
     """
-    other = _same(connection, vm)
+    other = _find_under_other_name(connection, vm)
     if other is not None and other.isActive():
         raise EffectError("StartVm", f"it runs here under another name, {other.name()}")
     if domain is not None and not found:
-        optional = domain_xml.optional_media(here := domain.XMLDesc(DEFINITION))
+        optional = domain_xml.with_optional_media(here := domain.XMLDesc(DEFINITION))
         return domain if optional == here else connection.defineXML(optional)
-    call.step("StartVm")
+    call.raise_if_abandoned("StartVm")
     for old in (domain, other):
         if old is not None:
-            keep(VmName(old.name()), replaced := text_of(old))
-            facts["replaced"] = f"the definition that was here is kept as {domain_xml.digest(replaced)}.xml"
+            keep(VmName(old.name()), replaced := read_canonical_definition(old))
+            facts["replaced"] = f"the definition that was here is kept as {domain_xml.definition_checksum(replaced)}.xml"
     if other is not None:
-        undefine(other)  # a failure is ignored here, because `defineXML` then raises an error
-    return connection.defineXML(domain_xml.optional_media(found.decode()))
+        undefine_keeping_state(other)  # a failure is ignored here, because `defineXML` then raises an error
+    return connection.defineXML(domain_xml.with_optional_media(found.decode()))
 
 
-def _same(connection: Connection, vm: Vm) -> Domain | None:
+def _find_under_other_name(connection: Connection, vm: Vm) -> Domain | None:
     """Return the domain that has the VM's UUID but a different name, or None.
 
     Such a domain exists if a user has renamed the VM, or if an old definition is left on this node.
@@ -200,31 +200,31 @@ def _same(connection: Connection, vm: Vm) -> Domain | None:
     try:
         found = connection.lookupByUUIDString(vm.uuid)
     except libvirt.libvirtError as error:
-        if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
+        if libvirt_error_code(error) == libvirt.VIR_ERR_NO_DOMAIN:
             return None
         raise
     return found if found.name() != vm.name else None
 
 
-def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
+def _create_paused_instance(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
     """Create a suspended instance, and return it. Only the instance gets another address or port for a console."""
-    moved = consoles_here(written := domain.XMLDesc(DEFINITION))
-    if preparing.is_needed(written):
-        with call.lines.fresh() as fresh:
+    moved = local_console_replacements(written := domain.XMLDesc(DEFINITION))
+    if preparing.needs_preparation(written):
+        with call.lines.open_fresh_connection() as fresh:
             preparing.prepare_start(fresh, written)
-        call.step("StartVm")
-    adapted, ports = with_free_ports(with_consoles(written, moved))
-    whys = said(moved)
+        call.raise_if_abandoned("StartVm")
+    adapted, ports = with_free_ports(with_console_addresses(written, moved))
+    whys = describe_moved_consoles(moved)
     if ports:
         whys.append(f"port {', '.join(ports)} is in use")
     if whys:
         facts["adapted"] = "; ".join(whys)
         return connection.createXML(adapted, libvirt.VIR_DOMAIN_START_PAUSED)
-    call.driver.create(domain)
+    call.driver.create_paused(domain)
     return domain
 
 
-def said(moved: dict[str, str]) -> list[str]:
+def describe_moved_consoles(moved: dict[str, str]) -> list[str]:
     return [f"it listens on {new} instead of {old}" for old, new in moved.items()]
 
 
@@ -236,11 +236,11 @@ def write_label(domain: Domain, generation: int, suspended: str = "", ending: bo
     if not (generation or suspended or ending):
         domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, LIVE)
         return
-    written, began = domain.XMLDesc(DEFINITION), domain_xml.content(domain.XMLDesc(0)).began
-    disks = domain_xml.fingerprints(domain_xml.content(written).data) if began is None else began
-    definition = domain_xml.digest(domain_xml.canonical(written))
-    birth = jobs.birth_of(domain.name())
-    element = domain_xml.copy_element(generation, definition, suspended, ending, domain.ID(), disks, birth)
+    written, began = domain.XMLDesc(DEFINITION), domain_xml.parse_content(domain.XMLDesc(0)).began
+    disks = domain_xml.per_disk_fingerprints(domain_xml.parse_content(written).data) if began is None else began
+    definition = domain_xml.definition_checksum(domain_xml.canonical_definition(written))
+    birth = jobs.instance_birth_stamp(domain.name())
+    element = domain_xml.format_label_element(generation, definition, suspended, ending, domain.ID(), disks, birth)
     domain.setMetadata(ELEMENT, element, domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
@@ -248,66 +248,72 @@ def unlabel_definition(domain: Domain) -> None:
     domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, CONFIG)
 
 
-def mark(call: Call, action: MarkVm) -> Outcome:
+def update_label(call: Call, action: MarkVm) -> Outcome:
     """Record the generation, the pause reason and a press in the instance's label. If all are unset, remove the label."""
-    with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not call.driver.active(domain):
+    with call.borrow_domain(action.name, action.uuid) as (_, domain):
+        if domain is None or not call.driver.has_instance(domain):
             raise EffectError("MarkVm", "the VM has no instance on this node")
-        if call.driver.job(action.name) == Job.MIGRATION.value:
+        if call.driver.current_job_name(action.name) == Job.MIGRATION.value:
             return Outcome(Result.SUPERSEDED)  # libvirt would keep this call waiting for 30 s
         write_label(domain, action.generation, action.suspended, action.ending)
     return DONE
 
 
-def resume(call: Call, action: ResumeVm) -> Outcome:
+def resume_vm(call: Call, action: ResumeVm) -> Outcome:
     """Resume or wake the VM. Fails during an incoming migration, because a part of its memory is still missing."""
-    with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not (standing := call.driver.standing(domain)).active:
+    with call.borrow_domain(action.name, action.uuid) as (_, domain):
+        if domain is None or not (standing := call.driver.read_full_state(domain)).active:
             raise EffectError("ResumeVm", "the VM has no instance on this node")
         state, reason = standing.state, standing.reason
         if state == libvirt.VIR_DOMAIN_PMSUSPENDED:
-            call.step("ResumeVm")
+            call.raise_if_abandoned("ResumeVm")
             domain.pMWakeup(0)
             return DONE
         if state != libvirt.VIR_DOMAIN_PAUSED:
             if state == libvirt.VIR_DOMAIN_CRASHED:
                 raise EffectError("ResumeVm", "its system has crashed")
             return Outcome(Result.DONE, facts=(("running", "yes"),))
-        if call.driver.incoming(domain, reason):
+        if call.driver.is_migrating_in(domain, reason):
             raise EffectError("ResumeVm", "the VM is still arriving from another node")
         if call.driver.is_dumped_while_paused(domain):
             _wait_for_dump(call, action.name)
             return ASK_AGAIN
-        may_have_job = meaning_of(state, reason).goes_on or call.driver.job(action.name) == Job.MIGRATION.value
-        if may_have_job and not _starts(reason) and working(domain, call.driver):
+        may_have_job = (
+            meaning_of_state(state, reason).goes_on or call.driver.current_job_name(action.name) == Job.MIGRATION.value
+        )
+        if may_have_job and not _is_starting_up(reason) and has_job_in_progress(domain, call.driver):
             # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
-        call.step("ResumeVm")
-        return _unpause(call, action, domain)
+        call.raise_if_abandoned("ResumeVm")
+        return _unlatch_and_unpause(call, action, domain)
 
 
-def _unpause(call: Call, action: ResumeVm, domain: Domain) -> Outcome:
+def _unlatch_and_unpause(call: Call, action: ResumeVm, domain: Domain) -> Outcome:
     try:
-        if action.unlatch or _is_latched_in_vain(call, action.name, domain):
+        if action.unlatch or _may_have_needless_latch(call, action.name, domain):
             call.driver.set_latch(domain, closed=False)
-            if unstick(call, domain):
+            if start_dump_if_stuck(call, domain):
                 return ASK_AGAIN
-            call.step("ResumeVm")
+            call.raise_if_abandoned("ResumeVm")
         while not call.driver.unpause(domain):
-            call.step("ResumeVm")
+            call.raise_if_abandoned("ResumeVm")
     except libvirt.libvirtError as error:
-        if is_locked(code(error), words(error)):
-            return Outcome(Result.FAILED, words(error), facts=(LOCKED_OUT,))
-        if latch.CAUGHT in words(error):
+        if is_image_lock_error(libvirt_error_code(error), libvirt_error_message(error)):
+            return Outcome(Result.FAILED, libvirt_error_message(error), facts=(LOCKED_OUT,))
+        if latch.CAUGHT in libvirt_error_message(error):
             return Outcome(Result.FAILED, "it may have run on the target of its migration", facts=(LATCHED,))
-        if code(error) in BUSY_OR_GONE or STORAGE_FAILS.search(words(error)) or not domain.connect().isAlive():
+        if (
+            libvirt_error_code(error) in BUSY_OR_GONE
+            or STORAGE_FAILS.search(libvirt_error_message(error))
+            or not domain.connect().isAlive()
+        ):
             raise
-        return Outcome(Result.FAILED, words(error), facts=(UNRESUMABLE,))
-    _unlabel(domain, ' suspended="node"', domain_xml.UNLATCHED)
+        return Outcome(Result.FAILED, libvirt_error_message(error), facts=(UNRESUMABLE,))
+    _remove_label_attributes(domain, ' suspended="node"', domain_xml.UNLATCHED)
     return DONE
 
 
-def unstick(call: Call, domain: Domain) -> bool:
+def start_dump_if_stuck(call: Call, domain: Domain) -> bool:
     """Begin the dump that frees a stuck QEMU. Return False if QEMU needs none.
 
     The dump of a large guest takes minutes, and a suspend waits for every resume in flight. So the dump has its own thread.
@@ -318,110 +324,112 @@ def unstick(call: Call, domain: Domain) -> bool:
     name = VmName(domain.name())
     uuid = domain.UUIDString()
 
-    def dump() -> None:
-        with call.on(name, uuid) as (_, same):
+    def run_dump() -> None:
+        with call.borrow_domain(name, uuid) as (_, same):
             if same is not None:
                 latch.dump_to_nowhere(same)
 
-    call.step("dump")
+    call.raise_if_abandoned("dump")
     call.began_dump.set()
-    dumping = started(dump)
+    dumping = started(run_dump)
     for polls in itertools.count():
         if concurrent.futures.wait([dumping], SETTLE_S).done:
             dumping.result()
             break
-        call.step("dump")
-        if polls >= SETTLES and call.driver.job(name) == Job.DUMP.value:
+        call.raise_if_abandoned("dump")
+        if polls >= SETTLES and call.driver.current_job_name(name) == Job.DUMP.value:
             break
     return True
 
 
 def _wait_for_dump(call: Call, name: VmName) -> None:
-    """A resume would wait inside libvirt, where a suspend cannot call it off."""
+    """Wait until the dump ends or the action is abandoned, but at most DUMP_POLLS times SETTLE_S. A resume would wait inside
+    libvirt, where a suspend cannot call it off."""
     for _ in range(DUMP_POLLS):
-        if call.given_up.wait(SETTLE_S) or call.driver.job(name) != Job.DUMP.value:
+        if call.given_up.wait(SETTLE_S) or call.driver.current_job_name(name) != Job.DUMP.value:
             return
 
 
-def _is_latched_in_vain(call: Call, name: VmName, domain: Domain) -> bool:
+def _may_have_needless_latch(call: Call, name: VmName, domain: Domain) -> bool:
     """Return whether a paused instance may have a latch, although its memory has gone nowhere. The job must be read first."""
-    if not jobs.may_be_latched(name) or call.driver.job(name) == Job.MIGRATION.value:
+    if not jobs.may_be_latched(name) or call.driver.current_job_name(name) == Job.MIGRATION.value:
         return False
     return call.driver.has_kept_memory(domain)
 
 
-def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> Outcome:
+def suspend_vm(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> Outcome:
     """Suspend the VM, and ensure that it does not resume by itself.
 
     - `starting`: True if our start of the VM is in flight. Such a start leaves the VM suspended anyway.
     - `migrating`: True if our migration of the VM is in flight. That migration is aborted.
     """
-    with call.lines.line() as connection:
-        domain = find(connection, action.name)
-        if domain is None or is_other(domain, action.uuid):
+    with call.lines.borrow_connection() as connection:
+        domain = find_domain(connection, action.name)
+        if domain is None or has_other_uuid(domain, action.uuid):
             return ABSENT
         if migrating:
-            call.driver.hold(domain)
+            call.driver.prepare_suspend_in_migration(domain)
         for _ in range(SETTLES):
-            state, reason, meaning = _state_with_job(call, domain)
-            if _stays_still(meaning, starting):
-                if starting or state != libvirt.VIR_DOMAIN_PAUSED or not call.driver.occupied(domain):
-                    return _found_still(meaning)
+            state, reason, meaning = _read_state_and_meaning(call, domain)
+            if _cannot_run_by_itself(meaning, starting):
+                if starting or state != libvirt.VIR_DOMAIN_PAUSED or not call.driver.has_call_in_progress(domain):
+                    return _outcome_if_already_still(meaning)
                 time.sleep(SETTLE_S)
                 continue
-            if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
-                if call.driver.incoming(domain, reason):
+            if state == libvirt.VIR_DOMAIN_PAUSED and not _is_starting_up(reason):
+                if call.driver.is_migrating_in(domain, reason):
                     # An incoming instance starts to run when its migration completes. The only way to prevent this is to
                     # destroy the instance.
                     domain.destroy()
                     return Outcome(Result.DONE, facts=(INCOMING_DESTROYED,))
-                if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and call.driver.state(domain)[0] == state:
+                if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and call.driver.read_state_and_reason(domain)[0] == state:
                     return DONE
                 # Abort the job and check again: after a failed migration, libvirt resumes even a VM that was suspended
                 # meanwhile.
-                _abort_job(call, domain)
+                _abort_and_record_job(call, domain)
                 time.sleep(SETTLE_S)
                 continue
-            _pause(call, domain, state)
+            _force_pause(call, domain, state)
         raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
 
 
-def _pause(call: Call, domain: Domain, state: int) -> None:
+def _force_pause(call: Call, domain: Domain, state: int) -> None:
+    """Wake a sleeping guest, abort a dump, and pause the instance."""
     if state == libvirt.VIR_DOMAIN_PMSUSPENDED:
         domain.pMWakeup(0)
-    if call.driver.job(VmName(domain.name())) == Job.DUMP.value:
-        _abort_job(call, domain)  # the pause would wait for the end of `dump --live`
+    if call.driver.current_job_name(VmName(domain.name())) == Job.DUMP.value:
+        _abort_and_record_job(call, domain)  # the pause would wait for the end of `dump --live`
     call.driver.pause(domain)
-    _unlabel(domain, ' suspended="user"')
+    _remove_label_attributes(domain, ' suspended="user"')
 
 
-def _state_with_job(call: Call, domain: Domain) -> tuple[int, int, Meaning]:
+def _read_state_and_meaning(call: Call, domain: Domain) -> tuple[int, int, Meaning]:
     """Return libvirt's state, its reason, and their meaning. During a dump, the reason may hide whether the guest goes on."""
-    state, reason = call.driver.state(domain)
+    state, reason = call.driver.read_state_and_reason(domain)
     if call.driver.is_resumed_after_dump(domain, state, reason):
         return state, reason, IN_JOB
     if state == libvirt.VIR_DOMAIN_PAUSED and reason in RESUMED_AFTER_DUMP:
-        state, reason = call.driver.state(domain)  # a dump may have ended since the first read
-    meaning = meaning_of(state, reason)
+        state, reason = call.driver.read_state_and_reason(domain)  # a dump may have ended since the first read
+    meaning = meaning_of_state(state, reason)
     if meaning.goes_on and call.driver.is_dumped_while_paused(domain):
         meaning = replace(meaning, goes_on=False)
     return state, reason, meaning
 
 
-def _abort_job(call: Call, domain: Domain) -> None:
-    job = call.driver.job(VmName(domain.name()))
-    if call.driver.abort(domain) and job:
+def _abort_and_record_job(call: Call, domain: Domain) -> None:
+    job = call.driver.current_job_name(VmName(domain.name()))
+    if call.driver.abort_job(domain) and job:
         call.aborted.add(job)
 
 
-def _found_still(meaning: Meaning) -> Outcome:
+def _outcome_if_already_still(meaning: Meaning) -> Outcome:
     """Return the outcome of a suspend that had nothing to do."""
     if meaning.state is None:
         return ABSENT
     return Outcome(Result.DONE, facts=(PAUSED_BY_REVERT,)) if meaning.reverted else DONE
 
 
-def _stays_still(meaning: Meaning, starting: bool) -> bool:
+def _cannot_run_by_itself(meaning: Meaning, starting: bool) -> bool:
     """Whether a VM in this libvirt state executes no code and cannot resume by itself.
 
     `starting` is True if our own call to start the VM is still in flight.
@@ -431,7 +439,7 @@ def _stays_still(meaning: Meaning, starting: bool) -> bool:
     return meaning.state is not VmState.RUNNING
 
 
-def _unlabel(domain: Domain, *attributes: str) -> None:
+def _remove_label_attributes(domain: Domain, *attributes: str) -> None:
     """Remove these attributes from the label, so that they say nothing about a later pause.
 
     The rest stays as it is: the void label from a snapshot must not become this instance's own.
@@ -444,88 +452,93 @@ def _unlabel(domain: Domain, *attributes: str) -> None:
             domain.setMetadata(ELEMENT, rest, domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
-def _starts(reason: int) -> bool:
+def _is_starting_up(reason: int) -> bool:
     return bool(reason == libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
 
 
-def abort(call: Call, name: VmName) -> None:
+def abort_current_job(call: Call, name: VmName) -> None:
     """Abort libvirt's current job on a VM, if the job can be aborted."""
-    with call.lines.line() as connection:
-        domain = find(connection, name)
+    with call.lines.borrow_connection() as connection:
+        domain = find_domain(connection, name)
         if domain is not None:
-            call.driver.abort(domain)
+            call.driver.abort_job(domain)
 
 
-def stop(call: Call, action: StopVm) -> Outcome:
+def stop_vm(call: Call, action: StopVm) -> Outcome:
     """Destroy the instance. If the VM has moved away, also undefine it here, to avoid an outdated definition."""
-    with call.lines.line() as connection:
-        domain = find(connection, action.name)
-        if domain is None or is_other(domain, action.uuid):
+    with call.lines.borrow_connection() as connection:
+        domain = find_domain(connection, action.name)
+        if domain is None or has_other_uuid(domain, action.uuid):
             return ABSENT
         outcome = DONE
-        job = call.driver.job(action.name)
+        job = call.driver.current_job_name(action.name)
         try:
             domain.destroy()
             if job:
                 call.aborted.add(job)
         except libvirt.libvirtError as error:
-            if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN) and call.driver.active(domain):
+            if libvirt_error_code(error) not in (
+                libvirt.VIR_ERR_OPERATION_INVALID,
+                libvirt.VIR_ERR_NO_DOMAIN,
+            ) and call.driver.has_instance(domain):
                 raise
             outcome = ABSENT
         if action.reason is Reason.MOVED:
-            return _forget(connection, action, outcome)
+            return _undefine_moved_vm(connection, action, outcome)
     return outcome
 
 
-def _forget(connection: Connection, action: StopVm, outcome: Outcome) -> Outcome:
+def _undefine_moved_vm(connection: Connection, action: StopVm, outcome: Outcome) -> Outcome:
     """Undefine the VM, but keep data that cannot be restored: firmware variables, TPM state, saved memory, snapshots."""
-    domain = find(connection, action.name)
-    if domain is None or is_other(domain, action.uuid) or not domain.isPersistent():
+    domain = find_domain(connection, action.name)
+    if domain is None or has_other_uuid(domain, action.uuid) or not domain.isPersistent():
         return outcome
-    why = undefine(domain)
+    why = undefine_keeping_state(domain)
     return Outcome(Result.DONE, facts=(*outcome.facts, ("defined", why))) if why else outcome
 
 
-def undefine(domain: Domain) -> str:
+def undefine_keeping_state(domain: Domain) -> str:
     """Undefine a domain, but keep data that cannot be restored. Returns why that failed, or ''."""
     for flags in dict.fromkeys((KEEP, libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM, 0)):
         try:
             domain.undefineFlags(flags)
             return ""
         except libvirt.libvirtError as error:
-            if code(error) not in (libvirt.VIR_ERR_INVALID_ARG, libvirt.VIR_ERR_ARGUMENT_UNSUPPORTED):
-                return words(error)
+            if libvirt_error_code(error) not in (libvirt.VIR_ERR_INVALID_ARG, libvirt.VIR_ERR_ARGUMENT_UNSUPPORTED):
+                return libvirt_error_message(error)
     return "libvirt supports none of the required undefine flags"
 
 
-def shut_down(call: Call, action: ShutDownVm) -> Outcome:
+def press_power_button(call: Call, action: ShutDownVm) -> Outcome:
     """Wake the guest if it sleeps, and press the VM's virtual power button. The guest can ignore the request."""
-    with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not call.driver.active(domain):
+    with call.borrow_domain(action.name, action.uuid) as (_, domain):
+        if domain is None or not call.driver.has_instance(domain):
             return ABSENT
-        call.step("ShutDownVm")
+        call.raise_if_abandoned("ShutDownVm")
         # Record the request in the label, so that a restarted daemon does not attribute the shutdown to a user.
         with contextlib.suppress(libvirt.libvirtError):
-            write_label(domain, domain_xml.content(domain.XMLDesc(0)).generation, ending=True)
-        if call.driver.state(domain)[0] == libvirt.VIR_DOMAIN_PMSUSPENDED:
+            write_label(domain, domain_xml.parse_content(domain.XMLDesc(0)).generation, ending=True)
+        if call.driver.read_state_and_reason(domain)[0] == libvirt.VIR_DOMAIN_PMSUSPENDED:
             domain.pMWakeup(0)
         try:
             domain.shutdown()
         except libvirt.libvirtError as error:
             # The guest does not run: it is still waking up, or has just obeyed an earlier press.
-            if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):
+            if libvirt_error_code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):
                 raise
     return DONE
 
 
-def edit(call: Call, action: EditVm) -> Outcome:
+def edit_policy(call: Call, action: EditVm) -> Outcome:
     """Write the VM's policy to both the definition and the running instance. Also works for unmanaged VMs."""
-    with call.lines.line() as connection:
-        domain = find(connection, action.name)
-        if domain is None or is_other(domain, action.uuid):
+    with call.lines.borrow_connection() as connection:
+        domain = find_domain(connection, action.name)
+        if domain is None or has_other_uuid(domain, action.uuid):
             raise EffectError("EditVm", "it is not defined here")
         xml = domain.XMLDesc(DEFINITION)
-        element = domain_xml.vm_element(domain_xml.merged(domain_xml.content(xml).policy, action.policy), xml)
+        element = domain_xml.format_policy_element(
+            domain_xml.merge_policies(domain_xml.parse_content(xml).policy, action.policy), xml
+        )
         write_rules(domain, element or domain_xml.NO_RULES)
     return DONE
 
@@ -536,7 +549,7 @@ def write_rules(domain: Domain, element: str) -> None:
     domain.setMetadata(ELEMENT, element, domain_xml.VM_KEY, domain_xml.VM, where)
 
 
-def define(lines: Lines, text: bytes) -> None:
+def define_from_xml(lines: Lines, text: bytes) -> None:
     """Define a VM in libvirt from this XML text."""
-    with lines.line() as connection:
+    with lines.borrow_connection() as connection:
         connection.defineXML(text.decode())

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterable
 from xml.etree import ElementTree
 
 from corolistener.core.model.vm import Vm
-from corolistener.effects.vm.storages import POOL, Disk, storage_of
+from corolistener.effects.vm.storages import POOL, Disk, find_shared_storage
 from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
@@ -21,12 +21,12 @@ class PoolUse:
         self._text = text
         self._places: dict[str, set[str]] = {}
 
-    def is_used(self, xml: str, vms: Iterable[Vm]) -> bool:
+    def is_pool_used(self, xml: str, vms: Iterable[Vm]) -> bool:
         """Return whether the settings or one of these VMs may depend on this pool. Blocks."""
         pool = ElementTree.fromstring(xml)
         if pool.get("type") in ATTACHING:
             return True
-        places = self._of_vms(vms).union(self._declared)
+        places = self._load_places_of_vms(vms).union(self._declared)
         if POOL + pool.findtext("name", "") in places:
             return True
         target = pool.findtext("target/path", "")
@@ -35,18 +35,20 @@ class PoolUse:
         kind = "block" if target.startswith("/dev") else "file"
         # A file must not be taken for a device: following its links could hang on a share.
         prefix = "/dev/" if kind == "block" else "/"
-        return any(storage_of(Disk("", kind, each), [target], {}) for each in places if each.startswith(prefix))
+        return any(find_shared_storage(Disk("", kind, each), [target], {}) for each in places if each.startswith(prefix))
 
-    def _of_vms(self, vms: Iterable[Vm]) -> set[str]:
+    def _load_places_of_vms(self, vms: Iterable[Vm]) -> set[str]:
         places = {}
         for vm in vms:
             with contextlib.suppress(EffectError):  # the next attempt may find the definition
-                places[vm.definition] = self._places.get(vm.definition) or _places_in(self._text(vm.name, vm.definition))
+                places[vm.definition] = self._places.get(vm.definition) or _pools_and_paths_in(
+                    self._text(vm.name, vm.definition)
+                )
         self._places = places
         return set[str]().union(*places.values())
 
 
-def _places_in(definition: bytes) -> set[str]:
+def _pools_and_paths_in(definition: bytes) -> set[str]:
     """Return the pools and all paths of a definition, also those of media, kernels and firmware."""
     top = ElementTree.fromstring(definition)
     places = {POOL + each.attrib["pool"] for each in top.iterfind(".//source[@pool]")}

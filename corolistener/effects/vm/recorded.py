@@ -43,15 +43,15 @@ class Recorded:
         self._copies: dict[str, Copied] = {}
         self._due = asyncio.Event()
 
-    def wake(self) -> None:
+    def request_baseline_update(self) -> None:
         """Take note that a VM was read, or that the ledger has changed."""
         self._due.set()
 
-    def copied(self, uuid: str, copy: Copied) -> None:
+    def on_copy_saved(self, uuid: str, copy: Copied) -> None:
         self._copies[uuid] = copy
-        self.wake()
+        self.request_baseline_update()
 
-    async def keep(self, run: str) -> None:
+    async def write_baseline_forever(self, run: str) -> None:
         """Write the baseline after each change, until cancelled. It continues from that of the former daemon."""
         written = await detached(partial(baseline.read, run))
         while await self._due.wait():
@@ -59,47 +59,47 @@ class Recorded:
             sights, rows = self._known()
             if sights is None or (written is not None and not rows):
                 continue  # the ledger may not be read yet
-            wanted = Baseline(self._folders, self.entries(sights, rows, {} if written is None else written.vms))
+            wanted = Baseline(self._folders, self.build_baseline_entries(sights, rows, {} if written is None else written.vms))
             if wanted != written:
                 with contextlib.suppress(OSError):  # with an older baseline, the keeper finds more changes
                     await detached(partial(baseline.write, run, wanted))
                     written = wanted
             if wanted != written:
-                self.wake()
+                self.request_baseline_update()
                 await asyncio.sleep(AGAIN_S)
             await asyncio.sleep(REST_S)
 
-    def entries(self, sights: Sights, rows: Rows, before: Mapping[str, Entry]) -> dict[str, Entry]:
+    def build_baseline_entries(self, sights: Sights, rows: Rows, before: Mapping[str, Entry]) -> dict[str, Entry]:
         """Return the entries of this node's VMs. Unmanaged VMs have one too, so that they take no room in the beats."""
         self._copies = {uuid: copy for uuid, copy in self._copies.items() if uuid in rows}
         found: dict[str, Entry] = {name: Entry(each.stamp, passing=True) for name, each in sights.items() if each.why}
         for row in rows.values():
             if self._me in row.holders:
                 name = row.vm.name
-                found[name] = self._entry(row, sights.get(name), before.get(name, Entry()))
+                found[name] = self._baseline_entry(row, sights.get(name), before.get(name, Entry()))
         return found
 
-    def _entry(self, row: Placed, seen: Inspection | None, before: Entry) -> Entry:
+    def _baseline_entry(self, row: Placed, seen: Inspection | None, before: Entry) -> Entry:
         migrates = bool(row.to) and row.live
         entry = before._replace(on=row.on and row.node == self._me, passing=migrates or origin.is_elsewhere(row.vm, self._me))
         entry = entry._replace(tied=bool(needs.ties_of(row.vm, needs.LAST_DISKS)))
         if seen is None:
             return entry._replace(stamp=Stamp(), places=(), belongings=ABSENT)
-        if _is_recorded(seen, row):
+        if _is_recorded_in_ledger(seen, row):
             entry = entry._replace(stamp=seen.stamp)
         made = self._copies.get(row.vm.uuid)
         named = copy_of(row.vm)
         if made is not None and named is not None and made.sha256 == named.sha256:
             entry = entry._replace(belongings=made.files)
-        return entry._replace(places=places_of(seen))
+        return entry._replace(places=copied_paths(seen))
 
 
-def places_of(seen: Inspection) -> tuple[str, ...]:
+def copied_paths(seen: Inspection) -> tuple[str, ...]:
     """Return the paths of the belongings that the cluster copies."""
     return tuple(place.path for place in seen.belongings.values())
 
 
-def _is_recorded(seen: Inspection, row: Placed) -> bool:
+def _is_recorded_in_ledger(seen: Inspection, row: Placed) -> bool:
     """Return whether the row has the VM's definition, and knows of the data that only this node has."""
     report = seen.observed or seen.written
     if report is None or seen.reverting or report.vm.definition != row.vm.definition:

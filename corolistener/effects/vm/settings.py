@@ -41,13 +41,13 @@ class Kind:
     latches: bool = True
     boot_line: tuple[str, ...] = ()
 
-    def peer(self, migrate_uri: str) -> str:
+    def effective_migrate_uri(self, migrate_uri: str) -> str:
         """Return the URI that the setting `migrate_uri` stands for. Its default is QEMU's."""
         return self.migrate_uri if migrate_uri in ("", QEMU.migrate_uri) else migrate_uri
 
-    def exposes(self, migrate_uri: str) -> str:
+    def why_cannot_encrypt(self, migrate_uri: str) -> str:
         """Return why `migrate_tls` cannot encrypt the memory with this `migrate_uri`, or ''."""
-        if not self.tunnels or urlsplit(self.peer(migrate_uri)).scheme.partition("+")[2] in ENCRYPTED:
+        if not self.tunnels or urlsplit(self.effective_migrate_uri(migrate_uri)).scheme.partition("+")[2] in ENCRYPTED:
             return ""
         return "memory must be encrypted, and migrate_uri is not: use TLS or SSH, or write migrate_tls = false in [vms]"
 
@@ -67,7 +67,7 @@ XEN = Kind(
 TEST = Kind(QEMU.hook, QEMU.daemon, "")
 
 
-def kind_of(uri: str | None) -> Kind:
+def hypervisor_kind_of(uri: str | None) -> Kind:
     """Return the hypervisor that a libvirt URI names; QEMU by default."""
     return {"xen": XEN, "test": TEST}.get((uri or "").partition(":")[0].partition("+")[0], QEMU)
 
@@ -132,15 +132,15 @@ class Target:
     certified: str = ""
 
 
-def target(migrate_uri: str, kind: Kind, address: str, tls: bool = False, via: str = "") -> Target:
+def migration_target(migrate_uri: str, kind: Kind, address: str, tls: bool = False, via: str = "") -> Target:
     """Return the migration target for the node at `address`. The memory goes to the address `via`, if that is given.
 
     Raises ValueError if `migrate_uri` is empty and the hypervisor has no default URI, or if `tls` is not possible with it.
     """
-    template = kind.peer(migrate_uri)
+    template = kind.effective_migrate_uri(migrate_uri)
     if not template:
         raise ValueError("this hypervisor has no default migration URI: set migrate_uri")
-    if tls and (why := kind.exposes(migrate_uri)):
+    if tls and (why := kind.why_cannot_encrypt(migrate_uri)):
         raise ValueError(why)
     bracketed, data = (f"[{each}]" if ":" in each else each for each in (address, via or address))
     parts = urlsplit(template.replace("{address}", bracketed))

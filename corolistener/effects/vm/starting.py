@@ -11,8 +11,8 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import Domain, Lines
-from corolistener.effects.vm.inspection import DEFINITION, find, saved
-from corolistener.effects.vm.needs import can_listen
+from corolistener.effects.vm.inspection import DEFINITION, find_domain, saved_memory_generation
+from corolistener.effects.vm.needs import can_listen_on
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
@@ -24,20 +24,20 @@ ADDRESS = re.compile(r"(<graphics\s[^<>]*?\blisten='|<listen\s[^<>]*?\baddress='
 Text = Callable[[VmName, str], bytes]
 
 
-def text_of(domain: Domain) -> bytes:
+def read_canonical_definition(domain: Domain) -> bytes:
     """Return a domain's definition in canonical form."""
-    return domain_xml.canonical(domain.XMLDesc(DEFINITION))
+    return domain_xml.canonical_definition(domain.XMLDesc(DEFINITION))
 
 
-def newest(domain: Domain | None, vm: Vm, text: Text, own: bool) -> tuple[bytes, str]:
+def choose_definition(domain: Domain | None, vm: Vm, text: Text, own: bool) -> tuple[bytes, str]:
     """Return the text that must be defined (empty to keep the present definition), and why the VM must not start, or ''.
 
     `own` is True on the VM's origin. Raises EffectError if the ledger's definition is needed and missing.
     """
     if domain is not None and own:
         return b"", ""
-    if domain is not None and vm.definition in ("", domain_xml.digest(here := text_of(domain))):
-        return b"", _older_disks(vm, here)
+    if domain is not None and vm.definition in ("", domain_xml.definition_checksum(here := read_canonical_definition(domain))):
+        return b"", _why_disks_are_outdated(vm, here)
     try:
         found = text(vm.name, vm.definition) if vm.definition else b""
     except (LookupError, OSError) as error:
@@ -45,19 +45,19 @@ def newest(domain: Domain | None, vm: Vm, text: Text, own: bool) -> tuple[bytes,
     if not found:
         why = f"its definition {vm.definition[:12]} is not here" if vm.definition else "it is not defined here"
         raise EffectError("StartVm", why)
-    return found, _older_disks(vm, found)
+    return found, _why_disks_are_outdated(vm, found)
 
 
-def _older_disks(vm: Vm, text: bytes) -> str:
+def _why_disks_are_outdated(vm: Vm, text: bytes) -> str:
     """Return why the VM must not start from its stored definition `text`, or ''."""
     found = origin.valid_origin_of(vm)
-    if found is None or found.disks in ("", domain_xml.fingerprint(domain_xml.content(text.decode()).data)):
+    if found is None or found.disks in ("", domain_xml.disk_set_fingerprint(domain_xml.parse_content(text.decode()).data)):
         return ""
     force = commands.vm_command("start --force", vm.name)
     return f"it last had other disks, on node {found.node}: define it there, or `{force}` starts it from the older disks"
 
 
-def about_memory(vm: Vm, me: NodeId) -> str:
+def saved_memory_refusal(vm: Vm, me: NodeId) -> str:
     """Return why a VM does not start while this node has saved memory that is not known to be outdated."""
     use, remove = (commands.virsh_command(verb, vm.name) for verb in ("start", "managedsave-remove"))
     if origin.is_elsewhere(vm, me):
@@ -65,54 +65,54 @@ def about_memory(vm: Vm, me: NodeId) -> str:
     return f"its memory was saved here: `{use}` continues with it, `{remove}` discards it"
 
 
-def discard(domain: Domain, generation: int) -> str:
+def discard_outdated_memory(domain: Domain, generation: int) -> str:
     """Remove the VM's saved memory if it is from before `generation`. Returns the reason, or '' if nothing was removed."""
-    if not 0 < (old := saved(domain)) < generation:
+    if not 0 < (old := saved_memory_generation(domain)) < generation:
         return ""
     domain.managedSaveRemove()
     return f"the saved memory is from generation {old}, and the VM has been started since then"
 
 
-def discard_memory(lines: Lines, name: VmName, generation: int) -> str:
-    """Like `discard`, for a VM that is given by its name."""
-    with lines.line() as connection:
-        domain = find(connection, name)
-        return "" if domain is None or domain.isActive() else discard(domain, generation)
+def discard_outdated_memory_by_name(lines: Lines, name: VmName, generation: int) -> str:
+    """Like `discard_outdated_memory`, for a VM that is given by its name."""
+    with lines.borrow_connection() as connection:
+        domain = find_domain(connection, name)
+        return "" if domain is None or domain.isActive() else discard_outdated_memory(domain, generation)
 
 
-def consoles_here(xml: str) -> dict[str, str]:
+def local_console_replacements(xml: str) -> dict[str, str]:
     """Return a replacement for each console address that this node lacks.
 
     It is this node's address in the same network, or else the loopback address: a console is never opened to another network.
     """
-    foreign = (each for each in domain_xml.content(xml).consoles if not can_listen(each))
-    return {each: _neighbour_of(each) or loopback(each) for each in foreign}
+    foreign = (each for each in domain_xml.parse_content(xml).consoles if not can_listen_on(each))
+    return {each: _own_address_in_same_network(each) or loopback_address_like(each) for each in foreign}
 
 
-def consoles_there(xml: str, theirs: tuple[str, ...]) -> dict[str, str]:
+def target_console_replacements(xml: str, theirs: tuple[str, ...]) -> dict[str, str]:
     """Return a replacement for each console address that is in the same network as one of a migration target's addresses."""
-    pairs = {_neighbour_of(each): each for each in map(_resolved, filter(None, theirs)) if each}
-    return {each: pairs[each] for each in domain_xml.content(xml).consoles if each in pairs}
+    pairs = {_own_address_in_same_network(each): each for each in map(_resolve_or_empty, filter(None, theirs)) if each}
+    return {each: pairs[each] for each in domain_xml.parse_content(xml).consoles if each in pairs}
 
 
-def loopback(address: str) -> str:
+def loopback_address_like(address: str) -> str:
     """Return the loopback address of the same family."""
     return "::1" if ":" in address else "127.0.0.1"
 
 
-def with_consoles(xml: str, moved: Mapping[str, str]) -> str:
+def with_console_addresses(xml: str, moved: Mapping[str, str]) -> str:
     """Return the XML with these console addresses replaced."""
     return ADDRESS.sub(lambda found: found[1] + moved.get(found[2], found[2]), xml)
 
 
-def _resolved(host: str) -> str:
+def _resolve_or_empty(host: str) -> str:
     try:
         return str(socket.getaddrinfo(host, None)[0][4][0])
     except OSError:
         return ""
 
 
-def _neighbour_of(address: str) -> str:
+def _own_address_in_same_network(address: str) -> str:
     """Return this node's address in the network of `address`; '' if only a router leads there. Sends nothing."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
@@ -125,7 +125,7 @@ def _neighbour_of(address: str) -> str:
     return own if ":" not in own or ipaddress.ip_address(own) in ipaddress.ip_network((address, 64), strict=False) else ""
 
 
-def _in_use(address: str, port: int) -> bool:
+def _is_port_in_use(address: str, port: int) -> bool:
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -135,14 +135,14 @@ def _in_use(address: str, port: int) -> bool:
     return False
 
 
-def with_free_ports(xml: str, in_use: Callable[[str, int], bool] = _in_use) -> tuple[str, list[str]]:
+def with_free_ports(xml: str, in_use: Callable[[str, int], bool] = _is_port_in_use) -> tuple[str, list[str]]:
     """Let libvirt choose the port of each console whose fixed port is in use. Returns the XML and these ports."""
     taken: list[str] = []
 
-    def free(tag: re.Match[str]) -> str:
+    def with_autoport_if_taken(tag: re.Match[str]) -> str:
         address = found[1] if (found := LISTEN.search(tag[0])) else "127.0.0.1"
         ports = [port for port in PORT.findall(tag[0]) if in_use(address, int(port))]
         taken.extend(ports)
         return PORT.sub("", tag[0]).replace("autoport='no'", "autoport='yes'") if ports else tag[0]
 
-    return GRAPHICS.sub(free, xml), taken
+    return GRAPHICS.sub(with_autoport_if_taken, xml), taken

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 import libvirt
 
-from corolistener.effects.vm.meanings import Meaning, is_wilful
+from corolistener.effects.vm.meanings import Meaning, is_deliberate_stop
 from corolistener.ids import VmName
 
 STOPPED_S = 10.0
@@ -31,31 +31,31 @@ class Ends:
         self.reverting: set[VmName] = set()
         """The VMs whose instance a revert has ended, until a read shows what has followed."""
 
-    def ask(self, name: VmName, within_s: float = math.inf) -> None:
+    def record_own_stop_request(self, name: VmName, within_s: float = math.inf) -> None:
         """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon."""
         self._asked[name] = self._clock() + within_s
 
-    def pressed(self, name: VmName, pressed: bool) -> None:
+    def set_power_button_pressed(self, name: VmName, pressed: bool) -> None:
         """Record whether a daemon has pressed the instance's power button. That explains a shutdown, but no destroy or save."""
         if pressed:
             self._pressed.add(name)
         else:
             self._pressed.discard(name)
 
-    def begin(self, name: VmName) -> None:
+    def record_own_start(self, name: VmName) -> None:
         """Record that this daemon is starting the VM. Earlier stop requests no longer apply."""
         self._pressed.discard(name)
         self._asked.pop(name, None)
 
-    def shutdown(self, name: VmName, detail: int) -> None:
+    def on_shutdown_event(self, name: VmName, detail: int) -> None:
         """Record libvirt's SHUTDOWN event."""
         self._turned_off[name] = detail
 
-    def hooked(self, name: VmName) -> bool:
+    def on_start_hook(self, name: VmName) -> bool:
         """Record that libvirt's hook asks whether the VM may start. Return True if libvirt sends no event for such a start."""
         return False
 
-    def stopped(self, name: VmName, detail: int, number: int = -1) -> None:
+    def on_stopped_event(self, name: VmName, detail: int, number: int = -1) -> None:
         """Record libvirt's STOPPED event for the instance with the id `number`, and decide whether a user stopped it."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
         ours = ours or (name in self._pressed and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
@@ -64,29 +64,29 @@ class Ends:
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN
-        wilful = is_wilful(detail)
+        wilful = is_deliberate_stop(detail)
         if wilful is None:
             self.reverting.add(name)
         else:
             self.reverting.discard(name)
             self._ended[name] = wilful and not ours and not killed
 
-    def deleted(self, name: VmName, had_instance: bool) -> bool:
+    def was_deleted(self, name: VmName, had_instance: bool) -> bool:
         """Return whether the events since the VM's last read show that it no longer exists."""
         return name in self.undefined and (name in self._ended or not had_instance)
 
-    def take(self, name: VmName) -> bool | None:
+    def pop_stopped_by_user(self, name: VmName) -> bool | None:
         """Return whether a user stopped the instance, or None if the instance has not stopped since the last call."""
         return self._ended.pop(name, None)
 
-    def cause(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
-        """Like `take`, after a read of the VM. `now` is the id of the instance that it has found, or None.
+    def pop_cause_after_read(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
+        """Like `pop_stopped_by_user`, after a read of the VM. `now` is the id of the instance that it has found, or None.
 
         If that is the `same` instance as before, the read may be older than a recorded stop, which is kept for the next read.
         """
-        return None if same else self.take(name)
+        return None if same else self.pop_stopped_by_user(name)
 
-    def remembered(self, name: VmName, meaning: Meaning) -> bool | None:
+    def by_user_from_shutoff_reason(self, name: VmName, meaning: Meaning) -> bool | None:
         """Return whether a user stopped the VM, according to libvirt's shut-off reason. None if the reason is unknown.
 
         This is the fallback for a stop event that was missed, and for the end of a revert.
@@ -95,7 +95,7 @@ class Ends:
         ours = self._asked.get(name, -math.inf) >= self._clock() or (name in self._pressed and meaning.by_guest)
         return by_user and not ours if by_user is not None else None
 
-    def forget(self) -> None:
+    def clear_recorded_events(self) -> None:
         """Forget all recorded stop events after a reconnect, because they may be stale."""
         self._turned_off.clear()
         self._ended.clear()
@@ -115,28 +115,28 @@ class Restarts(Ends):
         self._rebooting: dict[VmName, int] = {}
         self._stopped: dict[VmName, int] = {}
 
-    def hooked(self, name: VmName) -> bool:
+    def on_start_hook(self, name: VmName) -> bool:
         if name in self._last:
             self._rebooting[name] = self._last[name]
         return True
 
-    def stopped(self, name: VmName, detail: int, number: int = -1) -> None:
+    def on_stopped_event(self, name: VmName, detail: int, number: int = -1) -> None:
         if self._rebooting.pop(name, None) == number:
             detail = libvirt.VIR_DOMAIN_EVENT_STOPPED_FAILED
         self._stopped[name] = number
-        super().stopped(name, detail, number)
+        super().on_stopped_event(name, detail, number)
 
-    def remembered(self, name: VmName, meaning: Meaning) -> bool | None:
+    def by_user_from_shutoff_reason(self, name: VmName, meaning: Meaning) -> bool | None:
         failed = name in self._rebooting and self._rebooting[name] == self._last[name]
-        return False if failed else super().remembered(name, meaning)
+        return False if failed else super().by_user_from_shutoff_reason(name, meaning)
 
-    def cause(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
+    def pop_cause_after_read(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
         if now is None:
-            return self.take(name)
+            return self.pop_stopped_by_user(name)
         if now >= 0:
             if runs and self._rebooting.get(name) == now:
                 del self._rebooting[name]  # another program than the hook has asked
             if self._stopped.get(name) != now:
-                self.take(name)
+                self.pop_stopped_by_user(name)
             self._last[name] = now
         return None

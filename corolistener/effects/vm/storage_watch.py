@@ -21,9 +21,9 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import Event, StoragesChanged
 from corolistener.effects.mirror import names
 from corolistener.effects.vm.devices.mounts import Mount
-from corolistener.effects.vm.domain_xml import content, disk_of
+from corolistener.effects.vm.domain_xml import parse_content, parse_disk_source
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.storages import storage_of
+from corolistener.effects.vm.storages import find_shared_storage
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe, workers
 from corolistener.host.mounts.tables import printable
@@ -51,14 +51,14 @@ Disks = list[tuple[str, bool]]
 """Paths of disks, each with whether its VM writes to it."""
 
 
-def _mounts() -> bytes:
+def _read_mount_table() -> bytes:
     return Path(storage_probe.MOUNTS).read_bytes()
 
 
-def _monitors(xml: str, storage: str) -> Iterator[str]:
+def _ceph_monitors(xml: str, storage: str) -> Iterator[str]:
     """Yield "HOST PORT" for each monitor of a definition's disks on this storage."""
     for source in ElementTree.fromstring(xml).iterfind("devices/disk/source[@protocol='rbd']"):
-        if storage_of(disk_of("", "network", source), [storage], {}):
+        if find_shared_storage(parse_disk_source("", "network", source), [storage], {}):
             for host in source.iterfind("host[@name]"):
                 ports = [host.attrib["port"]] if "port" in host.attrib else MONITOR_PORTS
                 yield from (f"{host.attrib['name']} {port}" for port in ports)
@@ -87,18 +87,18 @@ class Worker:
         """Whether several requests have been slow since the last test without a slow request."""
         return self._slow_requests >= SLOW_REQUESTS
 
-    async def test(self, path: str, disks: Disks) -> str | None:
+    async def test_storage(self, path: str, disks: Disks) -> str | None:
         """Return why the storage has failed, or ''. Return None if the worker has failed, which proves nothing."""
         try:
-            if self._hangs and _mounts() != self._mounts:
+            if self._hangs and _read_mount_table() != self._mounts:
                 self.close()
-            if self._process is None and not self._start():
+            if self._process is None and not self._try_start_process():
                 return HANGS
             assert self._process is not None
             if not self._hangs:
-                self._mounts = _mounts()
+                self._mounts = _read_mount_table()
                 self._process[0].send(json.dumps([path, disks, self.mounted_at]).encode())
-            why, self.mounted_at, self.free = json.loads(await self._answer(self._process[0]))
+            why, self.mounted_at, self.free = json.loads(await self._await_test_result(self._process[0]))
         except TimeoutError:
             self._hangs = True
             return HANGS
@@ -107,7 +107,7 @@ class Worker:
             return None
         return str(why)
 
-    async def _answer(self, connection: socket.socket) -> bytes:
+    async def _await_test_result(self, connection: socket.socket) -> bytes:
         """Follow the test's requests, and return its answer. Raises TimeoutError, OSError."""
         loop, before = asyncio.get_running_loop(), self._slow_requests
         while True:
@@ -125,7 +125,7 @@ class Worker:
             self._slow_requests = 0
         return said
 
-    def _start(self) -> bool:
+    def _try_start_process(self) -> bool:
         self._left = [each for each in self._left if each.poll() is None]
         with workers.free_lock(self._lock) as lock:
             if lock is not None:
@@ -159,7 +159,7 @@ class StorageWatch:
     ) -> None:
         self._settings, self._me, self._observe, self._changed = settings, me, observe, changed
         self._definition = definition
-        self._disks_of = lru_cache(maxsize=DISKS_MOST * len(settings.shared_storage))(self._parse)
+        self._disks_of = lru_cache(maxsize=DISKS_MOST * len(settings.shared_storage))(self._read_disks_on_storage)
         self._found: dict[str, str] = {}
         self._slow: set[str] = set()
         self._full: set[str] = set()
@@ -168,11 +168,11 @@ class StorageWatch:
         self.pools: Mapping[str, str] = {}
         self.rows: Mapping[str, Placed] = {}
 
-    def fails(self, storages: Collection[str]) -> bool:
+    def has_any_failed(self, storages: Collection[str]) -> bool:
         """Return whether one of these storages has failed."""
         return any(self._found.get(each) for each in storages)
 
-    async def reached(self, active: Collection[str]) -> frozenset[str]:
+    async def reachable_storages(self, active: Collection[str]) -> frozenset[str]:
         """Return the storages that this node reaches. `active` lists the active pools. A path counts after its first test."""
         declared = self._settings.shared_storage
         paths = {each for each in declared if each.startswith("/")}
@@ -188,69 +188,71 @@ class StorageWatch:
         absent = (paths - self._found.keys()) | {each for each in declared if each.startswith("pool:") and each not in active}
         return frozenset(each for each in declared if each not in absent and not self._found.get(each))
 
-    async def run(self) -> None:
+    async def watch_forever(self) -> None:
         """Watch until cancelled."""
-        await asyncio.gather(*map(self._watch, self._settings.shared_storage))
+        await asyncio.gather(*map(self._test_storage_forever, self._settings.shared_storage))
 
-    async def _watch(self, storage: str) -> None:
+    async def _test_storage_forever(self, storage: str) -> None:
         lock = self._settings.locks and f"{self._settings.locks}/storage-{zlib.crc32(storage.encode()):08x}"
-        worker, last, inputs, disks = Worker(lock, partial(self._record, storage, "")), None, object(), Disks()
+        worker, last, inputs, disks = Worker(lock, partial(self._record_test_result, storage, "")), None, object(), Disks()
         with contextlib.closing(worker), contextlib.closing(Mount()) as mount:
             while True:
-                if path := self._path_of(storage):
+                if path := self._path_to_test(storage):
                     if inputs is not self.rows:
-                        disks, inputs = await detached(partial(self._disks, storage, self.rows))
-                    why = await worker.test(path, disks) if disks or path.startswith(("/", storage_probe.BACKING)) else ""
+                        disks, inputs = await detached(partial(self._select_disks_to_test, storage, self.rows))
+                    why = (
+                        await worker.test_storage(path, disks) if disks or path.startswith(("/", storage_probe.BACKING)) else ""
+                    )
                     if why == storage_probe.NO_DEVICE and storage in self._settings.volume_groups:
                         why = ""  # no volume is active here; the storage hook reports whether the group is reached
                     # A single error may be an image that is being replaced.
                     if why is not None and (why in ("", *WAITING) or last != ""):
-                        self._record(storage, why)
-                    self._note_speed(storage, worker.slow and not why)
-                    self._note_room(storage, worker.free)
+                        self._record_test_result(storage, why)
+                    self._update_slow_flag(storage, worker.slow and not why)
+                    self._update_full_flag(storage, worker.free)
                     if why is not None:
-                        mount.tested(why, worker.mounted_at)
+                        mount.on_storage_tested(why, worker.mounted_at)
                     last = why
                     await asyncio.sleep(EVERY_S)
                 else:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(EVERY_S):
-                            await self._asked.wait()  # `reached` awaits the first test of a pool whose path is new
+                            await self._asked.wait()  # `reachable_storages` awaits the first test of a pool whose path is new
 
-    def _path_of(self, storage: str) -> str | None:
+    def _path_to_test(self, storage: str) -> str | None:
         """Return what the worker tests. It must not open a mirror (safety rule 52)."""
         path = storage if storage.startswith(("/", CEPH)) else self.pools.get(storage)
         return storage_probe.BACKING if path == mirrors.DIRECTORY and self._settings.mirror_group else path
 
-    def _record(self, storage: str, why: str) -> None:
+    def _record_test_result(self, storage: str, why: str) -> None:
         why = printable(why)[:WHY_MOST]
         before, self._found[storage] = self._found.get(storage), why
         self._news.set()
         if why != (before or ""):
-            self._report()
+            self._report_storage_health()
         if before is None or bool(why) != bool(before):
             self._changed()
 
-    def _note_speed(self, storage: str, slow: bool) -> None:
+    def _update_slow_flag(self, storage: str, slow: bool) -> None:
         if slow != (storage in self._slow):
             self._slow ^= {storage}
-            self._report()
+            self._report_storage_health()
 
-    def _note_room(self, storage: str, free: float) -> None:
+    def _update_full_flag(self, storage: str, free: float) -> None:
         was_full = storage in self._full
         if was_full != (free < (ROOMY if was_full else FULL)):
             self._full ^= {storage}
-            self._report()
+            self._report_storage_health()
 
-    def _report(self) -> None:
+    def _report_storage_health(self) -> None:
         found = sorted(each for each in self._found.items() if not (self._settings.mirrored and each == NO_MIRRORS))
         failed = (StorageFailure(name, text, text in WAITING) for name, text in found if text)
         self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow)), tuple(sorted(self._full))))
 
-    def _disks(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
+    def _select_disks_to_test(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
         """Return some disks on this storage, first those of this node's VMs. Also return `rows`, or None to be called again."""
         using = sorted((row for row in rows.values() if storage in row.vm.storages), key=lambda row: row.node != self._me)
-        if self._path_of(storage) == storage_probe.BACKING:
+        if self._path_to_test(storage) == storage_probe.BACKING:
             used = [name for row in using for name in sorted(needs.mirrors_of(row.vm))]
             return [(names.volume_path(self._settings.mirror_group, name), True) for name in used[:DISKS_MOST]], rows
         found, complete = Disks(), True
@@ -261,10 +263,14 @@ class StorageWatch:
                 complete = False  # the definition may not be stored yet
         return list(dict.fromkeys(found))[:DISKS_MOST], rows if complete else None
 
-    def _parse(self, storage: str, name: VmName, definition: str) -> Disks:
+    def _read_disks_on_storage(self, storage: str, name: VmName, definition: str) -> Disks:
         text = self._definition(name, definition).decode()
         if storage.startswith(CEPH):
-            return [(monitor, True) for monitor in _monitors(text, storage)]
-        written = content(text)
-        paths = (each for each in written.disks if each.kind in ("file", "block") and storage_of(each, [storage], self.pools))
+            return [(monitor, True) for monitor in _ceph_monitors(text, storage)]
+        written = parse_content(text)
+        paths = (
+            each
+            for each in written.disks
+            if each.kind in ("file", "block") and find_shared_storage(each, [storage], self.pools)
+        )
         return [(each.place, each.place in written.data) for each in paths]

@@ -42,18 +42,18 @@ class Disk(NamedTuple):
         return " ".join(each for each in (f"{self.target}:", self.kind if self.kind in NAMED else "", self.place) if each)
 
 
-def storage_of(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) -> str | None:
+def find_shared_storage(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) -> str | None:
     """Return the most specific shared storage that contains a disk, or None for a local disk. `pools` maps pools to paths."""
-    found = [each for each in declared if _holds(each, disk, pools)]
+    found = [each for each in declared if _storage_contains_disk(each, disk, pools)]
     if not found and disk.kind == "volume" and (directory := pools.get(POOL + disk.place)):
-        return storage_of(Disk(disk.target, "dir", directory), declared, pools)
+        return find_shared_storage(Disk(disk.target, "dir", directory), declared, pools)
     if not found:
         paths = ((each, pools.get(each, each)) for each in declared)
-        found = [each for each, path in paths if path.startswith("/") and _by_another_name(disk, path)]
+        found = [each for each, path in paths if path.startswith("/") and _is_on_path_through_links(disk, path)]
     return max(found, key=lambda each: (len(pools.get(each, each)), each)) if found else None
 
 
-def mirror_of(disk: Disk, pools: Mapping[str, str]) -> str:
+def mirror_name_of(disk: Disk, pools: Mapping[str, str]) -> str:
     """Return the name of the mirror that a disk is, or ''. No link is followed, because only a primary has the mirror's."""
     if disk.kind == "volume":
         path = os.path.join(pools.get(POOL + disk.place, ""), disk.volume)
@@ -65,37 +65,37 @@ def mirror_of(disk: Disk, pools: Mapping[str, str]) -> str:
     return name if directory == mirrors.DIRECTORY and mirrors.NAME.fullmatch(name) else ""
 
 
-def _by_another_name(disk: Disk, path: str) -> bool:
+def _is_on_path_through_links(disk: Disk, path: str) -> bool:
     if disk.kind == "block":
-        return _on_device(disk.place, path)
-    return disk.kind in ("file", "dir") and _within(followed(disk.place), followed(path))
+        return _is_device_of_storage(disk.place, path)
+    return disk.kind in ("file", "dir") and _is_path_within(followed(disk.place), followed(path))
 
 
-def _holds(storage: str, disk: Disk, pools: Mapping[str, str]) -> bool:
+def _storage_contains_disk(storage: str, disk: Disk, pools: Mapping[str, str]) -> bool:
     if storage.startswith(POOL):
         name = storage.removeprefix(POOL)
-        return disk.place == name if disk.kind == "volume" else _below(disk, pools.get(storage, ""))
+        return disk.place == name if disk.kind == "volume" else _is_disk_in_directory(disk, pools.get(storage, ""))
     if storage.startswith("/"):
-        return _below(disk, storage)
+        return _is_disk_in_directory(disk, storage)
     network, _, pool = storage.partition(":")
     return disk.kind == network and (not pool or disk.place.partition("/")[0] == pool)
 
 
-def _below(disk: Disk, directory: str) -> bool:
-    return bool(directory) and disk.kind in ("file", "block", "dir") and _within(disk.place, directory)
+def _is_disk_in_directory(disk: Disk, directory: str) -> bool:
+    return bool(directory) and disk.kind in ("file", "block", "dir") and _is_path_within(disk.place, directory)
 
 
-def _within(place: str, directory: str) -> bool:
+def _is_path_within(place: str, directory: str) -> bool:
     path, top = os.path.normpath(place), os.path.normpath(directory)
     return path == top or path.startswith(top.rstrip("/") + "/")
 
 
-def _on_device(device: str, storage: str) -> bool:
+def _is_device_of_storage(device: str, storage: str) -> bool:
     """Whether a block device belongs to a storage under another of its names."""
     names = [os.path.normpath(device)]
     while len(names) < LINKS_MOST and os.path.islink(names[-1]):
         names.append(os.path.normpath(os.path.join(os.path.dirname(names[-1]), os.readlink(names[-1]))))
-    if any(_within(volume_path(name), volume_path(storage)) or _within(name, storage) for name in names):
+    if any(_is_path_within(volume_path(name), volume_path(storage)) or _is_path_within(name, storage) for name in names):
         return True
     if not storage.startswith("/dev/"):
         return False
@@ -103,7 +103,7 @@ def _on_device(device: str, storage: str) -> bool:
     return os.path.realpath(device) in map(os.path.realpath, entries)
 
 
-def written_disks(text: bytes, pools: Mapping[str, str]) -> list[str]:
+def exclusively_written_images(text: bytes, pools: Mapping[str, str]) -> list[str]:
     """Return the images that only this definition's VM writes: paths, and rbd:POOL/IMAGE."""
     found = []
     for disk in ElementTree.fromstring(text).iterfind("devices/disk[source]"):
@@ -119,25 +119,29 @@ def written_disks(text: bytes, pools: Mapping[str, str]) -> list[str]:
     return found
 
 
-def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str], mirrored: bool = False) -> frozenset[str]:
+def storages_without_locks(
+    kind: Kind, declared: Collection[str], pools: Mapping[str, str], mirrored: bool = False
+) -> frozenset[str]:
     """Return the declared storages without locks between nodes (heartbeat-disk.md#image-locks). In doubt, a storage locks.
 
     Only local files are read, so nothing hangs with a storage. `mirrored`: True if the cluster uses mirrors.
     """
-    if _has_manager(kind):
+    if _has_lock_manager(kind):
         return frozenset()
     places = {each: pools.get(each, each) for each in declared}
     return frozenset(
-        each for each, place in places.items() if (mirrored and place == mirrors.DIRECTORY) or not _locks(kind, place)
+        each
+        for each, place in places.items()
+        if (mirrored and place == mirrors.DIRECTORY) or not _has_locks_between_nodes(kind, place)
     )
 
 
-def _has_manager(kind: Kind) -> bool:
+def _has_lock_manager(kind: Kind) -> bool:
     """Return whether libvirt takes locks of its own, through virtlockd or sanlock."""
     return libvirt_conf.string(kind.conf, "lock_manager") not in ("", "nop")
 
 
-def _locks(kind: Kind, place: str) -> bool:
+def _has_locks_between_nodes(kind: Kind, place: str) -> bool:
     if names_devices(place):
         return Path(LVMLOCKD).exists()  # QEMU locks the device node, which is local
     if not kind.locks:
@@ -147,23 +151,23 @@ def _locks(kind: Kind, place: str) -> bool:
     return place.startswith(POOL)  # its path is not known yet; the others are network protocols
 
 
-def lasting(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
+def lock_lifetimes_ms(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
     """Return the declared storages that keep the locks of a dead node, each with for how long (ms). Only /proc is read."""
-    free = unlocked(kind, declared, pools)
-    found = {each: _nfs_ms(pools.get(each, each)) for each in declared if each not in free}
+    free = storages_without_locks(kind, declared, pools)
+    found = {each: _nfs_lock_lifetime_ms(pools.get(each, each)) for each in declared if each not in free}
     found |= {each: WATCH_MS for each in declared if each.partition(":")[0] == "rbd"}
     return tuple((each, ms) for each, ms in sorted(found.items()) if ms)
 
 
-def _nfs_ms(place: str) -> int:
+def _nfs_lock_lifetime_ms(place: str) -> int:
     mount = mount_of(place)
     if mount.kind not in ("nfs", "nfs4") or not LOCAL_LOCKS.isdisjoint(mount.options):
         return 0
     if mount.kind == "nfs4" or any(each.startswith("vers=4") for each in mount.options):
-        return _lease_ms(mount.point)
+        return _nfs_lease_ms(mount.point)
     return UNTIL_BOOT
 
 
-def _lease_ms(point: str) -> int:
+def _nfs_lease_ms(point: str) -> int:
     """Return the lease that the server of this mount has granted. Linux shows it since 5.6."""
     return int(granted(MOUNT_STATS, point).get("lease_time", 0)) * 1000 or LEASE_MS

@@ -29,59 +29,61 @@ class StorageHook:
 
     async def perform(self, action: SetVolumes) -> Outcome:
         """Carry out the action. Raises EffectError if the volumes cannot be listed; this node then reaches no group."""
-        errors = await self._change("deactivate", action.deactivate) + await self._change("activate", action.activate)
+        errors = await self._change_volumes("deactivate", action.deactivate) + await self._change_volumes(
+            "activate", action.activate
+        )
         lines: list[tuple[str, str]] = []
         try:
-            lines = await self._status()
+            lines = await self._list_volumes()
         finally:
-            self._record(lines)
+            self._record_listing(lines)
         return Outcome(Result.DONE, facts=(*((word, path) for word, path in lines if word == ACTIVE), *errors))
 
-    async def release(self, action: FreeDisks, disks_of: Callable[[Vm], Iterable[str]]) -> Outcome:
+    async def release_lost_nodes_disks(self, action: FreeDisks, disks_of: Callable[[Vm], Iterable[str]]) -> Outcome:
         """Call the hook for all lost nodes at once. `disks_of` may block, or raise EffectError."""
 
-        async def one(node: NodeEntry) -> str:
+        async def release_for_node(node: NodeEntry) -> str:
             vms = [vm for holder, vm in action.held if holder == node]
             try:
                 disks = await detached(lambda: sorted({disk for vm in vms for disk in disks_of(vm)}))
-                ended, _ = await self._run("release", [node.name or node.address, node.address, *disks], RELEASE_S)
+                ended, _ = await self._run_hook("release", [node.name or node.address, node.address, *disks], RELEASE_S)
             except EffectError as error:
                 return error.why
-            return f"{self._hook} release: {_why(ended)}" if ended.code else ""
+            return f"{self._hook} release: {_describe_exit(ended)}" if ended.code else ""
 
-        whys = await asyncio.gather(*map(one, dict.fromkeys(node for node, _ in action.held)))
+        whys = await asyncio.gather(*map(release_for_node, dict.fromkeys(node for node, _ in action.held)))
         return Outcome(Result.FAILED, "; ".join(filter(None, whys))) if any(whys) else Outcome(Result.DONE)
 
-    def completed(self, capacity: Capacity, needs: Iterable[str]) -> Capacity:
+    def capacity_with_volumes(self, capacity: Capacity, needs: Iterable[str]) -> Capacity:
         """Add the groups that this node reaches, and the needed volumes that they lack. An inactive volume is not missing."""
         wanted = need_texts.parse_needs(needs).volumes
         missing = [each for each in wanted if os.path.dirname(each) in self._reached and each not in self._volumes]
         storages = capacity.storages.difference(self._groups) | self._reached
         return replace(capacity, storages=storages, lacks=limit_lacks([*capacity.lacks, *map(need_texts.volume_need, missing)]))
 
-    def _record(self, lines: list[tuple[str, str]]) -> None:
+    def _record_listing(self, lines: list[tuple[str, str]]) -> None:
         self._reached = frozenset(path for word, path in lines if word == "reached" and path in self._groups)
         self._volumes = frozenset(path for word, path in lines if word in (ACTIVE, "inactive"))
         self._listed()
 
-    async def _change(self, verb: str, volumes: Sequence[str]) -> list[tuple[str, str]]:
+    async def _change_volumes(self, verb: str, volumes: Sequence[str]) -> list[tuple[str, str]]:
         """Return an error message for each volume if the hook fails. The listing shows which volumes that concerns."""
         try:
-            ended = await self._run(verb, volumes, CHANGE_S) if volumes else None
+            ended = await self._run_hook(verb, volumes, CHANGE_S) if volumes else None
         except EffectError as error:
             return [(each, error.why) for each in volumes]
         if ended is None or not ended[0].code:
             return []
         said = dict(line.partition(": ")[::2] for line in ended[0].lines())
-        return [(each, said.get(each) or _why(ended[0])) for each in volumes]
+        return [(each, said.get(each) or _describe_exit(ended[0])) for each in volumes]
 
-    async def _status(self) -> list[tuple[str, str]]:
-        ended, output = await self._run("status", self._groups, STATUS_S)
+    async def _list_volumes(self) -> list[tuple[str, str]]:
+        ended, output = await self._run_hook("status", self._groups, STATUS_S)
         if ended.code:
-            raise EffectError("SetVolumes", f"{self._hook} status: {_why(ended)}")
+            raise EffectError("SetVolumes", f"{self._hook} status: {_describe_exit(ended)}")
         return [line.strip().partition(" ")[::2] for line in output.splitlines()]
 
-    async def _run(self, verb: str, paths: Sequence[str], limit_s: float) -> tuple[Program, str]:
+    async def _run_hook(self, verb: str, paths: Sequence[str], limit_s: float) -> tuple[Program, str]:
         try:
             async with asyncio.timeout(limit_s):
                 return await self._programs.output([self._hook, verb, *paths], b"")
@@ -91,5 +93,5 @@ class StorageHook:
             raise EffectError("SetVolumes", f"{self._hook} {remedy(error, '[vms]')}") from None
 
 
-def _why(ended: Program) -> str:
+def _describe_exit(ended: Program) -> str:
     return ": ".join(filter(None, (how(ended.code), ended.last_line())))

@@ -11,7 +11,7 @@ import msgspec
 from corolistener.core.model.config import Cluster
 from corolistener.core.model.xapi import ExitCode, HostSlot, Pool, PoolState, StateFile
 from corolistener.effects.disk import slots
-from corolistener.effects.disk.layout import MAGIC, Layout, Table, decode, encode
+from corolistener.effects.disk.layout import MAGIC, Layout, Table, decode_cell, encode_cell
 from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.errors import EffectError
 from corolistener.host.rawdevice import EMPTY, Image, RawDevice
@@ -46,74 +46,74 @@ HEADERS = Codec(Header, msgspec.json, {Header: "title generation state hosts dis
 ENTRIES = Codec(Entry, msgspec.json, {**NAMES, Entry: "generation host slot"})
 
 
-def opened(pool: Pool, limit_s: float | None, lock: str) -> RawDevice:
+def open_device(pool: Pool, limit_s: float | None, lock: str) -> RawDevice:
     """Return the device of the state file."""
     return RawDevice(pool.state_file, "shared", limit_s, lock)
 
 
-def disk_at(pool: Pool) -> int:
+def first_heartbeat_cell(pool: Pool) -> int:
     """Return the first cell of the heartbeat disk."""
     return 1 + len(pool.hosts)
 
 
-def _header(pool: Pool, state: PoolState, diskless: bool) -> tuple[int, bytes]:
+def _encode_header_write(pool: Pool, state: PoolState, diskless: bool) -> tuple[int, bytes]:
     header = Header(TITLE, pool.generation, state, tuple(uuid for _, uuid in pool.hosts), diskless)
-    return 0, encode(HEADERS, header, time.time())
+    return 0, encode_cell(HEADERS, header, time.time())
 
 
-def _content(image: Image, pool: Pool) -> StateFile:
-    header = decode(HEADERS, image.sealed(0))
+def _decode_state_file(image: Image, pool: Pool) -> StateFile:
+    header = decode_cell(HEADERS, image.sealed(0))
     if header is None or header.title != TITLE:
         return StateFile()
     if header.generation != pool.generation:
         return StateFile(header.state, header.generation)
     found = []
     for index, (node, uuid) in enumerate(pool.hosts, 1):
-        entry = decode(ENTRIES, image.sealed(index))
+        entry = decode_cell(ENTRIES, image.sealed(index))
         if entry is not None and (entry.generation, entry.host) == (pool.generation, uuid):
             found.append(replace(entry.slot, node=node))
     formed = header.state is PoolState.INIT and any(each.formed for each in found)
     return StateFile(PoolState.ACTIVE if formed else header.state, header.generation, tuple(found), header.diskless)
 
 
-async def access(device: RawDevice, pool: Pool, slot: HostSlot | None = None) -> StateFile:
+async def read_and_update_slot(device: RawDevice, pool: Pool, slot: HostSlot | None = None) -> StateFile:
     """Read the file. If it is of this generation, write this host's slot, and read it again. Raises EffectError."""
-    cells = [range(disk_at(pool))]
-    found = _content(await device.exchange(reads=cells, anew=True), pool)
+    cells = [range(first_heartbeat_cell(pool))]
+    found = _decode_state_file(await device.exchange(reads=cells, anew=True), pool)
     if slot is None or found.generation != pool.generation:
         return found
     index = 1 + [uuid for _, uuid in pool.hosts].index(pool.local)
-    cell = encode(ENTRIES, Entry(pool.generation, pool.local, slot), time.time())
-    return _content(await device.exchange([(index, cell)], cells), pool)
+    cell = encode_cell(ENTRIES, Entry(pool.generation, pool.local, slot), time.time())
+    return _decode_state_file(await device.exchange([(index, cell)], cells), pool)
 
 
-async def _ours(device: RawDevice, pool: Pool) -> StateFile:
-    found = await access(device, pool)
+async def _read_and_require_generation(device: RawDevice, pool: Pool) -> StateFile:
+    found = await read_and_update_slot(device, pool)
     if found.generation != pool.generation:
         why = f"has the generation {found.generation}" if found.generation else "is damaged, or was not made by this stack"
         raise XapiError(ExitCode.INVALID_STATE_FILE, f"{pool.state_file} {why}")
     return found
 
 
-async def exclude(device: RawDevice, pool: Pool, excluded: bool | None) -> None:
+async def set_excluded(device: RawDevice, pool: Pool, excluded: bool | None) -> None:
     """Mark this host's slot in an ACTIVE file. With None, only check the file. Raises EffectError, XapiError."""
-    found = await _ours(device, pool)
+    found = await _read_and_require_generation(device, pool)
     if found.state is not PoolState.ACTIVE:
         raise XapiError(ExitCode.INVALID_POOL_STATE, f"{pool.state_file}: the pool state is not ACTIVE")
     if excluded is not None:
         me = next(node for node, uuid in pool.hosts if uuid == pool.local)
-        await access(device, pool, replace(found.slot_of(me), excluded=excluded, master=False))
+        await read_and_update_slot(device, pool, replace(found.slot_of(me), excluded=excluded, master=False))
 
 
-async def set_state(device: RawDevice, pool: Pool, state: PoolState) -> None:
+async def set_pool_state(device: RawDevice, pool: Pool, state: PoolState) -> None:
     """Change the pool state. Raises EffectError, XapiError."""
-    found = await _ours(device, pool)
-    await device.exchange([_header(pool, state, found.diskless)])
+    found = await _read_and_require_generation(device, pool)
+    await device.exchange([_encode_header_write(pool, state, found.diskless)])
 
 
 async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
     """Write a new file with the state INIT. The header is last, so an interrupted attempt leaves none. Raises EffectError."""
-    layout, first = Layout(len(pool.hosts)), disk_at(pool)
+    layout, first = Layout(len(pool.hosts)), first_heartbeat_cell(pool)
     size = (await device.exchange()).size
     if size < first:
         raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {first * CELL // 1024} KiB")
@@ -121,9 +121,11 @@ async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
     image = await device.exchange(reads=[cells])
     image = await device.exchange([(index, EMPTY) for index in cells if image[index] != EMPTY], [cells])
     if size < first + layout.size:
-        await device.exchange([_header(pool, PoolState.INIT, diskless=True)])
+        await device.exchange([_encode_header_write(pool, PoolState.INIT, diskless=True)])
         return
     empty = Table(0, cluster.name)
-    disk = slots.writes(image, layout, empty, slots.arranged(empty, layout, cluster, ""), cluster, time.time())
+    disk = slots.plan_table_writes(
+        image, layout, empty, slots.table_for_nodelist(empty, layout, cluster, ""), cluster, time.time()
+    )
     writes = [(first + index, cell) for index, cell in (*disk, (MAGIC, layout.header))]
-    await device.exchange([*writes, _header(pool, PoolState.INIT, diskless=False)])
+    await device.exchange([*writes, _encode_header_write(pool, PoolState.INIT, diskless=False)])

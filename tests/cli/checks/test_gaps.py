@@ -11,7 +11,7 @@ from corolistener.settings.schema import Fencing, Paths, Settings
 def test_only_the_administrators_settings_are_named_and_none_is_mailed(tmp_path, monkeypatch):
     monkeypatch.setattr(gaps.reconnection, "RECOVER", tmp_path / "recover")
     (tmp_path / "recover").write_text("N")
-    gaps.reconnection.LockRecovery(str(tmp_path)).allow()
+    gaps.reconnection.LockRecovery(str(tmp_path)).enable()
     assert list(gaps.check_weak_proofs(Found(Settings(paths=Paths(run=str(tmp_path))), None, None))) == []
     monkeypatch.setattr(gaps.bmc, "PARAMETERS", tmp_path)
     monkeypatch.setattr(gaps.sysfs, "FIRST", os.stat(os.devnull).st_rdev)

@@ -18,7 +18,7 @@ def test_a_free_image_is_no_fault_if_its_vm_has_just_stopped(monkeypatch, tmp_pa
     monkeypatch.setattr(managed, "node_here", lambda nodes: 1)
     monkeypatch.setattr(managed, "_fetch_pool_paths", lambda found: {})
     monkeypatch.setattr(managed, "_read_definitions", lambda found, vms: {vm["name"]: b"" for vm in vms})
-    monkeypatch.setattr(managed, "written_disks", lambda text, pools: [str(image)])
+    monkeypatch.setattr(managed, "exclusively_written_images", lambda text, pools: [str(image)])
     found = Mock()
     found.settings.vms.release_locks = False
     found.settings.vms.shared_storage = (str(tmp_path),)

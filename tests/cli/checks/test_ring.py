@@ -115,7 +115,7 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def told(*answers: Answered, failures: tuple[tuple[str, str], ...] = ()) -> list[Finding]:
         result = PullResult(Pulled.CURRENT, ConfigId(3, "a"), answers, failures)
-        monkeypatch.setattr(ring, "compare", lambda _: result)
+        monkeypatch.setattr(ring, "query_other_nodes", lambda _: result)
         joined = {f"runtime.members.{node}.{key}": value for node in (2, 4, 8) for key, value in (("status", "joined"),)}
         return list(ring.check_other_nodes(found(cmap=joined)))
 

@@ -22,7 +22,7 @@ def test_a_host_that_is_reset_before_xapis_timeout_is_named(fencing, watchdog_ms
     path = tmp_path / "settings.toml"
     path.write_text(f'[xapi]\nconfig = "{path}"\n[fencing]\n{fencing}\n')
     settings = schema.load(str(path))
-    monkeypatch.setattr(xapi.xhad_conf, "pool_of", lambda *_: Pool("", (), heartbeat_watchdog_s=60))
+    monkeypatch.setattr(xapi.xhad_conf, "load_pool", lambda *_: Pool("", (), heartbeat_watchdog_s=60))
     status = {"xapi": "online", "nodes": [{"id": 1, "watchdog_ms": None}, {"id": 2, "watchdog_ms": watchdog_ms}]}
     texts = [each.text for each in xapi.check_config_files(SimpleNamespace(settings=settings, status=status))]
     assert [text.partition(":")[0] for text in texts if "watchdog" in text] == said

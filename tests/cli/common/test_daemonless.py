@@ -15,7 +15,7 @@ NOW = 100_000
 
 @pytest.fixture
 def run(root, monkeypatch):
-    monkeypatch.setattr(files, "now", lambda: NOW)
+    monkeypatch.setattr(files, "now_ms", lambda: NOW)
     (root / "key").touch()
     (root / "run").mkdir()
     return f"{root}/run"
@@ -45,7 +45,7 @@ def test_held_vms_are_reported_after_the_usual_error(typed, run):
 def test_without_a_hold_the_reset_counts_from_the_last_feed(typed, run, timeout_ms, unfed_ms, told):
     hold(run, NOW)
     hold_files.write_feeding(run, hold_files.Feeding(1, timeout_ms, 1, run))
-    files.write(run, hold_files.FED, NOW - unfed_ms)
+    files.write_number(run, hold_files.FED, NOW - unfed_ms)
     last = typed("status").err.splitlines()[-1]
     assert "are not held" in last
     assert told in last

@@ -13,9 +13,9 @@ LABEL = "<seclabel type='static' model='testSecurity'><label>guest</label></secl
 def test_a_missing_driver_stops_only_the_vms_with_its_label(tmp_path: Path) -> None:
     node = tmp_path / "node.xml"
     node.write_text(f"<node>{VM.format('confined', LABEL)}{VM.format('free', '')}</node>")
-    source = peers.host(f"test://{node}")
+    source = peers.query_host_facts(f"test://{node}")
     hosts = {1: source, 2: replace(source, uuid="another", drivers=frozenset())}
-    found = find_host_mismatch((1, 2), hosts, {1: peers.labels(f"test://{node}")}, {2: "n2"})
+    found = find_host_mismatch((1, 2), hosts, {1: peers.query_vm_security_labels(f"test://{node}")}, {2: "n2"})
     assert found.why.startswith("n2 lacks the security driver testSecurity")
     assert found.prevents_migration_of("confined")
     assert not found.prevents_migration_of("free")

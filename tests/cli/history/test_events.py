@@ -42,7 +42,7 @@ def append(root: Path, *events: tuple[str, dict[str, str], tuple[str, ...]]) -> 
     recorder = Recorder(place, Limits(36_500, 1000), Origin(2, "boot"), lambda code, **fields: pytest.fail(f"{code} {fields}"))
     for number, (code, fields, nodes) in enumerate(events):
         wall = (START + timedelta(minutes=number)).timestamp()
-        recorder.add(Record(Moment(wall, number, RingId(8, NodeId(2))), "INFO", code, tuple(fields.items()), nodes))
+        recorder.queue_event(Record(Moment(wall, number, RingId(8, NodeId(2))), "INFO", code, tuple(fields.items()), nodes))
     recorder.close(60)
 
 

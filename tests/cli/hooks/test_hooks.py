@@ -15,8 +15,8 @@ from daemon.serving import Told
 from cli.conftest import Type
 from corolistener.cli.hooks import hooks, vmmanager_link
 from corolistener.cli.hooks.hooks import MARK
-from corolistener.effects.vm.domain_xml import writable
-from corolistener.effects.vm.managed_list import NAME, keep
+from corolistener.effects.vm.domain_xml import exclusively_written_disks
+from corolistener.effects.vm.managed_list import NAME, write_managed_list
 from corolistener.effects.vm.settings import GIVES, PROTECTS
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import VmName
@@ -49,7 +49,7 @@ def libvirt(root: Path) -> Path:
 def hook(typed: Type, libvirt: Path, root: Path) -> Path:
     """Install the libvirt hook, and write a list of managed VMs with one entry."""
     assert typed("hooks", "install", "--directory", str(libvirt)).status == 0
-    keep(str(root / "st ate"), [WEB])
+    write_managed_list(str(root / "st ate"), [WEB])
     return libvirt / "qemu.d/corolistener"
 
 
@@ -139,7 +139,7 @@ def test_nothing_else_is_ever_refused(hook: Path, operation: str) -> None:
 @pytest.mark.parametrize("start", STARTS, ids=lambda words: words[0])
 def test_a_vm_is_known_by_its_uuid_and_its_disks(hook: Path, root: Path, daemon: Told, start: tuple[str, ...]) -> None:
     answers(daemon, {"may": False, "why": "no"})
-    keep(str(root / "st ate"), [WEB, UUID, DISK, "rbd:rbd/db", "/iso/debian.iso"])
+    write_managed_list(str(root / "st ate"), [WEB, UUID, DISK, "rbd:rbd/db", "/iso/debian.iso"])
     assert called(hook, "renamed", *start, domain=xml(UUID))[0] == 1
     assert called(hook, "rescue", *start, domain=xml(OTHER, disks(DISK)))[0] == 1
     assert daemon.asked == [
@@ -162,9 +162,13 @@ def test_a_vm_is_known_by_its_uuid_and_its_disks(hook: Path, root: Path, daemon:
 
 def test_the_daemon_lists_the_disks_that_the_hook_looks_for() -> None:
     definition = xml(UUID, disks(DISK)).encode()
-    assert writable(definition) == ("/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web")
-    assert writable(xml(UUID, disks(DISK, "<shareable/>")).encode()) == ("/dev/vg/web", "pool:vms/web", "rbd:rbd/web")
-    assert writable(b"") == ()
+    assert exclusively_written_disks(definition) == ("/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web")
+    assert exclusively_written_disks(xml(UUID, disks(DISK, "<shareable/>")).encode()) == (
+        "/dev/vg/web",
+        "pool:vms/web",
+        "rbd:rbd/web",
+    )
+    assert exclusively_written_disks(b"") == ()
 
 
 # -- the list of managed VMs is missing or unusable
@@ -262,9 +266,9 @@ def test_broken_programs_change_no_answer(hook: Path, root: Path, broken: tuple[
 
     other = xml(OTHER, disks("/var/lib/shared/other.img"))
     for listed in (DISK, "/dev/vg/web", "rbd:rbd/web", "pool:vms/web", UUID, "renamed"):
-        keep(str(root / "st ate"), [WEB, listed])
+        write_managed_list(str(root / "st ate"), [WEB, listed])
         assert not is_allowed("renamed", xml(UUID, disks(DISK))), listed
-    keep(str(root / "st ate"), [WEB, UUID, DISK, "/dev/vg/we", "rbd:rbd/db", "pool:vms/db"])
+    write_managed_list(str(root / "st ate"), [WEB, UUID, DISK, "/dev/vg/we", "rbd:rbd/db", "pool:vms/db"])
     assert is_allowed("other", other)
     (root / "st ate" / NAME).unlink()
     assert is_allowed("other", other)
@@ -276,7 +280,7 @@ def test_broken_programs_change_no_answer(hook: Path, root: Path, broken: tuple[
 
 
 def test_the_shipped_one_works_where_it_lies(root: Path, daemon: Told) -> None:
-    keep(str(root), [WEB])
+    write_managed_list(str(root), [WEB])
     answers(daemon, {"may": False, "why": "no"})
     places = {"COROLISTENER_MANAGED": f"{root}/{NAME}", "COROLISTENER_RUN": f"{root}/run"}
     package = {"COROLISTENER_PACKAGE": str(SHIPPED.parents[2])}
@@ -374,11 +378,11 @@ def test_it_is_written_in_the_shell_of_every_system(hook: Path) -> None:
 
 def test_the_list_is_written_whole(tmp_path: Path) -> None:
     state = tmp_path / "new/state"
-    keep(str(state), [VmName("b"), VmName("a"), VmName("b")])
+    write_managed_list(str(state), [VmName("b"), VmName("a"), VmName("b")])
     assert (state / NAME).read_text() == "a\nb\n"
-    keep(str(state), [])
+    write_managed_list(str(state), [])
     assert (state / NAME).read_text() == ""
     assert [path.name for path in state.iterdir()] == [NAME]
     (tmp_path / "file").touch()
     with pytest.raises(EffectError, match=re.escape(str(tmp_path / "file"))):
-        keep(str(tmp_path / "file"), [])
+        write_managed_list(str(tmp_path / "file"), [])

@@ -49,9 +49,9 @@ def hosts(tmp_path, monkeypatch):
     monkeypatch.setattr(session, "load_settings", lambda _: SimpleNamespace(vms=vms, paths=SimpleNamespace(state=tmp_path)))
     monkeypatch.setattr(session, "open_reader", lambda _: contextlib.nullcontext(found))
     monkeypatch.setattr(session, "fetch_vms", lambda _: {"nodes": nodes, "vms": found.vms})
-    monkeypatch.setattr(disk_users, "written", found.ask)
-    monkeypatch.setattr(disk_users, "pools", lambda _: {"p": str(found.image.parent)})
-    monkeypatch.setattr(writers.Definitions, "text", lambda *_: stored)
+    monkeypatch.setattr(disk_users, "writable_paths_of_instances", found.ask)
+    monkeypatch.setattr(disk_users, "read_pool_paths", lambda _: {"p": str(found.image.parent)})
+    monkeypatch.setattr(writers.Definitions, "read_definition", lambda *_: stored)
     return found
 
 

@@ -40,8 +40,8 @@ def configure(root):
 def tls(root):
     """Return the context of a server at 127.0.0.1. Its authority is in ca.pem."""
     authority = Authority(b"k" * 32, "test")
-    (root / "ca.pem").write_bytes(authority.certificate())
-    (root / "server.pem").write_bytes(b"".join(authority.issue(["127.0.0.1"])))
+    (root / "ca.pem").write_bytes(authority.make_ca_certificate())
+    (root / "server.pem").write_bytes(b"".join(authority.issue_key_and_certificate(["127.0.0.1"])))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(root / "server.pem")
     return context

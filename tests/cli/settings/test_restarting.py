@@ -40,7 +40,7 @@ def cluster(root, daemon, monkeypatch):
         return SimpleNamespace(answers=(node,))
 
     daemon.answer = answer
-    monkeypatch.setattr(pull, "compare", compare)
+    monkeypatch.setattr(pull, "query_other_nodes", compare)
     monkeypatch.setattr(restarting, "BACK_S", 0)
     return made
 

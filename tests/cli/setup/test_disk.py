@@ -17,7 +17,7 @@ from corolistener.cli.checks import disk as disk_checks
 from corolistener.cli.checks.findings import Found
 from corolistener.cli.setup import steps
 from corolistener.core.model.disk import Cell, Mail
-from corolistener.effects.disk.layout import CELLS, MAILS, Layout, encode
+from corolistener.effects.disk.layout import CELLS, MAILS, Layout, encode_cell
 from corolistener.errors import RequestRefused
 from corolistener.host import storage_probe
 from corolistener.settings import schema
@@ -76,9 +76,9 @@ def test_a_wrong_number_of_slots(typed, disk, member, slots, code, why):
 def test_status_and_dump(typed, disk, member):
     assert "is not a heartbeat disk" in typed("disk", "status").err
     assert typed("disk", "format", disk.path, "--yes").status == 0
-    disk.put(LAYOUT.record(0)[0], encode(CELLS, Cell(2, 1, 5, running=0, answered="token"), 1_800_000_000))
-    disk.put(LAYOUT.mail(0), encode(MAILS, Mail(2, "token", 4), 1))
-    disk.put(LAYOUT.record(1)[0], b"\x1b[2J")
+    disk.put(LAYOUT.record_cells(0)[0], encode_cell(CELLS, Cell(2, 1, 5, running=0, answered="token"), 1_800_000_000))
+    disk.put(LAYOUT.mail_cell(0), encode_cell(MAILS, Mail(2, "token", 4), 1))
+    disk.put(LAYOUT.record_cells(1)[0], b"\x1b[2J")
     _, _, first, second = typed("disk", "status").out.splitlines()
     assert first.split()[:4] == ["0", "2", "a", "still"]
     assert first.endswith("no quorum, no VM runs, has given up its VMs, 10.0.0.2 asks it to give up its VMs")

@@ -8,8 +8,8 @@ import pytest
 from cli.fresh import contents, own_address, prepare
 from corolistener.core.model.disk import Cell
 from corolistener.effects.disk import survey
-from corolistener.effects.disk.formatting import Formatting, file_in
-from corolistener.effects.disk.layout import CELLS, Layout, encode
+from corolistener.effects.disk.formatting import Formatting, new_heartbeat_path
+from corolistener.effects.disk.layout import CELLS, Layout, encode_cell
 from corolistener.host.rawworker import CELL
 
 LAYOUT = Layout(8)
@@ -25,17 +25,17 @@ def share(root, tmp_path_factory, monkeypatch):
 def cluster_on(share, monkeypatch, nodes, beating):
     """Format a file for these (name, address). The nodes with the ids in `beating` write while the command waits."""
     entries = [SimpleNamespace(id=number, name=name, address=address) for number, (name, address) in enumerate(nodes, 1)]
-    path = file_in(str(share))
+    path = new_heartbeat_path(str(share))
     with Formatting(path, LAYOUT) as formatting:
-        formatting.examine(force=True)
-        formatting.write(SimpleNamespace(name="old", nodes=entries))
+        formatting.require_formattable(force=True)
+        formatting.write_layout(SimpleNamespace(name="old", nodes=entries))
     beats = iter(range(1, 1000))
 
     def beat(_seconds):
         with open(path, "r+b") as file:
             for node in beating:
-                file.seek(LAYOUT.record(node - 1)[0] * CELL)
-                file.write(encode(CELLS, Cell(node, 1, next(beats)), 1))
+                file.seek(LAYOUT.record_cells(node - 1)[0] * CELL)
+                file.write(encode_cell(CELLS, Cell(node, 1, next(beats)), 1))
 
     monkeypatch.setattr(survey, "time", SimpleNamespace(sleep=beat))
     return path

@@ -65,7 +65,7 @@ def member(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
     """Start a cluster member, and prepare an unconfigured machine that reads the member's join token from stdin."""
     prepare(root, monkeypatch)
     found = Member(root)
-    monkeypatch.setattr("sys.stdin", io.StringIO(found.server.tokens.new(adds=2) + "\n"))
+    monkeypatch.setattr("sys.stdin", io.StringIO(found.server.tokens.create_token(adds=2) + "\n"))
     yield found
     found.close()
 

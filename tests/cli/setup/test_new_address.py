@@ -82,8 +82,8 @@ def test_an_edit_that_is_not_in_force_is_not_pushed_along(typed: Type, root: Pat
 
 def test_the_certificates_follow_the_address(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     prepare(root, monkeypatch)
-    keys.keygen(root / "key")
-    certificates.write(certificates.LIBVIRT, [root / "key"], [OLD])
+    keys.generate_key(root / "key")
+    certificates.write_tls_files(certificates.LIBVIRT, [root / "key"], [OLD])
     file = certificates.PKI / certificates.LIBVIRT.certificates[0]
     first = file.read_bytes()
     moved = SEED.replace(OLD.encode(), NEW.encode())
@@ -92,4 +92,4 @@ def test_the_certificates_follow_the_address(root: Path, monkeypatch: pytest.Mon
     tls.renew_for_new_addresses([root / "key"], NodeId(8), SEED, moved)
     names = x509.load_pem_x509_certificate(file.read_bytes()).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     assert [str(each.value) for each in names.value] == [NEW]
-    assert certificates.ours() == [certificates.LIBVIRT]
+    assert certificates.managed_credentials() == [certificates.LIBVIRT]

@@ -174,7 +174,7 @@ def test_the_screen_outlives_the_daemon_and_gives_the_terminal_back(terminal: Te
 
 def test_a_migration_from_this_node_shows_the_memory_that_is_sent(terminal: Terminal, root: Path) -> None:
     with simulated(str(root / "run"), *WATCHED, me=3) as scene:
-        hypervisor = SimpleNamespace(migrations=lambda: {"web": (300, 100)})
+        hypervisor = SimpleNamespace(migration_progress=lambda: {"web": (300, 100)})
         node: Any = SimpleNamespace(vms=SimpleNamespace(hypervisor=hypervisor), alarm=Alarm(print))
         scene.sessions.register_verbs(Measurements(node, {}, int))
         scene.step_s = 0.2

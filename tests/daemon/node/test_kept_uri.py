@@ -34,9 +34,9 @@ def settings(tmp_path: Path, uri: str | None) -> Settings:
 def remember(tmp_path: Path, node: int) -> None:
     """Store a ledger that places a VM on `node`."""
     file = LedgerFile(tmp_path)
-    file.recall()
+    file.load_ledger()
     row = Placed(Vm(VmName("web"), 1024, 1), NodeId(node))
-    file.write(Record(Ticket(1), Version(4, 0, 1, "x"), Rows(placed=(row,)), True))
+    file.write_ledger(Record(Ticket(1), Version(4, 0, 1, "x"), Rows(placed=(row,)), True))
     file.close()
 
 

@@ -21,7 +21,7 @@ class Host:
         self.monkeypatch = monkeypatch
         self.now = 1000
         self.logged = []
-        monkeypatch.setattr(files, "now", lambda: self.now)
+        monkeypatch.setattr(files, "now_ms", lambda: self.now)
         monkeypatch.setattr(watchdog_sysfs, "WATCHDOGS", directory)
         self.core = SimpleNamespace(fed_at=1000, armed_ms=10_000, why_starving=lambda now: "vms")
         self.keeper = Announcer(self.run)
@@ -37,7 +37,7 @@ class Host:
         while self.now < end:
             if daemon:
                 self.daemon.on_step(self.core, self.now)
-            self.now += self.keeper.look()
+            self.now += self.keeper.update_note()
 
     def boot(self):
         self.monkeypatch.setattr(files, "BOOT", files.BOOT + b"1")
@@ -75,7 +75,7 @@ def test_a_rescue_in_the_last_second_removes_the_note(host, rescue):
 
 def test_a_hold_outdates_the_reason_of_the_dead_daemon(host):
     host.passes(3000, daemon=True)
-    files.write(host.run, hold_files.FED, host.now)
+    files.write_number(host.run, hold_files.FED, host.now)
     host.passes(10_000)
     assert host.boot() == "no-daemon"
 

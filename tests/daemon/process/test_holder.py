@@ -39,7 +39,7 @@ def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp
 
 def test_it_outlasts_signals_and_a_shutdown_while_the_device_is_armed(tmp_path, monkeypatch):
     (tmp_path / "state").write_text("active\n")
-    monkeypatch.setattr(watchdog_sysfs, "directory", lambda device: tmp_path)
+    monkeypatch.setattr(watchdog_sysfs, "device_directory", lambda device: tmp_path)
     holder = Holder(str(tmp_path))
     with open(os.devnull) as device, socket.socket(socket.AF_UNIX) as line:
         holder.hold_descriptor(device.fileno())

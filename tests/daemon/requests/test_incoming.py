@@ -42,7 +42,7 @@ class Target:
         self.log = SimpleNamespace(say=lambda code, **fields: self.logged.append((code, fields)))
         self.config = SimpleNamespace(me=2, vms=SimpleNamespace(activation=False))
         self.vms = SimpleNamespace(
-            define_incoming_vm=self.define_incoming_vm, hypervisor=SimpleNamespace(landed=self.reread.append)
+            define_incoming_vm=self.define_incoming_vm, hypervisor=SimpleNamespace(on_call_finished=self.reread.append)
         )
         self.incoming = SimpleNamespace(
             name="web",

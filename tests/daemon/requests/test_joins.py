@@ -29,7 +29,7 @@ def test_clocks_far_apart(ahead_s: float, words: str) -> None:
 
 
 def test_another_corosync() -> None:
-    ours = corosync_check.version()
+    ours = corosync_check.installed_version()
     assert ours is not None
     assert describe_version_mismatch(newcomer(corosync=f"{ours[0]}.{ours[1]}.99")) == ""
     why = describe_version_mismatch(newcomer(corosync=f"{ours[0]}.{ours[1] + 1}.0"))

@@ -26,9 +26,9 @@ def test_the_kernel_does_it_and_refuses_it_with_its_reason(segment: Segment, clo
         requests = Changes()
         requests.open()
         with pytest.raises(OSError, match=r"(?i)prefix length") as caught:
-            requests.ask(Verb.ADD, device, ip, 129)
+            requests.change_address(Verb.ADD, device, ip, 129)
         assert caught.value.errno == errno.EINVAL, "the kernel's own words, and not the general ones"
-        requests.ask(Verb.ADD, device, ip, cloud.prefix)
+        requests.change_address(Verb.ADD, device, ip, cloud.prefix)
         assert segment.node.addresses("vmbr0") == [(cloud.ip, cloud.prefix)]
         refused = [
             (errno.EEXIST, Verb.ADD, device, cloud.prefix),
@@ -37,10 +37,10 @@ def test_the_kernel_does_it_and_refuses_it_with_its_reason(segment: Segment, clo
         ]
         for code, verb, where, prefix in refused:
             with pytest.raises(OSError) as caught:
-                requests.ask(verb, where, ip, prefix)
+                requests.change_address(verb, where, ip, prefix)
             assert caught.value.errno == code
             assert caught.value.strerror
-        requests.ask(Verb.REMOVE, device, ip, cloud.prefix)
+        requests.change_address(Verb.REMOVE, device, ip, cloud.prefix)
         assert segment.node.addresses("vmbr0") == []
         requests.close()
 
@@ -59,9 +59,9 @@ def test_an_answer_that_is_lost_is_a_failure_and_the_next_request_is_answered(se
         for _ in range(PLENTY):
             requests._netlink.socket.send(unread.data)
         with pytest.raises(OSError, match="No buffer space"):
-            requests.ask(Verb.ADD, device, ip, 32)
+            requests.change_address(Verb.ADD, device, ip, 32)
         with pytest.raises(FileExistsError):
-            requests.ask(Verb.ADD, device, ip, 32)
+            requests.change_address(Verb.ADD, device, ip, 32)
         requests.close()
 
     segment.node.call(story)

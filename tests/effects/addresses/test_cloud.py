@@ -86,13 +86,13 @@ def test_an_address_already_there_is_kept(segment, cloud, ear):
 
     async def story():
         async with opened(cloud) as (effect, seen):
-            assert await effect.present(cloud)
+            assert await effect.is_on_this_machine(cloud)
             for _ in range(2):
                 outcome = await effect.perform(hold(cloud))
                 assert (outcome.result, outcome.facts) == (Result.DONE, (("kept", "yes"),))
             assert seen == []
             await effect.perform(drop(cloud))
-            assert not await effect.present(cloud)
+            assert not await effect.is_on_this_machine(cloud)
 
     segment.node.run(story())
     assert ear.listen()[:2] == [NODE_MAC, NODE_MAC], "an address that is kept is announced like a new one"

@@ -38,7 +38,7 @@ def test_it_was_there_before_the_daemon(segment):
 
     async def story():
         async with opened(FOUR) as (effect, seen):
-            assert await effect.present(FOUR), "this process must let go of it, or hold it"
+            assert await effect.is_on_this_machine(FOUR), "this process must let go of it, or hold it"
             await effect.perform(hold(FOUR))
             assert segment.node.addresses("other0") == []
             assert seen == []

@@ -20,7 +20,7 @@ def test_the_device_is_missing_and_appears(segment, cloud):
 
     async def story():
         async with opened(cloud, ask_ms=50) as (effect, seen):
-            assert not await effect.present(cloud)
+            assert not await effect.is_on_this_machine(cloud)
             with pytest.raises(EffectError, match="device vmbr0 does not exist"):
                 await effect.perform(hold(cloud))
             segment.plug()
@@ -85,13 +85,13 @@ def test_news_that_was_lost_is_asked_for(segment, monkeypatch):
         async with opened(FOUR) as (effect, seen):
             await effect.perform(hold(FOUR))
             refreshed = []
-            dump = effect._links._dump
+            dump = effect._links._load_from_kernel
 
             async def counted():
                 refreshed.append(1)
                 await dump()
 
-            effect._links._dump = counted
+            effect._links._load_from_kernel = counted
             # The event loop is blocked during these changes, so the 2 KiB socket queue overflows early.
             segment.node.ip(
                 *(f"link add tap{n} type veth peer name pat{n}" for n in range(50)),
@@ -111,13 +111,13 @@ def test_news_that_was_lost_is_asked_for(segment, monkeypatch):
 @BOTH
 def test_an_address_answers_only_through_a_working_device(segment, cloud):
     async def story():
-        assert not await echo.answers(cloud.ip, "vmbr0", 0.1)
+        assert not await echo.answers_ping(cloud.ip, "vmbr0", 0.1)
         segment.peer.ip(f"addr add {cloud.ip}/{cloud.prefix} dev wire0 {NODAD[cloud]}")
         segment.peer.ip(f"addr add {OWN[':' in cloud.ip][1]} dev wire0 {NODAD[cloud]}")
         segment.node.ip(f"addr add {OWN[':' in cloud.ip][0]} dev vmbr0 {NODAD[cloud]}")
         segment.node.ip(f"route replace {cloud.ip} dev vmbr0 src {OWN[':' in cloud.ip][0].partition('/')[0]}")
-        assert any([await echo.answers(cloud.ip, "vmbr0", 0.1) for _ in range(30)])
-        assert not await echo.answers(cloud.ip, "missing0", 0.1)
+        assert any([await echo.answers_ping(cloud.ip, "vmbr0", 0.1) for _ in range(30)])
+        assert not await echo.answers_ping(cloud.ip, "missing0", 0.1)
 
     segment.node.run(story())
 
@@ -142,14 +142,14 @@ def shown(found: list[dict]) -> set[Link]:
 
 def test_notifications_and_a_dump_of_many_datagrams_agree_with_iproute2(segment):
     def seen(links: Links) -> set[Link]:
-        return {replace(link, running=False) for link in links.all()}
+        return {replace(link, running=False) for link in links.all_devices()}
 
     async def story():
         told, asked = Links(lambda: None), Links(lambda: None)
         await told.open()
         for n in range(20):
             segment.node.ip(f"link add tap{n} master vmbr0 type veth peer name pat{n}", f"link set pat{n} up")
-            told.read()
+            told.process_notifications()
         await asked.open()
         assert seen(told) == seen(asked) == shown(segment.node.show("-details", "link"))
         await told.close()

@@ -32,10 +32,10 @@ BOTH = "eno1 has no carrier, eno2 has no carrier"
     ],
 )
 def test_only_the_way_out_counts(dead: str, faults: dict[str, str]) -> None:
-    assert Topology(replace(each, running=each.name not in dead.split()) for each in HOST).faults() == faults
+    assert Topology(replace(each, running=each.name not in dead.split()) for each in HOST).faults_of_used_devices() == faults
 
 
 def test_an_uplink_that_was_removed_is_missed() -> None:
     without = [each for each in HOST if each.name not in ("eno3", "ct0")]
-    assert Topology(without).faults() == {}
-    assert Topology(without, Topology(HOST).connected).faults() == {"vmbr0": "vmbr0 has lost its uplink"}
+    assert Topology(without).faults_of_used_devices() == {}
+    assert Topology(without, Topology(HOST).connected).faults_of_used_devices() == {"vmbr0": "vmbr0 has lost its uplink"}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.config.corosync_check import objection, worse
+from corolistener.effects.config.corosync_check import why_config_is_rejected, why_only_new_is_rejected
 
 GOOD = b"""totem {
 \tversion: 2
@@ -31,19 +31,19 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_what_corosync_says() -> None:
-    assert objection(GOOD) == ""
-    assert objection(KEYLESS) == NO_KEY
+    assert why_config_is_rejected(GOOD) == ""
+    assert why_config_is_rejected(KEYLESS) == NO_KEY
 
 
 def test_only_a_file_that_is_worse_is_refused() -> None:
-    assert worse(GOOD, KEYLESS) == NO_KEY
-    assert worse(GOOD, GOOD) == ""
-    assert worse(KEYLESS, KEYLESS) == "", "the present file is no better"
-    assert worse(b"totem {\n", KEYLESS) == "", "the present file cannot be parsed"
+    assert why_only_new_is_rejected(GOOD, KEYLESS) == NO_KEY
+    assert why_only_new_is_rejected(GOOD, GOOD) == ""
+    assert why_only_new_is_rejected(KEYLESS, KEYLESS) == "", "the present file is no better"
+    assert why_only_new_is_rejected(b"totem {\n", KEYLESS) == "", "the present file cannot be parsed"
 
 
 def test_corosyncs_log_stays_as_it_is(tmp_path: Path) -> None:
     """The check must not write to corosync's log, where it would leave a misleading message that corosync is exiting."""
     log = tmp_path / "corosync.log"
-    assert objection(GOOD + f"logging {{\n\tto_logfile: yes\n\tlogfile: {log}\n}}\n".encode()) == ""
+    assert why_config_is_rejected(GOOD + f"logging {{\n\tto_logfile: yes\n\tlogfile: {log}\n}}\n".encode()) == ""
     assert not log.exists()

@@ -16,7 +16,7 @@ from corolistener.core.protocol.actions import BeatDisk
 from corolistener.effects.disk import survey
 from corolistener.effects.disk.formatting import Formatting
 from corolistener.effects.disk.heartbeat import Heartbeat
-from corolistener.effects.disk.layout import CELLS, SLOTS_MOST, TABLES, Layout, Table, encode
+from corolistener.effects.disk.layout import CELLS, SLOTS_MOST, TABLES, Layout, Table, encode_cell
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.rawdevice import EMPTY, padded, seal
 
@@ -53,8 +53,8 @@ def disk(tmp_path):
 
 def formatted(disk, cluster, force=False, layout=LAYOUT):
     with Formatting(disk.path, layout) as formatting:
-        formatting.examine(force, look_s=0.01)
-        formatting.write(cluster)
+        formatting.require_formattable(force, look_s=0.01)
+        formatting.write_layout(cluster)
     wait_for(lambda: not disk.held(disk.path), "the worker has ended")
 
 
@@ -80,10 +80,14 @@ def text(disk, index):
 @pytest.mark.parametrize("slots", [1, 64, SLOTS_MOST])
 def test_each_cell_has_one_purpose_and_the_ranges_cover_them(slots):
     layout = Layout(slots)
-    own = [index for slot in range(slots) for index in (layout.name(slot), layout.mail(slot), *layout.record(slot))]
+    own = [
+        index for slot in range(slots) for index in (layout.name_cell(slot), layout.mail_cell(slot), *layout.record_cells(slot))
+    ]
     assert sorted([0, 1, *own, *layout.table]) == list(range(layout.size))
-    assert sorted(index for each in layout.ranges(slots) for index in each) == sorted([1, *own])
-    assert len(encode(TABLES, Table(2**63, "x" * 255, "f" * 64, ("f" * 255,) * 3, (2**32 - 1,) * slots), 2**33)) == len(EMPTY)
+    assert sorted(index for each in layout.cell_ranges(slots) for index in each) == sorted([1, *own])
+    assert len(encode_cell(TABLES, Table(2**63, "x" * 255, "f" * 64, ("f" * 255,) * 3, (2**32 - 1,) * slots), 2**33)) == len(
+        EMPTY
+    )
 
 
 def test_a_person_can_read_the_disk(disk, pair):
@@ -105,7 +109,7 @@ def test_nodes_read_each_others_cells_and_mail(pair):
 
 
 def test_keys_of_a_later_version_are_ignored(disk, pair):
-    disk.put(LAYOUT.record(1)[0], seal(b'1\0{"node":7,"life":5,"sequence":1,"later":[1]}'))
+    disk.put(LAYOUT.record_cells(1)[0], seal(b'1\0{"node":7,"life":5,"sequence":1,"later":[1]}'))
     assert pair[0].beat().cells[1] == Cell(7, 5, 1)
 
 
@@ -121,7 +125,7 @@ def test_late_writes_hide_no_newer_record(disk, pair, then):
     disk.set(Manner.WORKS, other)
     other.beat(promised="new", **then)
     disk.land(other)
-    assert b'"sequence":11,' in disk.cell(LAYOUT.record(1)[0])
+    assert b'"sequence":11,' in disk.cell(LAYOUT.record_cells(1)[0])
     assert master.beat().cells[1] == other.cell
 
 
@@ -163,16 +167,16 @@ def test_a_torn_write_fails_and_destroys_no_record(disk, pair):
         b"\xff" * 4096,
         seal(b"1\0" + b"[" * 4000),
         seal(b'1\0{"node":7,"life":"9","sequence":1}'),
-        encode(CELLS, Cell(2, 9, 9, cluster="id-1"), 1),
-        encode(CELLS, Cell(7, 9, 9, cluster="id-2"), 1),
+        encode_cell(CELLS, Cell(2, 9, 9, cluster="id-1"), 1),
+        encode_cell(CELLS, Cell(7, 9, 9, cluster="id-2"), 1),
     ],
     ids=["noise", "nested", "wrong type", "another node", "another cluster"],
 )
 def test_a_slot_with_two_bad_copies_is_unreadable(disk, pair, content):
     master, other = pair
-    disk.put(LAYOUT.record(1)[0], content)
+    disk.put(LAYOUT.record_cells(1)[0], content)
     assert master.beat().cells[1] == other.cell
-    disk.put(LAYOUT.record(1)[1], content)
+    disk.put(LAYOUT.record_cells(1)[1], content)
     seen = master.beat()
     assert (seen.cells, seen.unreadable) == ((master.cell,), (7,))
     assert other.beat().unreadable == ()
@@ -251,17 +255,17 @@ def test_an_old_table_that_lands_late_changes_no_slot(disk, pair):
 
 
 def test_operators_see_damage(disk, pair, tmp_path):
-    disk.put(LAYOUT.record(1)[0], b"\x1b[2J\xff")
-    with survey.opened(disk.path, str(tmp_path), 60) as device:
-        found, moved = survey.watched(device, 0)
+    disk.put(LAYOUT.record_cells(1)[0], b"\x1b[2J\xff")
+    with survey.open_for_reading(disk.path, str(tmp_path), 60) as device:
+        found, moved = survey.watch_heartbeats(device, 0)
         assert [(each.name, each.cell, each.damaged) for each in found.slots] == [
             *(("n2", pair[0].cell, 0), ("n7", pair[1].cell, 1)),
         ]
         assert not moved
         disk.put(LAYOUT.table[0], EMPTY * 3)
         with pytest.raises(EffectError, match="table of slots is damaged"):
-            survey.survey(device)
-        assert [each.purpose for each in survey.dump(device) if each.intact is False] == ["slot 1: record, copy 1"]
+            survey.read_slots(device)
+        assert [each.purpose for each in survey.dump_cells(device) if each.intact is False] == ["slot 1: record, copy 1"]
 
 
 # -- formatting
@@ -269,7 +273,7 @@ def test_operators_see_damage(disk, pair, tmp_path):
 
 def refusal(disk, force, look_s=0.01):
     with pytest.raises((RequestRefused, EffectError)) as refused, Formatting(disk.path, Layout(64)) as formatting:
-        formatting.examine(force, look_s)
+        formatting.require_formattable(force, look_s)
     return str(refused.value)
 
 
@@ -305,10 +309,10 @@ def test_a_heartbeat_that_moves_is_refused_even_with_force(disk, pair, monkeypat
 
 def test_a_heartbeat_that_begins_during_the_question_is_not_overwritten(disk, pair):
     with Formatting(disk.path, LAYOUT) as formatting:
-        formatting.examine(True, 0)
+        formatting.require_formattable(True, 0)
         pair[1].beat()
         with pytest.raises(RequestRefused, match="is in use"):
-            formatting.write(nodelist(1))
+            formatting.write_layout(nodelist(1))
     assert pair[0].read().cells[1] == pair[1].cell
 
 

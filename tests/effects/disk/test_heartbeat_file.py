@@ -9,7 +9,7 @@ import pytest
 
 from corolistener.core.model.disk import Cell
 from corolistener.core.protocol.actions import BeatDisk
-from corolistener.effects.disk.formatting import Formatting, file_in
+from corolistener.effects.disk.formatting import Formatting, new_heartbeat_path
 from corolistener.effects.disk.heartbeat import Heartbeat
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import shares, storage_probe
@@ -21,8 +21,8 @@ OURS = nodelist(1, 2)
 
 def formatted(path, cluster=OURS, force=True):
     with Formatting(str(path), LAYOUT) as formatting:
-        formatting.examine(force, look_s=0)
-        formatting.write(cluster)
+        formatting.require_formattable(force, look_s=0)
+        formatting.write_layout(cluster)
     return path
 
 
@@ -128,14 +128,14 @@ def test_where_no_file_is_made(tmp_path, mounted, kind, options, listed, why):
     (share := tmp_path / "share").mkdir()
     mounted(kind, options, f"a:/b {share} nfs defaults" if listed else "")
     with pytest.raises(RequestRefused, match=why):
-        formatted(file_in(str(share)), force="local" not in why)
+        formatted(new_heartbeat_path(str(share)), force="local" not in why)
     assert not list(share.iterdir())
 
 
 @pytest.mark.parametrize(("kind", "options"), [("nfs4", "vers=4.2,soft"), ("nfs", "vers=3,nolock"), ("ext4", "rw")])
 def test_where_a_file_is_made(tmp_path, mounted, kind, options):
     mounted(kind, options)
-    assert os.path.isfile(formatted(file_in(str(tmp_path)), force=False))
+    assert os.path.isfile(formatted(new_heartbeat_path(str(tmp_path)), force=False))
 
 
 def test_links_are_followed_up_to_a_share(tmp_path, mounted):

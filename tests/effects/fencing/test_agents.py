@@ -367,13 +367,13 @@ def test_switching_on_ends_before_the_node_is_switched_off_again(stage: Stage, e
 
 def test_whom_it_can_fence(stage: Stage) -> None:
     everybody = Agent("/nowhere", (1, 2, "three", 4, "five", 6))
-    assert stage.effect(everybody).nodes() == (2, 3, 4)
-    assert stage.effect(Agent("/nowhere", ("2", "")), Agent("/nowhere", ("one",))).nodes() == ()
+    assert stage.effect(everybody).fenceable_nodes() == (2, 3, 4)
+    assert stage.effect(Agent("/nowhere", ("2", "")), Agent("/nowhere", ("one",))).fenceable_nodes() == ()
     effect = stage.effect()
-    assert (effect.nodes(), effect.longest_ms()) == ((), 0)
+    assert (effect.fenceable_nodes(), effect.max_fence_duration_ms()) == ((), 0)
     effect.configure([Agent("/x", (2,), timeout_s=10), Agent("/y", (2, 3), timeout_s=5)], NAMES)
-    assert effect.nodes() == (2, 3)
-    assert effect.longest_ms() >= 25_000, "two agents and two looks at the links"
+    assert effect.fenceable_nodes() == (2, 3)
+    assert effect.max_fence_duration_ms() >= 25_000, "two agents and two looks at the links"
 
 
 @pytest.mark.parametrize(
@@ -401,14 +401,14 @@ def test_a_test_asks_for_the_power_and_nothing_else(stage: Stage) -> None:
         stage.agent("echo hunter2 is wrong >&2; exit 1", "refused", options=(("passwd", "hunter2"),)),
     ]
     effect = stage.effect(*agents)
-    assert asyncio.run(effect.test(TWO)) == [
+    assert asyncio.run(effect.query_power_states(TWO)) == [
         Asked(agents[0].program, True, "on"),
         Asked(agents[1].program, True, "off"),
         Asked(agents[2].program, False, f"{agents[2].program} status: exit 1: *** is wrong"),
     ]
     assert stage.calls() == ["up status", "down status", "refused status"]
     with pytest.raises(EffectError, match="no fence agent is configured for node 4"):
-        asyncio.run(effect.test(NodeId(4)))
+        asyncio.run(effect.query_power_states(NodeId(4)))
 
 
 def test_the_words_about_off_are_not_those_about_status(stage: Stage) -> None:
@@ -515,7 +515,7 @@ def test_a_group_with_a_supply_that_is_on_proves_nothing(stage: Stage, script: s
 
 def test_half_a_group_is_not_used(stage: Stage) -> None:
     effect = stage.effect(supply(stage, "a"), supply(stage, "b", nodes=(3,)))
-    assert effect.nodes() == (THREE,)
+    assert effect.fenceable_nodes() == (THREE,)
     with pytest.raises(EffectError, match="group 'psu' has only one agent for this node"):
         perform(effect, TWO)
     assert stage.calls() == []
@@ -523,7 +523,7 @@ def test_half_a_group_is_not_used(stage: Stage) -> None:
 
 def test_an_agent_that_cuts_no_power_is_passed_over(stage: Stage) -> None:
     scsi, power = stage.agent("", "fence_scsi", then="on"), stage.agent("", "power")
-    assert stage.effect(scsi).nodes() == ()
+    assert stage.effect(scsi).fenceable_nodes() == ()
     assert perform(stage.effect(scsi, power)).facts == (("agent", power.program),)
     assert stage.calls() == ["power off"]
 
@@ -535,5 +535,5 @@ def test_without_metadata_only_certain_flags_are_omitted(stage: Stage) -> None:
 
 
 def test_the_nodes_whose_agents_depend_on_their_names(stage: Stage) -> None:
-    assert stage.effect(Agent("x")).named() == (THREE,)
-    assert stage.effect(Agent("x", nodes=(2, 4), options=(("plug", "{name}"),))).named() == (TWO,)
+    assert stage.effect(Agent("x")).nodes_fenced_by_name() == (THREE,)
+    assert stage.effect(Agent("x", nodes=(2, 4), options=(("plug", "{name}"),))).nodes_fenced_by_name() == (TWO,)

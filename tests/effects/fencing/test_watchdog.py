@@ -33,7 +33,7 @@ class Drawn:
         self.asked, self.answers = threading.Event(), threading.Event()
         self.answers.set()
 
-    def take(self, kept: int | None, timeout_ms: int) -> Taken:
+    def arm_or_adopt(self, kept: int | None, timeout_ms: int) -> Taken:
         self._note("adopt" if kept is not None else "arm")
         descriptor = kept if kept is not None else self._descriptor
         return Taken("drawn", self._timeout_ms, kept is not None, self._stoppable, descriptor)
@@ -204,7 +204,7 @@ def test_a_timeout_shorter_than_a_restart_is_of_no_use() -> None:
 
 def test_it_wakes_with_a_timeout_that_later_settings_have_allowed() -> None:
     class Settable(Drawn):
-        def retime(self, timeout_ms):
+        def set_timeout_at_most(self, timeout_ms):
             self._timeout_ms = timeout_ms
             return timeout_ms
 
@@ -234,8 +234,8 @@ def test_a_watchdog_whose_descriptor_cannot_be_kept_is_not_used() -> None:
 
 def test_a_pretimeout_that_stays_on_shortens_the_time_for_a_restart() -> None:
     class Early(Drawn):
-        def take(self, kept: int | None, timeout_ms: int) -> Taken:
-            return replace(super().take(kept, timeout_ms), pretimeout_ms=9000)
+        def arm_or_adopt(self, kept: int | None, timeout_ms: int) -> Taken:
+            return replace(super().arm_or_adopt(kept, timeout_ms), pretimeout_ms=9000)
 
     device = Early()
     with pytest.raises(EffectError, match="10000 ms less a pretimeout of 9000 ms, and a restart may take 5000 ms"):
@@ -325,7 +325,7 @@ def test_a_kept_descriptor_that_is_no_watchdog() -> None:
     os.set_inheritable(descriptor, True)
     try:
         with pytest.raises(EffectError, match="it does not behave as a watchdog"):
-            DeviceFile("/dev/null").take(descriptor, 10_000)
+            DeviceFile("/dev/null").arm_or_adopt(descriptor, 10_000)
         assert not os.get_inheritable(descriptor)
     finally:
         os.close(descriptor)

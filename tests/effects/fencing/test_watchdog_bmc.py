@@ -40,7 +40,7 @@ class Ipmi:
 def ipmi(monkeypatch):
     made = Ipmi()
     monkeypatch.setattr("fcntl.ioctl", made.ioctl)
-    monkeypatch.setattr(watchdog_bmc, "ask", lambda: made.timer)
+    monkeypatch.setattr(watchdog_bmc, "query_timer", lambda: made.timer)
     monkeypatch.setattr(watchdog_bmc, "can_be_asked", lambda: True)
     return made
 
@@ -69,8 +69,8 @@ def test_the_daemon_restores_the_timer_or_tells_the_true_one(ipmi, change, told)
 
 def test_a_silent_bmc_is_corrected_after_every_third_question(ipmi, monkeypatch):
     device = DeviceFile(os.devnull)
-    device.take(None, 10_000)
-    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    device.arm_or_adopt(None, 10_000)
+    monkeypatch.setattr(watchdog_bmc, "query_timer", lambda: None)
     for expected in (OFF, OFF, ARMED) * 2:
         ipmi.timer = OFF
         for _ in range(21):
@@ -79,9 +79,9 @@ def test_a_silent_bmc_is_corrected_after_every_third_question(ipmi, monkeypatch)
 
 
 def test_the_next_daemon_does_not_correct_a_silent_bmc_at_every_feed(ipmi, monkeypatch):
-    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    monkeypatch.setattr(watchdog_bmc, "query_timer", lambda: None)
     device = DeviceFile(os.devnull)
-    device.take(os.open(os.devnull, os.O_WRONLY), 10_000)
+    device.arm_or_adopt(os.open(os.devnull, os.O_WRONLY), 10_000)
     for expected in (ARMED, OFF, OFF):
         ipmi.timer = OFF
         device.feed()
@@ -89,10 +89,10 @@ def test_the_next_daemon_does_not_correct_a_silent_bmc_at_every_feed(ipmi, monke
 
 
 def test_an_unconfirmed_timeout_is_set_again_after_a_silent_adoption(ipmi, monkeypatch):
-    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    monkeypatch.setattr(watchdog_bmc, "query_timer", lambda: None)
     device = DeviceFile(os.devnull)
-    device.take(os.open(os.devnull, os.O_WRONLY), 10_000)
-    device.retime(LONGER.timeout_ms)
+    device.arm_or_adopt(os.open(os.devnull, os.O_WRONLY), 10_000)
+    device.set_timeout_at_most(LONGER.timeout_ms)
     for _ in range(3):
         ipmi.timer = ARMED
         device.feed()
@@ -101,11 +101,11 @@ def test_an_unconfirmed_timeout_is_set_again_after_a_silent_adoption(ipmi, monke
 
 def test_a_timer_that_was_seen_wrong_is_set_until_the_bmc_confirms_it(ipmi, monkeypatch):
     device = DeviceFile(os.devnull)
-    device.take(None, 10_000)
+    device.arm_or_adopt(None, 10_000)
     ipmi.timer = OFF
     for _ in range(20):
         device.feed()
-    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    monkeypatch.setattr(watchdog_bmc, "query_timer", lambda: None)
     for _ in range(10):
         ipmi.timer = OFF
         device.feed()
@@ -130,12 +130,12 @@ def test_the_verdict_of_a_cancelled_feed_comes_with_the_next(ipmi):
 
 
 def test_the_keeper_restores_the_timer_while_it_may_feed(ipmi, tmp_path, monkeypatch):
-    monkeypatch.setattr(watchdog_loan, "borrow", lambda run: os.open(os.devnull, os.O_WRONLY))
+    monkeypatch.setattr(watchdog_loan, "borrow_descriptor", lambda run: os.open(os.devnull, os.O_WRONLY))
     hold_files.make_folder(str(tmp_path))
     keeper = feeder.Feeder(str(tmp_path))
     for allowed in (True, False, True):
         ipmi.timer = OFF
-        keeper.request(lambda allowed=allowed: allowed)
+        keeper.request_feed(lambda allowed=allowed: allowed)
         for _ in range(20):
-            keeper.serve()
+            keeper.serve_last_request()
         assert ipmi.timer == (ARMED if allowed else OFF)

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.effects.fencing import watchdog_sysfs
-from corolistener.effects.fencing.watchdog_device import USUAL, preferred
+from corolistener.effects.fencing.watchdog_device import USUAL, preferred_device_path
 
 
 @pytest.mark.parametrize(
@@ -15,6 +15,6 @@ def test_the_named_module_goes_before_a_driver_that_was_loaded_unasked(tmp_path,
         (tmp_path / f"watchdog{number}/identity").write_text(f"{identity}\n")
     monkeypatch.setattr(watchdog_sysfs, "WATCHDOGS", tmp_path)
     monkeypatch.setattr(watchdog_sysfs, "FIRST", 0)  # not the device of this machine
-    assert preferred(USUAL, "softdog") == used
-    assert preferred(USUAL, None) == USUAL
-    assert preferred("/dev/watchdog0", "softdog") == "/dev/watchdog0"
+    assert preferred_device_path(USUAL, "softdog") == used
+    assert preferred_device_path(USUAL, None) == USUAL
+    assert preferred_device_path("/dev/watchdog0", "softdog") == "/dev/watchdog0"

@@ -42,8 +42,8 @@ def driver(tmp_path, monkeypatch):
     with open(tmp_path / "feeds", "wb", buffering=0) as file:
         made = Driver(file)
         monkeypatch.setattr(device.fcntl, "ioctl", made.ioctl)
-        monkeypatch.setattr(device.sysfs, "attribute", lambda _, name: made.sysfs.get(name))
-        monkeypatch.setattr(bmc, "ask", lambda: made.timer)
+        monkeypatch.setattr(device.sysfs, "read_attribute", lambda _, name: made.sysfs.get(name))
+        monkeypatch.setattr(bmc, "query_timer", lambda: made.timer)
         monkeypatch.setattr(bmc, "can_be_asked", lambda: True)
         monkeypatch.setattr(bmc, "PATIENT_S", 0)
         monkeypatch.setattr(bmc, "HASTY_S", 0)
@@ -64,8 +64,8 @@ def test_a_new_daemon_learns_the_time_of_the_reset_and_does_not_put_it_off(drive
     driver.identity = identity
     driver.timer = timer
     dog = device.DeviceFile(os.devnull)
-    assert dog.take(driver.file.fileno(), 150_000).timeout_ms == reset_ms
-    assert dog.retime(10_000) == reset_ms
+    assert dog.arm_or_adopt(driver.file.fileno(), 150_000).timeout_ms == reset_ms
+    assert dog.set_timeout_at_most(10_000) == reset_ms
     assert driver.file.tell() == 0
 
 
@@ -83,7 +83,7 @@ def test_a_new_daemon_learns_the_time_of_the_reset_and_does_not_put_it_off(drive
 def test_a_device_that_would_not_reset_in_time_is_refused(driver, facts, why):
     vars(driver).update(facts)
     with pytest.raises(EffectError, match=why):
-        device.DeviceFile(os.devnull).take(None, 120_000)
+        device.DeviceFile(os.devnull).arm_or_adopt(None, 120_000)
 
 
 @pytest.mark.parametrize(("timer", "reset_ms"), [(bmc.Timer(False, 120_000), 0), (bmc.Timer(True, 300_000), 300_000)])

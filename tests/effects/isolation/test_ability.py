@@ -19,13 +19,13 @@ def nas(monkeypatch):
     with Nas("linux") as made:
         made.clients[KERNEL] = b"the boot"
         monkeypatch.setattr(ability, "share_of", lambda path: Share(made.place, path, KERNEL))
-        monkeypatch.setattr(ability.block, "rehearse", lambda server: None)
+        monkeypatch.setattr(ability.block, "rehearse_on_unused_port", lambda server: None)
         yield made
         assert made.clients == {KERNEL: b"the boot"}
 
 
 def examined(before=None):
-    return asyncio.run(ability.examine(before or ability.Ability(), {"vms": "/srv/vms"}, "", ()))
+    return asyncio.run(ability.examine_ability(before or ability.Ability(), {"vms": "/srv/vms"}, "", ()))
 
 
 def test_a_server_that_keeps_its_clients_is_tried_once_and_asked_until_it_knows_this_machine(nas):
@@ -69,8 +69,8 @@ def test_the_heartbeat_watches_only_the_shares_of_its_server():
 def test_mirrors_add_no_share_and_no_obstacle(nas):
     alone = examined()
     storages = {"vms": "/srv/vms", "/dev/mirror": "/dev/mirror"}
-    assert asyncio.run(ability.examine(alone, storages, "", (), mirrored=True)) == alone
+    assert asyncio.run(ability.examine_ability(alone, storages, "", (), mirrored=True)) == alone
 
 
 def test_a_volume_group_called_mirror_cannot_be_isolated():
-    assert asyncio.run(ability.examine(ability.Ability(), {"/dev/mirror": "/dev/mirror"}, "", ())).obstacle
+    assert asyncio.run(ability.examine_ability(ability.Ability(), {"/dev/mirror": "/dev/mirror"}, "", ())).obstacle

@@ -38,27 +38,27 @@ def play(story):
 
 def test_only_our_own_client_passes_until_the_rule_is_removed():
     play("""
-block.add(NAS)
-block.add(NAS)
+block.add_rule(NAS)
+block.add_rule(NAS)
 kernel.send(b"old")
 ours, theirs = connected(OWN_PORTS[0])
 ours.send(b"beat")
 assert theirs.recv(9) == b"beat"
 assert not select.select([served], [], [], 0.5)[0]
-block.remove(NAS)
-block.remove(NAS)
+block.remove_rule(NAS)
+block.remove_rule(NAS)
 assert served.recv(9) == b"old"
 """)
 
 
 def test_no_later_rule_outranks_the_block():
     play("""
-block.add(NAS)
+block.add_rule(NAS)
 sh("ip rule add priority 0 table main; ip rule add from 192.0.2.1 table main; ip rule add table main suppress_prefixlength 0")
 kernel.send(b"old")
 assert not select.select([served], [], [], 0.5)[0]
-block.add(NAS)
-block.remove(NAS)
+block.add_rule(NAS)
+block.remove_rule(NAS)
 assert served.recv(9) == b"old"
 with pytest.raises(OSError, match="priority 0"):
     block.refuse_earlier_rules()
@@ -71,23 +71,23 @@ def test_an_earlier_rule_is_noticed(link):
 sh("ip link set host {link}")
 for rule in ("table main", "from 192.0.2.1 table main", "sport 700 table 1000", "fwmark 1 goto 32766"):
     sh("ip rule add priority 0 " + rule)
-    for attempt in (block.rehearse, block.add):
+    for attempt in (block.rehearse_on_unused_port, block.add_rule):
         with pytest.raises(OSError, match="no effect"):
             attempt(NAS)
-    block.remove(NAS)
+    block.remove_rule(NAS)
     sh("ip rule del priority 0 " + rule)
-    block.rehearse(NAS)
+    block.rehearse_on_unused_port(NAS)
 """)
 
 
 def test_a_route_in_the_local_table_is_noticed():
     play("""
-block.add(NAS)
+block.add_rule(NAS)
 sh("ip route add 192.0.2.10 dev host table local")
 kernel.send(b"old")
 assert served.recv(9) == b"old"
 with pytest.raises(OSError, match="no effect"):
-    block.add(NAS)
+    block.add_rule(NAS)
 """)
 
 
@@ -95,9 +95,9 @@ def test_rules_that_cannot_outrank_the_block_are_accepted():
     play("""
 sh("ip -6 rule add priority 0 table main; ip rule add priority 1 table main")
 sh("ip rule add priority 32765 table local; ip rule del priority 0")
-block.add(Server("192.0.2.11", NAS.port))
-block.rehearse(NAS)
-block.add(NAS)
+block.add_rule(Server("192.0.2.11", NAS.port))
+block.rehearse_on_unused_port(NAS)
+block.add_rule(NAS)
 kernel.send(b"old")
 assert not select.select([served], [], [], 0.5)[0]
 """)
@@ -109,7 +109,7 @@ before = subprocess.check_output(["ip", "rule"])
 for renewed in (False, True):
     sh("ip rule add priority 1 iif lo to 192.0.2.10 ipproto 6 sport 665-65534 dport 2049 unreachable protocol kernel")
     if renewed:
-        block.add(NAS)
-    block.remove(NAS)
+        block.add_rule(NAS)
+    block.remove_rule(NAS)
     assert subprocess.check_output(["ip", "rule"]) == before
 """)

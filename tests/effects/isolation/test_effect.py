@@ -16,7 +16,7 @@ from corolistener.host.nfs.mounts import Share
 here = pathlib.Path.cwd()
 switch = here / "cgroup.freeze"
 switch.write_text("0")
-freezer._switch_of = lambda pid: switch
+freezer._freeze_file_of = lambda pid: switch
 reconnection.TRANSPORTS = here
 reconnection.RECOVER = here / "recover_lost_locks"
 reconnection.RECOVER.write_text("N")
@@ -60,7 +60,7 @@ assert (switch.read_text(), reconnection.RECOVER.read_text(), daemon().record) =
 isolate(first)
 assert reconnection.RECOVER.read_text() == "N"
 
-block.remove(NAS)
+block.remove_rule(NAS)
 sh(f"{on_nas} ip link set nas arp off; ip ntable change name arp_cache dev host mcast_probes 500; ip neigh flush dev host")
 kernel.send(b"old")
 refused(first, "wait in a queue")

@@ -16,7 +16,7 @@ from corolistener.effects.keeper import feeder, files, hold_files
 HANGS = """
 import os, signal, sys
 from corolistener.effects.keeper import feeder
-feeder.feed(sys.argv[1], lambda: os.kill(os.getpid(), signal.SIGSTOP) or True)
+feeder.feed_watchdog(sys.argv[1], lambda: os.kill(os.getpid(), signal.SIGSTOP) or True)
 """
 
 
@@ -38,12 +38,12 @@ def device(run: str) -> Iterator[int]:
 
 
 def test_it_feeds_only_when_allowed_and_armed_and_keeps_no_copy(run: str, device: int) -> None:
-    assert not feeder.feed(run, lambda: False)
-    assert files.read(run, hold_files.FED) is None
-    assert feeder.feed(run, lambda: True)
-    assert files.read(run, hold_files.FED)
+    assert not feeder.feed_watchdog(run, lambda: False)
+    assert files.read_number(run, hold_files.FED) is None
+    assert feeder.feed_watchdog(run, lambda: True)
+    assert files.read_number(run, hold_files.FED)
     Holder(run).stop()
-    assert not feeder.feed(run, lambda: True)
+    assert not feeder.feed_watchdog(run, lambda: True)
     assert [os.read(device, 9), os.read(device, 9)] == [b"\0", b""]
 
 
@@ -60,20 +60,20 @@ def test_a_keeper_that_hangs_with_the_descriptor_is_killed_before_a_disarm(run: 
 
 def test_late_feeds_are_dropped_and_the_first_of_a_series_is_logged(run: str, device: int, capfd) -> None:
     feeding = feeder.Feeder(run)
-    late = files.now()
+    late = files.now_ms()
     early = late + 3_600_000
     for deadline in (late, late, early, late):
-        feeding.request(partial(feeder.in_time, deadline))
-        feeding.serve()
+        feeding.request_feed(partial(feeder.require_before_deadline, deadline))
+        feeding.serve_last_request()
     assert os.read(device, 9) == b"\0"
     assert capfd.readouterr().err.splitlines() == [f"keeper: cannot feed the watchdog: {feeder.TOO_LATE}"] * 2
 
 
 def test_an_allowed_feed_restores_the_timer_of_a_bmc(run: str, device: int, monkeypatch) -> None:
-    monkeypatch.setattr(feeder.watchdog_ioctls, "can_rearm", lambda descriptor: True)
-    monkeypatch.setattr(feeder.watchdog_ioctls, "rearm", lambda descriptor: os.write(descriptor, b"R"))
+    monkeypatch.setattr(feeder.watchdog_ioctls, "can_rearm_bmc", lambda descriptor: True)
+    monkeypatch.setattr(feeder.watchdog_ioctls, "rearm_bmc", lambda descriptor: os.write(descriptor, b"R"))
     feeding = feeder.Feeder(run)
     for allowed in (lambda: False, lambda: True):
-        feeding.request(allowed)
-        feeding.serve()
+        feeding.request_feed(allowed)
+        feeding.serve_last_request()
     assert os.read(device, 9).count(b"R") == 1

@@ -67,7 +67,7 @@ def test_the_keys_of_a_reset_never_change(run: str) -> None:
     Path(run, "hold/last-reset").write_bytes(line(b'{"at":"2026-01-02T03:04:05Z","why":"no-daemon","later":1}'))
     assert hold_files.read_last_reset(run) == reset
     Path(run, "reset").write_bytes(b'{"boot": "another-boot", "at": "2026-01-02T03:04:05Z", "why": "no-daemon", "later": 1}')
-    assert resets.noted(run) == reset
+    assert resets.read_earlier_boot_note(run) == reset
 
 
 @pytest.mark.parametrize("content", [b"", b"garbage", line(b"[]"), line(b"{}"), line(PERMIT_TEXT, b"another-boot")], ids=len)
@@ -113,6 +113,6 @@ def test_after_an_unknown_daemon_has_left_a_lasting_hold_keeps_the_permit(run: s
 def test_a_permit_that_only_confirms_outlives_its_daemon_while_a_keeper_beats(tmp_path):
     run = str(tmp_path)
     hold_files.write_permit(run, PERMIT)
-    hold_files.write_report(run, HoldReport(lease_ms=3_600_000, heard_upto=files.now()))
+    hold_files.write_report(run, HoldReport(lease_ms=3_600_000, heard_upto=files.now_ms()))
     hold_files.remove_doubtful_permit(run)
     assert hold_files.read_permit(run) == PERMIT

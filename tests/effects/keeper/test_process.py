@@ -56,7 +56,7 @@ def here(tmp_path: Path) -> Iterator[Path]:
     for pid in keepers(run):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
-    processes.kill(str(run), 5)
+    processes.kill_marked(str(run), 5)
 
 
 @pytest.fixture
@@ -68,11 +68,11 @@ def events() -> list[Event]:
 def keeper(here: Path, events: list[Event]) -> Iterator[link.Keeper]:
     """Return the daemon's side. Like a daemon that hangs, this process keeps held.json locked."""
     claim, made = Claim(str(here)), link.Keeper(str(here), events.append)
-    claim.write(
+    claim.write_and_lock(
         held(here, kills=(Call(("/bin/sh", "-c", f'read line; echo "$line $A" >{here}/../killed'), {"A": "a"}, "in\n"),))
     )
     assert made.open() is None
-    until(lambda: files.alive(str(here), files.SPAWNED))
+    until(lambda: files.is_keeper_alive(str(here), files.SPAWNED))
     yield made
     made.close()
     claim.close()
@@ -80,7 +80,7 @@ def keeper(here: Path, events: list[Event]) -> Iterator[link.Keeper]:
 
 def watch(keeper: link.Keeper, condition: Callable[[], object]) -> None:
     async def both() -> None:
-        watching = asyncio.create_task(keeper.watch())
+        watching = asyncio.create_task(keeper.supervise_forever())
         await asyncio.to_thread(until, condition)
         watching.cancel()
 
@@ -96,13 +96,13 @@ def unit(here: Path, **environment: str) -> subprocess.Popen[str]:
 
 def test_at_the_deadline_everything_goes_although_the_daemon_holds_its_lock(here, keeper, events) -> None:
     _, locks = started(here), [lock(here, "service"), lock(here, "relocated")]
-    keeper.set(Instant(files.now() + HOUR_MS))
-    pulse = files.now() + 2 * process.LOOK_MS
-    until(lambda: (files.read(str(here), files.SPAWNED) or 0) > pulse)
-    assert processes.belonging(str(here))
-    keeper.set(Instant(files.now()))
+    keeper.set_deadline(Instant(files.now_ms() + HOUR_MS))
+    pulse = files.now_ms() + 2 * process.LOOK_MS
+    until(lambda: (files.read_number(str(here), files.SPAWNED) or 0) > pulse)
+    assert processes.find_marked(str(here))
+    keeper.set_deadline(Instant(files.now_ms()))
     watch(keeper, lambda: KeeperActed() in events)
-    assert not processes.belonging(str(here))
+    assert not processes.find_marked(str(here))
     assert not any(each.exists() for each in locks)
     assert here.with_name("killed").read_text() == "in a\n"
     assert link.Keeper(str(here), events.append).open() == 0, "the next daemon has nothing left to stop"
@@ -111,12 +111,12 @@ def test_at_the_deadline_everything_goes_although_the_daemon_holds_its_lock(here
 def test_a_keeper_without_a_deadline_sleeps_until_it_gets_one(here) -> None:
     claimed(here, held(here))
     hours = "; main.__globals__['IDLE_MS'] = 10**7; main("
-    words = [word.replace("; main(", hours) for word in process.command(str(here), os.getpid())]
-    with open(files.lock(str(here), files.SPAWNED), "rb") as locked, subprocess.Popen(words, stdin=locked) as sleeper:
+    words = [word.replace("; main(", hours) for word in process.keeper_command(str(here), os.getpid())]
+    with open(files.try_lock(str(here), files.SPAWNED), "rb") as locked, subprocess.Popen(words, stdin=locked) as sleeper:
         try:
             until(lambda: "sigtimedwait" in Path(f"/proc/{sleeper.pid}/wchan").read_text())
-            files.write(str(here), files.DEADLINE, deadline := files.now())
-            until(lambda: files.read(str(here), files.REPORT) == deadline)
+            files.write_number(str(here), files.DEADLINE, deadline := files.now_ms())
+            until(lambda: files.read_number(str(here), files.REPORT) == deadline)
         finally:
             sleeper.kill()
 
@@ -124,13 +124,13 @@ def test_a_keeper_without_a_deadline_sleeps_until_it_gets_one(here) -> None:
 def test_the_deadline_holds_after_the_run_directory_is_gone(here, keeper) -> None:
     started(here)
     watching = process.Watch(str(here))
-    files.write(str(here), files.DEADLINE, deadline := files.now() + HOUR_MS)
-    watching.look()
+    files.write_number(str(here), files.DEADLINE, deadline := files.now_ms() + HOUR_MS)
+    watching.enforce_deadline()
     for name in (files.DEADLINE, NAME):
         (here / name).unlink()
-    watching.look()
+    watching.enforce_deadline()
     assert (watching.deadline, b'"kills"' in watching.held) == (deadline, True)
-    assert watching.serving()
+    assert watching.may_service_run()
 
 
 def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, events) -> None:
@@ -138,9 +138,9 @@ def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, eve
     earlier = json.loads((here / NAME).read_bytes())
     del earlier["kills"]
     (here / NAME).write_text(json.dumps(earlier))
-    keeper.set(deadline := Instant(files.now()))
-    until(lambda: files.read(str(here), files.REPORT) == deadline)
-    assert processes.belonging(str(here))
+    keeper.set_deadline(deadline := Instant(files.now_ms()))
+    until(lambda: files.read_number(str(here), files.REPORT) == deadline)
+    assert processes.find_marked(str(here))
 
 
 def exiting(code: int | None) -> Call:
@@ -161,21 +161,21 @@ def test_after_a_bad_update_the_deadline_is_kept_and_the_hooks_decide(here, kill
         shutil.copytree(Path(process.TOP, "corolistener", folder), top / "corolistener" / folder)
     claimed(here, held(here, kills=tuple(map(exiting, kills)), status=exiting(status)))
     started(here)
-    files.write(str(here), files.DEADLINE, files.now())
-    files.write(str(here), files.KILLED, 1)  # at an earlier deadline
-    assert process.Watch(str(here)).serving()
-    words = [str(top) if word == process.TOP else word for word in process.command(str(here))]
-    with open(files.lock(str(here), files.SPAWNED), "rb") as locked:
+    files.write_number(str(here), files.DEADLINE, files.now_ms())
+    files.write_number(str(here), files.KILLED, 1)  # at an earlier deadline
+    assert process.Watch(str(here)).may_service_run()
+    words = [str(top) if word == process.TOP else word for word in process.keeper_command(str(here))]
+    with open(files.try_lock(str(here), files.SPAWNED), "rb") as locked:
         running = subprocess.Popen(words, stdin=locked, stderr=subprocess.PIPE)
     try:
-        until(lambda: (files.read(str(here), files.REPORT) or 0) < 0)
-        first_failed_by = files.now()
-        until(lambda: (files.read(str(here), files.REPORT) or 0) < -first_failed_by)
+        until(lambda: (files.read_number(str(here), files.REPORT) or 0) < 0)
+        first_failed_by = files.now_ms()
+        until(lambda: (files.read_number(str(here), files.REPORT) or 0) < -first_failed_by)
     finally:
         running.kill()
     assert b"cannot hold the VMs" in running.communicate(timeout=120)[1]
-    assert not processes.belonging(str(here))
-    assert process.Watch(str(here)).serving() == serving
+    assert not processes.find_marked(str(here))
+    assert process.Watch(str(here)).may_service_run() == serving
 
 
 def test_cffi_is_found_wherever_the_daemon_finds_it(tmp_path) -> None:
@@ -204,7 +204,7 @@ def test_a_permit_that_cannot_be_written_is_reported_and_written_later(here, kee
 def test_a_service_that_cannot_be_killed_is_stopped(here, keeper, events) -> None:
     (here / NAME).unlink()
     claimed(here, held(here, stop=f"touch {here}/../stopped", orderly_ms=120_000))
-    keeper.set(Instant(files.now()))
+    keeper.set_deadline(Instant(files.now_ms()))
     watch(keeper, lambda: KeeperActed() in events)
     assert here.with_name("stopped").exists()
 
@@ -212,7 +212,7 @@ def test_a_service_that_cannot_be_killed_is_stopped(here, keeper, events) -> Non
 def test_a_keeper_that_dies_is_replaced_and_one_that_hangs_is_reported(here, keeper, events) -> None:
     [first] = keepers(here)
     os.kill(first, signal.SIGKILL)
-    watch(keeper, lambda: set(keepers(here)) - {first} and files.alive(str(here), files.SPAWNED))
+    watch(keeper, lambda: set(keepers(here)) - {first} and files.is_keeper_alive(str(here), files.SPAWNED))
     [second] = keepers(here)
     os.kill(second, signal.SIGSTOP)
     watch(keeper, lambda: "hangs" in keeper.problem)
@@ -222,14 +222,14 @@ def test_a_keeper_that_dies_is_replaced_and_one_that_hangs_is_reported(here, kee
 
 def test_a_deadline_that_cannot_be_written_is_reported_and_written_later(here, keeper, events) -> None:
     (here / files.DEADLINE).mkdir()
-    keeper.set(deadline := Instant(files.now() + HOUR_MS))
+    keeper.set_deadline(deadline := Instant(files.now_ms() + HOUR_MS))
     assert events[-1] == KeeperSeen(f"keeper: cannot write {here}/deadline: Is a directory")
     for kind in (StartService, TakeDatabase):
         with pytest.raises(EffectError, match="cannot write"):
-            asyncio.run(keeper.guarding(lambda _: asyncio.sleep(0))(object.__new__(kind)))
+            asyncio.run(keeper.with_deadline_guard(lambda _: asyncio.sleep(0))(object.__new__(kind)))
     (here / files.DEADLINE).rmdir()
     watch(keeper, lambda: not keeper.problem)
-    assert files.read(str(here), files.DEADLINE) == deadline
+    assert files.read_number(str(here), files.DEADLINE) == deadline
 
 
 def test_systemds_keeper_replaces_the_daemons_and_is_small(here, keeper) -> None:
@@ -250,19 +250,19 @@ def test_systemds_keeper_replaces_the_daemons_and_is_small(here, keeper) -> None
 @pytest.mark.parametrize("text", [b"", b"garbage", b"another-boot 5 5\n", files.BOOT + b" 5 6\n", files.BOOT + b" x x\n"])
 def test_a_damaged_or_old_file_is_no_deadline_and_is_overwritten(here: Path, text: bytes) -> None:
     (here / files.DEADLINE).write_bytes(text + b" " * 200)
-    assert files.read(str(here), files.DEADLINE) is None
-    files.write(str(here), files.DEADLINE, 7)
-    assert files.read(str(here), files.DEADLINE) == 7
+    assert files.read_number(str(here), files.DEADLINE) is None
+    files.write_number(str(here), files.DEADLINE, 7)
+    assert files.read_number(str(here), files.DEADLINE) == 7
 
 
 @pytest.mark.parametrize(("given", "status", "said"), [(b"", 1, b"is for the keeper"), (None, 0, b"the daemon is back")])
 def test_let_go_leaves_a_renewed_deadline_alone(here, keeper, given: bytes | None, status: int, said: bytes) -> None:
     started(here)
-    keeper.set(Instant(files.now() + HOUR_MS))
+    keeper.set_deadline(Instant(files.now_ms() + HOUR_MS))
     text = (here / NAME).read_bytes() if given is None else given
     done = subprocess.run([PROGRAM, "let-go", "--overdue", "5"], input=text, capture_output=True, timeout=120, check=False)
     assert (done.returncode, said in done.stderr) == (status, True), done.stderr
-    assert processes.belonging(str(here))
+    assert processes.find_marked(str(here))
 
 
 def test_the_keeper_knows_the_name_of_the_daemons_file() -> None:

@@ -37,7 +37,7 @@ def supervised(here: Path) -> Iterator[int]:
     claimed(here, held(here, kills=(kill,)))
     with unit(here) as running:
         try:
-            until(lambda: files.alive(str(here), files.SUPERVISED))
+            until(lambda: files.is_keeper_alive(str(here), files.SUPERVISED))
             yield running.pid
         finally:
             running.kill()
@@ -64,8 +64,8 @@ def test_all_threads_of_the_daemons_keeper_are_above_the_daemon(here, keeper) ->
 
 def test_so_are_those_of_systemds_keeper_but_not_its_hooks(here, supervised) -> None:
     assert priorities(supervised) == {ABOVE_DAEMON}
-    files.write(str(here), files.DEADLINE, files.now())
-    until(lambda: files.read(str(here), files.REPORT))
+    files.write_number(str(here), files.DEADLINE, files.now_ms())
+    until(lambda: files.read_number(str(here), files.REPORT))
     assert int(here.with_name("priority").read_text().splitlines()[1].split()[-1]) == realtime.PRIORITY
 
 

@@ -15,23 +15,23 @@ from corolistener.host.hypervisor import baseline
 
 def test_the_next_boot_begins_with_the_stored_drifts(tmp_path: Path) -> None:
     drifts = ((2, Drift(frozenset({7}))),)
-    hold_files.recall_drifts(str(tmp_path), str(tmp_path))
+    hold_files.restore_stored_drifts(str(tmp_path), str(tmp_path))
     working = surveyor.Surveyor(str(tmp_path))
-    _thread.start_new_thread(working.store, ())
-    working.request(None, drifts)
+    _thread.start_new_thread(working.store_forever, ())
+    working.request_survey_and_store(None, drifts)
     wait_for((tmp_path / hold_files.DRIFTS).exists, "they are stored")
-    hold_files.recall_drifts(str(tmp_path), str(tmp_path))
+    hold_files.restore_stored_drifts(str(tmp_path), str(tmp_path))
     assert hold_files.read_report(str(tmp_path)) == HoldReport(drifts=drifts)
 
 
 def test_a_late_comparison_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(surveyor, "LATE_MS", -1)
     hanging = surveyor.Surveyor(str(tmp_path))
-    hanging.request(NO_DRIFT, ())
-    assert hanging.found() == UNKNOWN_DRIFT
+    hanging.request_survey_and_store(NO_DRIFT, ())
+    assert hanging.latest_drift() == UNKNOWN_DRIFT
     tags = frozenset({7})
-    hanging.request(Drift(tags, tags), ())
-    assert hanging.found() == Drift(tags, tags, unknown=True), "only the last drift knows the disks of an ended instance"
+    hanging.request_survey_and_store(Drift(tags, tags), ())
+    assert hanging.latest_drift() == Drift(tags, tags, unknown=True), "only the last drift knows the disks of an ended instance"
 
 
 def test_the_largest_drifts_fit_into_a_report_as_unknown(tmp_path: Path) -> None:
@@ -44,14 +44,14 @@ def test_the_largest_drifts_fit_into_a_report_as_unknown(tmp_path: Path) -> None
 
 
 def test_a_store_that_hangs_delays_no_comparison(tmp_path: Path) -> None:
-    hold_files.recall_drifts(str(tmp_path), str(tmp_path))
+    hold_files.restore_stored_drifts(str(tmp_path), str(tmp_path))
     os.mkfifo(tmp_path / f"{hold_files.DRIFTS}.new")
     working = surveyor.Surveyor(str(tmp_path))
-    _thread.start_new_thread(working.run, ())
-    _thread.start_new_thread(working.store, ())
+    _thread.start_new_thread(working.compare_forever, ())
+    _thread.start_new_thread(working.store_forever, ())
     drifts = ((2, UNKNOWN_DRIFT),)
-    working.request(NO_DRIFT, drifts)
-    wait_for(working.found, "the first comparison has ended")
+    working.request_survey_and_store(NO_DRIFT, drifts)
+    wait_for(working.latest_drift, "the first comparison has ended")
     baseline.write(str(tmp_path), baseline.Baseline(None, {}))
-    working.request(NO_DRIFT, drifts)
-    wait_for(lambda: working.found() == NO_DRIFT, "the second comparison has ended")
+    working.request_survey_and_store(NO_DRIFT, drifts)
+    wait_for(lambda: working.latest_drift() == NO_DRIFT, "the second comparison has ended")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.keys.keys import install_keys, keygen, load_key, load_keys
+from corolistener.effects.keys.keys import generate_key, install_keys, load_key, load_keys
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.wire.pull import Key
 from effects.conffiles import conf, make_read_only, mount_small, names
@@ -22,8 +22,8 @@ def written(path: Path, key: bytes, mode: int = 0o400) -> Path:
 
 def test_a_new_key_is_random_and_its_owner_s_alone(tmp_path: Path) -> None:
     one, two = tmp_path / "etc" / "key", tmp_path / "other"
-    keygen(one)
-    keygen(two)
+    generate_key(one)
+    generate_key(two)
     assert stat.S_IMODE(one.stat().st_mode) == 0o600
     assert len(load_key([one])) == 32
     assert load_key([one]) != load_key([two])
@@ -32,13 +32,13 @@ def test_a_new_key_is_random_and_its_owner_s_alone(tmp_path: Path) -> None:
 
 def test_a_key_is_not_replaced_by_mistake(tmp_path: Path) -> None:
     path = tmp_path / "key"
-    keygen(path)
+    generate_key(path)
     before = load_key([path])
     with pytest.raises(RequestRefused) as refused:
-        keygen(path)
+        generate_key(path)
     assert refused.value.code == "exists"
     assert load_key([path]) == before
-    keygen(path, force=True)
+    generate_key(path, force=True)
     assert load_key([path]) != before
     assert names(tmp_path) == ["key"]
 
@@ -114,7 +114,7 @@ def test_a_disk_that_takes_no_key_leaves_the_present_one(tmp_path: Path, disk: C
         if not os.statvfs(tmp_path).f_flag & os.ST_RDONLY:
             (tmp_path / "filler").write_bytes(conf())
         with pytest.raises(EffectError, match=f"keygen: {tmp_path}/"):
-            keygen(tmp_path / "key")
+            generate_key(tmp_path / "key")
         with pytest.raises(EffectError, match=f"key: {tmp_path}/"):
             install_keys((Key("key", b"o" * 32),), [tmp_path / "key"])
         assert [name for name in names(tmp_path) if name != "filler"] == []

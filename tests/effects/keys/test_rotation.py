@@ -14,7 +14,7 @@ import pytest
 from corolistener.effects.keys import certificates, keys
 from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
 from corolistener.effects.keys.rotation import Keyring
-from corolistener.effects.peer.pull import Pull, compare
+from corolistener.effects.peer.pull import Pull, query_other_nodes
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import RequestRefused
 from corolistener.host import systemd
@@ -44,7 +44,7 @@ class Member:
         self.conf.write_bytes(text(5))
         with self.here():
             for each in certificates.ALL:
-                certificates.write(each, self.paths, [address(node)])
+                certificates.write_tls_files(each, self.paths, [address(node)])
 
     @contextlib.contextmanager
     def here(self) -> Iterator[None]:
@@ -58,7 +58,7 @@ class Member:
 
     def take(self, step: Step, key: Key = NEW) -> None:
         with self.here():
-            self.keyring().take(Rotation(step, (key,)))
+            self.keyring().perform_rotation_step(Rotation(step, (key,)))
 
     def objection(self, server: "Member", trusts: Credentials = LIBVIRT, at: str = "") -> str:
         """Connect to a TLS server that has the files of `server`, and answers as libvirt does."""
@@ -73,7 +73,7 @@ class Member:
         with socket.create_server((at or address(server.node), 0)) as listening, ThreadPoolExecutor() as pool, self.here():
             listening.settimeout(60)
             pool.submit(serve)
-            return certificates.objection(*listening.getsockname(), timeout_s=60)
+            return certificates.why_handshake_fails(*listening.getsockname(), timeout_s=60)
 
 
 def test_nodes_accept_each_other_wherever_a_rotation_is_interrupted(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ def test_certificates_of_an_administrator_are_neither_renewed_nor_removed(tmp_pa
         before = [path.read_bytes() for path in LIBVIRT.paths()]
         for step in Step:
             one.take(step)
-        assert certificates.remove() == QEMU.paths()
+        assert certificates.remove_tls_files() == QEMU.paths()
         assert [path.read_bytes() for path in LIBVIRT.paths()] == before
 
 
@@ -119,7 +119,7 @@ def test_steps_out_of_order_and_a_second_rotation_are_refused(tmp_path: Path) ->
     with pytest.raises(RequestRefused, match="not offered"):
         one.take(Step.SWITCH)
     one.take(Step.OFFER)
-    assert keys.successors(one.paths) == (NEW,)
+    assert keys.make_replacement_keys(one.paths) == (NEW,)
     with pytest.raises(RequestRefused, match="still uses the old key"):
         one.take(Step.RETIRE)
     for step in Step:
@@ -138,7 +138,7 @@ def test_the_file_that_corosync_reads_is_never_changed(tmp_path: Path) -> None:
     one.take(Step.OFFER, new)
     with pytest.raises(RequestRefused, match="still has the old key"):
         one.take(Step.SWITCH, new)
-    ring_reads(keys.next_of(one.paths[0]))
+    ring_reads(keys.next_key_path(one.paths[0]))
     one.take(Step.SWITCH, new)
     with pytest.raises(RequestRefused, match="still names"):
         one.take(Step.RETIRE, new)
@@ -156,9 +156,9 @@ def test_only_a_node_rotates_and_no_machine_joins_meanwhile(tmp_path: Path) -> N
             wanted = Pull(
                 asking.conf, [asking.key], port, source, token, timeout_s=60, rotation=step and Rotation(step, (NEW,))
             )
-            return "".join(why for _, why in (await detached(partial(compare, wanted))).failures)
+            return "".join(why for _, why in (await detached(partial(query_other_nodes, wanted))).failures)
 
-        token = server.tokens.new()
+        token = server.tokens.create_token()
         assert "only a node" in await refusal(Step.OFFER, token)
         assert await refusal(Step.OFFER) == ""
         assert "is getting a new key" in await refusal(None, token)
@@ -166,7 +166,7 @@ def test_only_a_node_rotates_and_no_machine_joins_meanwhile(tmp_path: Path) -> N
         assert "not made with this node's key" in await refusal(None)
         assert "token is not known" in await refusal(None, token)
         asking.port = port
-        await asking.pull(source, server.tokens.new())
+        await asking.pull(source, server.tokens.create_token())
         assert asking.key.read_bytes() == NEW.secret
 
     Asking(tmp_path).run(scene)

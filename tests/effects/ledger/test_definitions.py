@@ -30,12 +30,12 @@ def read(shelf: Definitions, definition: str, name: VmName = WEB) -> bytes:
 
 def test_what_was_kept_is_there_for_the_next_process(tmp_path: Path) -> None:
     shelf = Definitions(tmp_path / "state" / "definitions")
-    assert asyncio.run(shelf.recall()) == DefinitionsListed()
+    assert asyncio.run(shelf.list_intact()) == DefinitionsListed()
     texts = [b"<domain/>", b"<domain type='kvm'/>"]
     names = [WEB, VmName("../etc/passwd"), VmName("."), VmName("größe 1")]
     assert {keep(shelf, text, name).result for text in texts for name in names} == {Result.DONE}
     again = Definitions(tmp_path / "state" / "definitions")
-    assert set(asyncio.run(again.recall()).definitions) == {(name, checksum(text)) for text in texts for name in names}
+    assert set(asyncio.run(again.list_intact()).definitions) == {(name, checksum(text)) for text in texts for name in names}
     assert [read(again, checksum(text), name) for text in texts for name in names] == [t for t in texts for _ in names]
     assert [path.name for path in tmp_path.iterdir()] == ["state"]
 
@@ -49,7 +49,7 @@ def test_a_text_under_anothers_name_is_refused(tmp_path: Path) -> None:
     shelf = Definitions(tmp_path / "definitions")
     with pytest.raises(EffectError, match="does not match the expected value"):
         keep(shelf, b"<domain/>", definition=checksum(b"other"))
-    assert asyncio.run(shelf.recall()) == DefinitionsListed()
+    assert asyncio.run(shelf.list_intact()) == DefinitionsListed()
 
 
 def test_what_is_missing_or_damaged_is_told(tmp_path: Path) -> None:
@@ -75,7 +75,7 @@ def age(directory: Path, days: int) -> None:
 
 
 def listed(shelf: Definitions) -> set[str]:
-    return {definition for _, definition in asyncio.run(shelf.recall()).definitions}
+    return {definition for _, definition in asyncio.run(shelf.list_intact()).definitions}
 
 
 def test_only_a_sweep_deletes_and_it_spares_the_needed_and_the_newest(tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_a_full_disk_is_a_failed_effect_and_leaves_nothing(tmp_path: Path) -> No
                 fill.write(bytes(4096))
         with pytest.raises(EffectError, match="No space left"):
             keep(shelf, b"<domain>" + b"x" * 20_000 + b"</domain>")
-        assert asyncio.run(shelf.recall()) == DefinitionsListed(((WEB, checksum(b"<domain/>")),))
+        assert asyncio.run(shelf.list_intact()) == DefinitionsListed(((WEB, checksum(b"<domain/>")),))
         assert not list(disk.rglob("*.new"))
 
     in_mounts_of_its_own(full)
@@ -136,7 +136,7 @@ def test_a_link_in_place_of_a_definition_is_not_followed(tmp_path: Path) -> None
     (tmp_path / "elsewhere").write_bytes(text)
     path.symlink_to(tmp_path / "elsewhere")
     with pytest.raises(EffectError, match="symbolic links"):
-        Definitions(tmp_path).text(VmName("web"), checksum(text))
+        Definitions(tmp_path).read_definition(VmName("web"), checksum(text))
 
 
 def test_a_name_that_is_too_long_for_a_file_is_kept_under_a_name_of_its_own(tmp_path: Path) -> None:
@@ -146,5 +146,5 @@ def test_a_name_that_is_too_long_for_a_file_is_kept_under_a_name_of_its_own(tmp_
     for name in names:
         assert keep(shelf, name.encode(), name).result is Result.DONE
     again = Definitions(tmp_path / "definitions")
-    assert set(asyncio.run(again.recall()).definitions) == {(name, checksum(name.encode())) for name in names}
+    assert set(asyncio.run(again.list_intact()).definitions) == {(name, checksum(name.encode())) for name in names}
     assert [read(again, checksum(name.encode()), name) for name in names] == [name.encode() for name in names]

@@ -20,14 +20,14 @@ def at(index: int) -> Version:
 
 def write(state: Path, index: int, whole: bool = True, heard=()) -> None:
     file = LedgerFile(state)
-    file.recall()
-    file.write(Record(Ticket(1), at(index), Rows(known=(Known(NodeId(1), f"boot-{index}", 5130, 2000),)), whole, heard))
+    file.load_ledger()
+    file.write_ledger(Record(Ticket(1), at(index), Rows(known=(Known(NodeId(1), f"boot-{index}", 5130, 2000),)), whole, heard))
     file.close()
 
 
 def doubt(state: Path) -> str:
     file = LedgerFile(state)
-    found = file.recall()
+    found = file.load_ledger()
     file.close()
     assert file.aside == []
     return found.doubt
@@ -45,7 +45,7 @@ def test_a_file_in_its_place_is_a_witness(state: Path) -> None:
     write(state, 2, whole=False, heard=HEARD)
     assert doubt(state) == ""
     file = LedgerFile(state)
-    assert file.recall().heard == HEARD
+    assert file.load_ledger().heard == HEARD
     file.close()
 
 
@@ -68,7 +68,7 @@ def test_content_that_is_copied_into_the_file_is_none(state: Path, tmp_path: Pat
 
 
 def test_another_machines_disk_is_none(state: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rollback, "machine", lambda: "another")
+    monkeypatch.setattr(rollback, "machine_id_hash", lambda: "another")
     assert doubt(state) == "it was written on another machine"
 
 
@@ -80,10 +80,10 @@ def test_another_ledger_is_none(state: Path, tmp_path: Path) -> None:
 
 
 def test_doubt_lasts_until_all_was_written(state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rollback, "machine", lambda: "another")
+    monkeypatch.setattr(rollback, "machine_id_hash", lambda: "another")
     file = LedgerFile(state)
-    assert file.recall().doubt
-    file.write(Record(Ticket(1), at(2), Rows(), whole=False))
+    assert file.load_ledger().doubt
+    file.write_ledger(Record(Ticket(1), at(2), Rows(), whole=False))
     file.close()
     assert doubt(state), "a change alone does not make it a witness"
     write(state, 3)
@@ -126,9 +126,9 @@ def test_the_file_of_an_older_program_has_no_marks_and_gets_them(state: Path) ->
 
 def test_marks_are_compared_only_where_they_are_known() -> None:
     known = rollback.Marks("12.5", "machine", "serial")
-    assert rollback.difference(known, replace_machine(known, "")) == ""
-    assert rollback.difference(known, replace_machine(known, "other"))
-    assert rollback.decode(rollback.encode(known)) == known
+    assert rollback.describe_mark_mismatch(known, replace_machine(known, "")) == ""
+    assert rollback.describe_mark_mismatch(known, replace_machine(known, "other"))
+    assert rollback.decode_marks(rollback.encode_marks(known)) == known
 
 
 def replace_machine(known: rollback.Marks, machine: str) -> rollback.Marks:

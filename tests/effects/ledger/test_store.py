@@ -53,7 +53,7 @@ def at(index: int) -> Version:
 def recalled(directory: Path) -> LedgerRecalled:
     """Return the ledger as a newly started process would read it, and check that no damage is found."""
     file = LedgerFile(directory)
-    found = file.recall()
+    found = file.load_ledger()
     assert file.aside == []
     file.close()
     return found
@@ -62,8 +62,8 @@ def recalled(directory: Path) -> LedgerRecalled:
 def written(directory: Path, rows: Rows = FULL, index: int = 1) -> LedgerRecalled:
     """Write a file with these rows. Returns its content."""
     file = LedgerFile(directory)
-    file.recall()
-    file.write(record(at(index), rows, whole=True))
+    file.load_ledger()
+    file.write_ledger(record(at(index), rows, whole=True))
     file.close()
     return LedgerRecalled(at(index), rows)
 
@@ -78,10 +78,10 @@ def test_nothing_is_remembered_at_first_and_everything_afterwards(tmp_path: Path
 
 def test_a_change_replaces_rows_of_the_same_name_and_takes_out_what_is_forgotten(tmp_path: Path) -> None:
     file = LedgerFile(tmp_path)
-    file.recall()
-    file.write(record(at(0), FULL))
+    file.load_ledger()
+    file.write_ledger(record(at(0), FULL))
     moved = Placed(FULL.placed[1].vm, NodeId(3), generation=99)
-    file.write(record(at(1), Rows(placed=(moved,), forgotten=(VmName("vm00"),), voided=(NodeId(3),), calm=True)))
+    file.write_ledger(record(at(1), Rows(placed=(moved,), forgotten=(VmName("vm00"),), voided=(NodeId(3),), calm=True)))
     file.close()
     found = recalled(tmp_path)
     assert found.version == at(1)
@@ -100,31 +100,31 @@ def test_what_was_written_is_what_the_core_has(changes: list[tuple[Rows, bool, V
     """The file contains the result of `Ledger.apply_rows` for any changes, even if the process restarts between some."""
     with tempfile.TemporaryDirectory() as directory:
         ledger, file = Ledger(), LedgerFile(Path(directory))
-        file.recall()
+        file.load_ledger()
         for rows, whole, version, ends in changes:
             ledger = Ledger() if whole else ledger
             ledger.apply_rows(rows)
-            file.write(record(version, rows, whole=whole))
+            file.write_ledger(record(version, rows, whole=whole))
             if ends:
                 file.close()
                 file = LedgerFile(Path(directory))
-            assert file.recall() == LedgerRecalled(version, ledger.all_rows())
+            assert file.load_ledger() == LedgerRecalled(version, ledger.all_rows())
         file.close()
 
 
 def test_a_change_is_refused_where_what_came_before_it_is_missing(tmp_path: Path) -> None:
     """The preceding version can be missing after a write that timed out but succeeded, or if an operator replaced the file."""
     file = LedgerFile(tmp_path)
-    file.recall()
-    file.write(record(at(5), FULL))
+    file.load_ledger()
+    file.write_ledger(record(at(5), FULL))
     other = LedgerFile(tmp_path / "other")
-    other.recall()
+    other.load_ledger()
     other.close()
     file.close()
     (tmp_path / "other" / NAME).replace(tmp_path / NAME)
     with pytest.raises(EffectError, match=r"has version 0\.0\.0, not 24\.1\.5: the whole ledger must be rewritten"):
-        file.write(record(at(6), Rows(calm=True)))
-    file.write(record(at(6), FULL, whole=True))
+        file.write_ledger(record(at(6), Rows(calm=True)))
+    file.write_ledger(record(at(6), FULL, whole=True))
     file.close()
     assert recalled(tmp_path) == LedgerRecalled(at(6), FULL)
 
@@ -138,10 +138,10 @@ from corolistener.effects.ledger.sqlite import LedgerFile
 from effects.ledger.test_store import generation, record, at
 
 file = LedgerFile(Path(sys.argv[1]))
-index = file.recall().version.index
+index = file.load_ledger().version.index
 while True:
     index += 1
-    file.write(record(at(index), generation(index), whole=index % 5 == 0))
+    file.write_ledger(record(at(index), generation(index), whole=index % 5 == 0))
     os.write(1, f"{index}\\n".encode())
 """
 
@@ -218,15 +218,15 @@ def test_a_full_disk_is_told_in_the_systems_words_and_leaves_what_was_there(tmp_
     def story() -> None:
         tiny_disk(tmp_path, "256k")
         file = LedgerFile(tmp_path)
-        file.recall()
-        file.write(record(at(1), FULL))
+        file.load_ledger()
+        file.write_ledger(record(at(1), FULL))
         fill(tmp_path / "fill")
         for _ in range(2):
             with pytest.raises(EffectError, match="database or disk is full"):
-                file.write(record(at(2), generation(700), whole=True))
+                file.write_ledger(record(at(2), generation(700), whole=True))
         assert recalled(tmp_path) == LedgerRecalled(at(1), FULL), "also a daemon that starts on a full disk"
         (tmp_path / "fill").unlink()
-        file.write(record(at(3), generation(3), whole=True))
+        file.write_ledger(record(at(3), generation(3), whole=True))
         file.close()
         assert recalled(tmp_path) == LedgerRecalled(at(3), generation(3))
 
@@ -238,14 +238,14 @@ def test_the_ledger_lives_on_its_reserve_while_a_log_takes_every_free_block(tmp_
     def story() -> None:
         tiny_disk(tmp_path, "16m")
         written(tmp_path)
-        assert probes.state_disk(str(tmp_path)) == ""
+        assert probes.why_state_disk_is_unusable(str(tmp_path)) == ""
         for process in range(3):
             file = LedgerFile(tmp_path)
-            file.recall()
+            file.load_ledger()
             for index in range(100 * process + 2, 100 * process + 102):
                 fill(tmp_path / f"log-{index}")
-                file.write(record(at(index), generation(index)))
-                assert probes.state_disk(str(tmp_path)) == f"{tmp_path}: No space left on device"
+                file.write_ledger(record(at(index), generation(index)))
+                assert probes.why_state_disk_is_unusable(str(tmp_path)) == f"{tmp_path}: No space left on device"
             file.close()
         assert recalled(tmp_path).version == at(301)
         assert reserve.SIZE // 2 <= (tmp_path / reserve.NAME).stat().st_size < reserve.SIZE
@@ -262,11 +262,11 @@ def test_a_disk_full_from_the_start_remembers_nothing_and_is_used_once_there_is_
         tiny_disk(tmp_path, "64k")
         fill(tmp_path / "fill")
         file = LedgerFile(tmp_path)
-        assert file.recall() == NOTHING
+        assert file.load_ledger() == NOTHING
         with pytest.raises(EffectError, match="full"):
-            file.write(record(at(1), FULL))
+            file.write_ledger(record(at(1), FULL))
         (tmp_path / "fill").unlink()
-        file.write(record(at(2), Rows(panic=Panic("x")), whole=True))
+        file.write_ledger(record(at(2), Rows(panic=Panic("x")), whole=True))
         file.close()
         assert recalled(tmp_path) == LedgerRecalled(at(2), Rows(panic=Panic("x")))
 
@@ -280,8 +280,8 @@ def test_a_read_only_disk_is_read_and_each_write_says_so(tmp_path: Path, log: bo
         tiny_disk(tmp_path, "1m")
         state = tmp_path / "state"
         first = LedgerFile(state)
-        first.recall()
-        first.write(record(at(1), FULL))
+        first.load_ledger()
+        first.write_ledger(record(at(1), FULL))
         if not log:
             first.close()
         assert (state / f"{NAME}-wal").exists() == log
@@ -290,14 +290,14 @@ def test_a_read_only_disk_is_read_and_each_write_says_so(tmp_path: Path, log: bo
         first.close()
         remount(tmp_path, writable=False)
         file = LedgerFile(directory)
-        found = file.recall()
+        found = file.load_ledger()
         assert replace(found, doubt="") == LedgerRecalled(at(1), FULL)
         assert bool(found.doubt) == log, "a copy of the state directory is no witness"
         with pytest.raises(EffectError, match="cannot be written"):
-            file.write(record(at(2), Rows(calm=True)))
-        assert LedgerFile(tmp_path / "never-made").recall() == NOTHING
+            file.write_ledger(record(at(2), Rows(calm=True)))
+        assert LedgerFile(tmp_path / "never-made").load_ledger() == NOTHING
         remount(tmp_path, writable=True)
-        file.write(record(at(2), FULL, whole=True))
+        file.write_ledger(record(at(2), FULL, whole=True))
         file.close()
         assert recalled(directory) == LedgerRecalled(at(2), FULL)
 
@@ -320,7 +320,7 @@ def test_a_damaged_file_is_put_aside_and_the_next_one_is_good(tmp_path: Path, da
     for number in (1, 2):
         (tmp_path / NAME).write_bytes(data)
         file = LedgerFile(tmp_path)
-        assert file.recall() == NOTHING
+        assert file.load_ledger() == NOTHING
         assert [path.name for path, why in file.aside if why] == [f"{NAME}.damaged-{number}"]
         file.close()
         assert (tmp_path / f"{NAME}.damaged-{number}").read_bytes() == data
@@ -342,7 +342,7 @@ def test_no_flipped_bit_goes_unnoticed(tmp_path: Path) -> None:
         (tmp_path / NAME).write_bytes(flipped)
         file = LedgerFile(tmp_path)
         try:
-            found = file.recall()
+            found = file.load_ledger()
         except ConfigError as error:
             refusals.append(error.why)
             continue
@@ -361,11 +361,11 @@ def test_a_directory_or_a_link_in_its_place_is_put_aside(tmp_path: Path) -> None
     written(tmp_path / "elsewhere")
     (tmp_path / NAME).symlink_to(tmp_path / "elsewhere" / NAME)
     file = LedgerFile(tmp_path)
-    assert file.recall() == NOTHING
+    assert file.load_ledger() == NOTHING
     file.close()
     (tmp_path / NAME).unlink()
     (tmp_path / NAME).mkdir()
-    assert file.recall() == NOTHING
+    assert file.load_ledger() == NOTHING
     file.close()
     assert [path.name for path, _ in file.aside] == [f"{NAME}.damaged-1", f"{NAME}.damaged-2"]
     assert recalled(tmp_path / "elsewhere").rows == FULL
@@ -376,7 +376,7 @@ def test_another_programs_database_is_put_aside(tmp_path: Path) -> None:
         db.execute("CREATE TABLE cookies (taste)")
     db.close()
     file = LedgerFile(tmp_path)
-    assert file.recall() == NOTHING
+    assert file.load_ledger() == NOTHING
     assert file.aside[0][1].startswith("it belongs to another program")
     file.close()
 
@@ -388,7 +388,10 @@ def test_a_newer_schema_is_refused_and_left_alone(tmp_path: Path) -> None:
     db.close()
     before = (tmp_path / NAME).read_bytes()
     file = LedgerFile(tmp_path)
-    for error, call in ((ConfigError, file.recall), (EffectError, lambda: file.write(record(at(9), FULL, whole=True)))):
+    for error, call in (
+        (ConfigError, file.load_ledger),
+        (EffectError, lambda: file.write_ledger(record(at(9), FULL, whole=True))),
+    ):
         with pytest.raises(error, match=r"a newer corolistener wrote it \(schema 2, this one knows 1\)"):
             call()
     assert (tmp_path / NAME).read_bytes() == before
@@ -397,37 +400,40 @@ def test_a_newer_schema_is_refused_and_left_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize("row", [("reservation", "1", "{}"), ("known", "1", '{"node":"one"}')])
 def test_an_intact_row_that_cannot_be_read_is_refused_and_left_alone(tmp_path: Path, row: tuple[str, str, str]) -> None:
     """All replicas may have the row. If each put its file aside, the cluster would forget its VMs."""
-    from corolistener.effects.ledger.sqlite import _sum
+    from corolistener.effects.ledger.sqlite import _row_checksum
 
     written(tmp_path)
     with sqlite3.connect(tmp_path / NAME) as db:
-        db.execute("REPLACE INTO ledger VALUES (?, ?, ?, ?)", (*row, _sum(*row)))
+        db.execute("REPLACE INTO ledger VALUES (?, ?, ?, ?)", (*row, _row_checksum(*row)))
     db.close()
     before = (tmp_path / NAME).read_bytes()
     file = LedgerFile(tmp_path)
-    for error, call in ((ConfigError, file.recall), (EffectError, lambda: file.write(record(at(9), FULL, whole=True)))):
+    for error, call in (
+        (ConfigError, file.load_ledger),
+        (EffectError, lambda: file.write_ledger(record(at(9), FULL, whole=True))),
+    ):
         with pytest.raises(error, match=r"a newer corolistener wrote it \(.+\): upgrade corolistener$"):
             call()
     assert ((tmp_path / NAME).read_bytes(), file.aside) == (before, [])
 
 
 def test_fields_of_a_newer_program_are_ignored_and_missing_ones_have_defaults(tmp_path: Path) -> None:
-    from corolistener.effects.ledger.sqlite import _sum
+    from corolistener.effects.ledger.sqlite import _row_checksum
 
     written(tmp_path, Rows())
     row = ("known", "1", '{"node":1,"boot":"b","lease_ms":1,"grace_ms":2,"of_the_future":[]}')
     with sqlite3.connect(tmp_path / NAME) as db:
-        db.execute("INSERT INTO ledger VALUES (?, ?, ?, ?)", (*row, _sum(*row)))
+        db.execute("INSERT INTO ledger VALUES (?, ?, ?, ?)", (*row, _row_checksum(*row)))
     db.close()
     assert recalled(tmp_path).rows == Rows(known=(Known(NodeId(1), "b", 1, 2, 0),))
 
 
 def test_who_else_has_the_file_keeps_a_second_process_out(tmp_path: Path) -> None:
     first = LedgerFile(tmp_path)
-    first.recall()
-    first.write(record(at(1), FULL))
+    first.load_ledger()
+    first.write_ledger(record(at(1), FULL))
     script = "from pathlib import Path; import sys; from corolistener.effects.ledger.sqlite import LedgerFile\n"
-    argv = [sys.executable, "-c", script + "LedgerFile(Path(sys.argv[1])).recall()", str(tmp_path)]
+    argv = [sys.executable, "-c", script + "LedgerFile(Path(sys.argv[1])).load_ledger()", str(tmp_path)]
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert "database is locked" in done.stderr.splitlines()[-1]
@@ -438,12 +444,12 @@ def test_who_else_has_the_file_keeps_a_second_process_out(tmp_path: Path) -> Non
 @pytest.mark.parametrize("lost", ["", "-wal"])
 def test_a_file_taken_away_while_in_use_is_not_written_to_in_silence(tmp_path: Path, lost: str) -> None:
     file = LedgerFile(tmp_path)
-    file.recall()
-    file.write(record(at(1), FULL))
+    file.load_ledger()
+    file.write_ledger(record(at(1), FULL))
     (tmp_path / f"{NAME}{lost}").unlink()
     with pytest.raises(EffectError, match=r"was moved or removed|the whole ledger must be rewritten|disk I/O|malformed"):
-        file.write(record(at(2), Rows(calm=True)))
-    file.write(record(at(3), FULL, whole=True))
+        file.write_ledger(record(at(2), Rows(calm=True)))
+    file.write_ledger(record(at(3), FULL, whole=True))
     file.close()
     assert recalled(tmp_path) == LedgerRecalled(at(3), FULL)
 
@@ -457,7 +463,7 @@ def test_the_port_tells_what_happened(tmp_path: Path) -> None:
 
     async def story() -> None:
         memory = Memory(str(tmp_path), str(tmp_path), lambda path, why: told.append(path.name))
-        assert await memory.recall() == NOTHING
+        assert await memory.load_ledger() == NOTHING
         assert (await memory.perform(record(at(1), FULL))).result is Result.DONE
         (tmp_path / NAME).unlink()
         with pytest.raises(EffectError, match="moved or removed"):
@@ -475,15 +481,15 @@ def test_a_ledger_of_another_cluster_is_kept_beside_when_it_is_replaced(tmp_path
     ours, other = replace(FULL, cluster="ours"), replace(FULL, cluster="other", owned=True, panic=None)
     before = written(tmp_path, other)
     file = LedgerFile(tmp_path)
-    assert file.recall() == before
-    file.write(record(at(7), ours, whole=True))
+    assert file.load_ledger() == before
+    file.write_ledger(record(at(7), ours, whole=True))
     [(copy, why)] = file.aside
     assert (copy.name, why) == (f"{NAME}.other-cluster-1", "it belongs to another cluster")
-    file.write(record(at(8), ours, whole=True))
+    file.write_ledger(record(at(8), ours, whole=True))
     assert len(file.aside) == 1, "the same cluster's is replaced without more ado"
     file.close()
     assert recalled(tmp_path).rows == ours
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     copy.rename(elsewhere / NAME)
-    assert LedgerFile(elsewhere).recall().rows == before.rows
+    assert LedgerFile(elsewhere).load_ledger().rows == before.rows

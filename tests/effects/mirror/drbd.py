@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from corolistener.effects.mirror.tools import failure
+from corolistener.effects.mirror.tools import mirror_error
 
 MAGIC = b"DRBD"
 
@@ -136,11 +136,11 @@ exists -
 
     def _promote(self, force):
         if not force and self.disk not in ("UpToDate", "Consistent"):
-            raise failure("Need access to UpToDate data")
+            raise mirror_error("Need access to UpToDate data")
         self.role = "Primary"
         self.disk = "UpToDate"
 
     def _demote(self):
         if self.is_open:
-            raise failure("Device is held open by someone")
+            raise mirror_error("Device is held open by someone")
         self.role = "Secondary"

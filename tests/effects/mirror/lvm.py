@@ -5,7 +5,7 @@ import os
 import struct
 from dataclasses import dataclass, field
 
-from corolistener.effects.mirror.tools import failure
+from corolistener.effects.mirror.tools import mirror_error
 from corolistener.host import files
 
 OLD = b"o"
@@ -65,10 +65,10 @@ class Lvm:
     def lvcreate(self, words):
         name = value(words, "--name")
         if name in self.volumes:
-            raise failure("lvcreate: it already exists")
+            raise mirror_error("lvcreate: it already exists")
         size = int(value(words, "--size").removesuffix("b"))
         if size <= 0:
-            raise failure("lvcreate: the size is invalid")
+            raise mirror_error("lvcreate: the size is invalid")
         skipped = "--setactivationskip y" in " ".join(words)
         self.volumes[name] = Volume([value(words, "--addtag")], active_at_boot=not skipped)
         self.write(OLD * size, name)
@@ -83,7 +83,7 @@ class Lvm:
 
     def lvremove(self, words, *names):
         if self.held.intersection(names):
-            raise failure("lvremove: it is in use")
+            raise mirror_error("lvremove: it is in use")
         snapshots = [name for name, each in self.volumes.items() if each.origin in names]
         for name in (*names, *snapshots):
             if "issue_discards=0" in value(words, "--config"):

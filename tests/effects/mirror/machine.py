@@ -5,7 +5,7 @@ from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.mirror.steps import Site
-from corolistener.effects.mirror.tools import failure
+from corolistener.effects.mirror.tools import mirror_error
 from effects.mirror.drbd import Drbd
 from effects.mirror.lvm import Lvm
 
@@ -48,15 +48,15 @@ class Machine:
         if verb in self.during:
             self.during.pop(verb)()
         if verb in self.failing:
-            raise failure(f"{verb} fails")
+            raise mirror_error(f"{verb} fails")
         if program == "drbdadm":
             return self.drbd.adm(stdin, verb, *words)
         return {"lvm": self.lvm.run, "drbdsetup": self.drbd.setup, "drbdmeta": self.drbd.meta}[program](verb, *words)
 
     def look(self):
         """Let the effect see what the test has changed. Return the copies that it reports."""
-        self.wait(self.effect._watch.group.look())
-        self.wait(self.effect._watch.listed())
+        self.wait(self.effect._watch.group.refresh())
+        self.wait(self.effect._watch.await_fresh_listing())
         return self.posted[-1].copies
 
     def perform(self, step, row=WEB):

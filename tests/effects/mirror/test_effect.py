@@ -46,7 +46,7 @@ def root(places, tmp_path, monkeypatch):
     (tmp_path / "lvm").chmod(0o755)
     (tmp_path / "drbdmeta.says").write_text("A1:B0:C0:D0:1:1:1:1:0:1:0")
     monkeypatch.setitem(programs.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
-    run_files.keep(RECORD)
+    run_files.write_record(RECORD)
     return tmp_path
 
 
@@ -72,30 +72,30 @@ def run_daemon(root, state, step, repairs=False, before=lambda: None):
 
 
 def test_a_starting_daemon_removes_the_permits_of_removed_mirrors(root):
-    run_files.keep(replace(RECORD, name="db", id="valid", slot=1))
+    run_files.write_record(replace(RECORD, name="db", id="valid", slot=1))
     for name, key in (("web", "earlier"), ("gone", "removed"), ("db", "valid")):
-        run_files.permit(replace(WEB, name=name, id=key))
+        run_files.write_permit(replace(WEB, name=name, id=key))
     run_daemon(root, WHOLE, MirrorStep.CONNECT)
-    assert run_files.permits() == {"valid"}
+    assert run_files.read_permit_ids() == {"valid"}
 
 
 def test_an_attach_removes_only_the_permit_of_another_mirror(root):
-    run_daemon(root, DOWN, MirrorStep.ATTACH, before=lambda: run_files.permit(WEB))
-    assert run_files.permits() == {"new"}
-    run_daemon(root, DOWN, MirrorStep.ATTACH, before=lambda: run_files.permit(replace(WEB, id="earlier")))
-    assert not run_files.permits()
+    run_daemon(root, DOWN, MirrorStep.ATTACH, before=lambda: run_files.write_permit(WEB))
+    assert run_files.read_permit_ids() == {"new"}
+    run_daemon(root, DOWN, MirrorStep.ATTACH, before=lambda: run_files.write_permit(replace(WEB, id="earlier")))
+    assert not run_files.read_permit_ids()
 
 
 def test_a_permit_comes_and_goes(root):
     run_daemon(root, ALONE, MirrorStep.PERMIT)
-    assert names.permit("web").exists()
+    assert names.permit_path("web").exists()
     run_daemon(root, ALONE, MirrorStep.FORBID)
-    assert not names.permit("web").exists()
+    assert not names.permit_path("web").exists()
 
 
 def test_a_running_mirror_gets_the_handler_for_failed_disks(root):
     assert "disk-options 7400 --on-io-error=call-local-io-error" in run_daemon(root, WHOLE, MirrorStep.CONNECT)
-    text = run_files.path("web", "conf").read_text()
+    text = run_files.file_path("web", "conf").read_text()
     assert "on-io-error call-local-io-error;" in text
     assert 'local-io-error "/bin/true local-io-error; exit";' in text
 
@@ -120,18 +120,18 @@ def test_the_mark_follows_the_listing(root):
 
 
 def test_a_frozen_primary_is_not_resumed(root):
-    run_files.path("web", "release").touch()
+    run_files.file_path("web", "release").touch()
     assert "resume-io" not in run_daemon(root, FROZEN, MirrorStep.CONNECT)
 
 
 def test_only_an_interrupted_attach_is_followed_by_a_resume(root):
     assert "resume-io" not in run_daemon(root, ALONE, MirrorStep.CONNECT)
-    run_files.path("web", "release").touch()
+    run_files.file_path("web", "release").touch()
     assert "resume-io" in run_daemon(root, ALONE, MirrorStep.CONNECT)
 
 
 def test_a_source_that_has_failed_awaits_a_repair(root):
-    names.failed_source("web").touch()
+    names.failed_source_path("web").touch()
     assert "drbdadm attach" not in run_daemon(root, DOWN, MirrorStep.ATTACH)
     calls = run_daemon(root, DOWN, MirrorStep.ATTACH, repairs=True)
     assert calls.index("set-gi") < calls.index("drbdadm attach")
@@ -154,8 +154,8 @@ def test_a_source_is_not_attached_under_a_waiting_write(root):
 def test_the_flags_are_corrected(root, line, last_call):
     async def run():
         tools = Tools()
-        found = await metadata.read(tools, "vg0", WEB)
-        await metadata.change(tools, "vg0", WEB, found, trust.metadata_for_attach(found, named=False))
+        found = await metadata.read_state(tools, "vg0", WEB)
+        await metadata.write_changes(tools, "vg0", WEB, found, trust.metadata_for_attach(found, named=False))
 
     (root / "drbdmeta.says").write_text(line)
     asyncio.run(run())

@@ -214,14 +214,14 @@ def from_kernel(host, monkeypatch):
     monkeypatch.setattr(names, "RUN", host.root)
     monkeypatch.setattr(kernel, "call", lambda *_: 0)
     record = Record("web", "id", 0, 0, 1, 1 << 30, 1 << 30)
-    (host.root / "mirror-web.conf").write_text(resource_file.text(record, "vg0", "hook", "", nine=False))
+    (host.root / "mirror-web.conf").write_text(resource_file.render_config(record, "vg0", "hook", "", nine=False))
     (host.root / "drbd").write_text("7400: cs:Connected\n")
     host.program("drbdadm", "exit 4")
     helper.PARAMETER.write_text(f"{host.root}/drbdadm\n")
     for _ in range(2):
         resident.install(str(host.root / "hook"))
     return lambda *words: (
-        subprocess.run([helper.present(), *words], env={"PATH": "/nowhere"}, timeout=120, check=False).returncode
+        subprocess.run([helper.loaded_helper_path(), *words], env={"PATH": "/nowhere"}, timeout=120, check=False).returncode
     )
 
 
@@ -265,7 +265,7 @@ def test_other_calls_reach_the_former_helper(host, from_kernel):
     assert from_kernel("fence-peer", "minor-7400") == 4
     assert from_kernel("local-io-error", "minor-740") == 4
     assert not host.reset.exists()
-    assert not helper.present_objection()
+    assert not helper.why_loaded_helper_is_unusable()
 
 
 @pytest.mark.usefixtures("from_kernel")

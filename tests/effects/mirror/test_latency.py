@@ -15,10 +15,10 @@ STREAMING = Counters(writes=400, write_ms=400 * 900, requests=400, sectors=400 *
 def after(*periods):
     found = Latency()
     total = Counters(7, 7, 7, 7)
-    found.note(total)
+    found.record_counters(total)
     for period in periods:
         total = Counters(*map(sum, zip(total, period, strict=True)))
-        found.note(total)
+        found.record_counters(total)
     return found.slow_ms
 
 
@@ -48,4 +48,4 @@ def test_the_fields_are_the_kernels(tmp_path, monkeypatch):
     (tmp_path / "0:0").mkdir()
     (tmp_path / "0:0/stat").write_text("  1 2 30 4   5 6 70 800   0 9 10 0 0 0 0 0 0\n")
     monkeypatch.setattr(latency, "DEVICES", tmp_path)
-    assert latency.counters(str(tmp_path)) == Counters(writes=5, write_ms=800, requests=6, sectors=100)
+    assert latency.read_counters(str(tmp_path)) == Counters(writes=5, write_ms=800, requests=6, sectors=100)

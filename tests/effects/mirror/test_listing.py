@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.core.model.mirrors import Disk, Link
-from corolistener.effects.mirror.listing import parse
+from corolistener.effects.mirror.listing import parse_resources
 from corolistener.errors import EffectError
 
 RECORDED = """\
@@ -29,7 +29,7 @@ exists -
 
 
 def test_a_connected_primary():
-    (web,) = parse(RECORDED).values()
+    (web,) = parse_resources(RECORDED).values()
     assert (web.minors, web.size, web.link) == ([7400], 9 << 20, Link.CONNECTED)
     assert web.disk is web.peer_disk is Disk.UP_TO_DATE
     assert web.primary
@@ -38,12 +38,12 @@ def test_a_connected_primary():
 
 
 def test_a_handshake_is_no_connection():
-    (web,) = parse(RECORDED.replace("Established", "Off")).values()
+    (web,) = parse_resources(RECORDED.replace("Established", "Off")).values()
     assert (web.link, web.peer_disk) == (Link.WAITING, Disk.UNKNOWN)
 
 
 def test_a_resync_in_drbd_9():
-    (found,) = parse(NINE).values()
+    (found,) = parse_resources(NINE).values()
     assert found.resyncing
     assert found.peer_primary
     assert (found.disk, found.behind) == (Disk.INCONSISTENT, 1 << 20)
@@ -51,4 +51,4 @@ def test_a_resync_in_drbd_9():
 
 def test_a_cut_listing_is_refused():
     with pytest.raises(EffectError):
-        parse(RECORDED.removesuffix("exists -\n"))
+        parse_resources(RECORDED.removesuffix("exists -\n"))

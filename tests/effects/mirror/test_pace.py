@@ -9,7 +9,7 @@ import pytest
 
 from corolistener.core.model.mirrors import MIRRORS_MOST, Disk, Link
 from corolistener.effects.mirror import pace, resource_file
-from corolistener.effects.mirror.listing import Resource, parse
+from corolistener.effects.mirror.listing import Resource, parse_resources
 from corolistener.effects.mirror.pace import UNPACED, Pace
 from corolistener.effects.mirror.run_files import Record
 from effects.mirror.test_listing import RECORDED
@@ -51,7 +51,7 @@ class Host:
     def restart(self):
         self.pace = Pace(self, self, lambda: self.limit)
 
-    def resource(self, name):
+    def resource_state(self, name):
         return self.states[name]
 
     async def run(self, _, verb, *words):
@@ -74,7 +74,7 @@ class Host:
             self.states = {name: replace(state, resyncing=name in resyncing) for name, state in self.states.items()}
         self.calls.clear()
         self.order.clear()
-        asyncio.run(self.pace.adjust())
+        asyncio.run(self.pace.adjust_rates())
         return [each.c_max_rate >> 10 for each in self.rates.values()]
 
 
@@ -104,7 +104,7 @@ def test_the_running_ones_share_the_limit_and_idle_ones_could_all_begin():
 @pytest.mark.parametrize("replication", ["VerifyS", "VerifyT"])
 def test_a_verify_counts_like_a_resync(replication):
     host = Host(limit=60)
-    (host.states["b"],) = parse(RECORDED.replace("Established", replication)).values()
+    (host.states["b"],) = parse_resources(RECORDED.replace("Established", replication)).values()
     assert not host.states["b"].resyncing
     assert host.adjust("a") == [30, 30, 20]
 
@@ -143,7 +143,12 @@ def test_unsetting_brings_the_usual_options_back_even_after_a_restart():
 
 def test_the_usual_rates_are_those_of_the_resource_file():
     assert resource_file.DISK == "resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
-    assert UNPACED.words() == ["--resync-rate=51200", "--c-fill-target=2048", "--c-min-rate=20480", "--c-max-rate=256000"]
+    assert UNPACED.as_drbdsetup_options() == [
+        "--resync-rate=51200",
+        "--c-fill-target=2048",
+        "--c-min-rate=20480",
+        "--c-max-rate=256000",
+    ]
 
 
 def test_rates_that_a_new_connection_has_brought_are_lowered():
@@ -174,7 +179,7 @@ def test_a_frozen_or_diskless_mirror_gets_no_call():
 
 
 def test_the_shares_use_most_of_the_limit_and_seldom_change():
-    shares = {count: pace.share_of(100, count) for count in range(1, MIRRORS_MOST + 1)}
+    shares = {count: pace.bandwidth_share_kib(100, count) for count in range(1, MIRRORS_MOST + 1)}
     assert all(0.8 * (100 << 10) <= count * share <= 100 << 10 for count, share in shares.items())
     assert len(set(shares.values())) < 30
-    assert pace.share_of(1, MIRRORS_MOST) == pace.LEAST_KIB
+    assert pace.bandwidth_share_kib(1, MIRRORS_MOST) == pace.LEAST_KIB

@@ -24,7 +24,7 @@ NINE = {"on-io-error": "detach", "auto-promote": "no", "quorum": "off"}
 
 
 def text(nine=False):
-    return resource_file.text(RECORD, "vg0", "/a handler", "secret", nine)
+    return resource_file.render_config(RECORD, "vg0", "/a handler", "secret", nine)
 
 
 @pytest.mark.parametrize(("nine", "own"), [(False, EIGHT), (True, NINE)], ids=["8.4", "9"])
@@ -50,4 +50,4 @@ def test_the_second_host_has_its_own_volumes_and_address():
 
 
 def test_no_copy_of_another_mirror_or_cluster_knows_the_secret():
-    assert len({resource_file.secret_of(key, name) for key in (b"a", b"b") for name in ("old", "new")}) == 4
+    assert len({resource_file.derive_shared_secret(key, name) for key in (b"a", b"b") for name in ("old", "new")}) == 4

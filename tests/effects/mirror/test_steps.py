@@ -18,16 +18,16 @@ def test_only_its_own_step_writes_or_removes_a_permit(machine):
     others = "make extend connect promote resize disconnect demote close down attach"
     for step in others.split():
         machine.do(step)
-        assert not names.permit("web").exists()
+        assert not names.permit_path("web").exists()
     machine.drbd.disk = "UpToDate"
     machine.do(f"permit {others}")
-    assert names.permit("web").exists()
+    assert names.permit_path("web").exists()
     machine.do("forbid")
-    assert not names.permit("web").exists()
+    assert not names.permit_path("web").exists()
 
 
 def test_a_permit_wakes_the_handler(machine):
-    pipe = run_files.path("web", "pipe")
+    pipe = run_files.file_path("web", "pipe")
     os.mkfifo(pipe)
     with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)) as handler:
         machine.do("permit")
@@ -50,9 +50,9 @@ def test_a_connection_has_the_rows_route_and_a_secret_that_is_in_no_file(machine
     assert machine.drbd.connection == "StandAlone"
     machine.do("connect")
     assert 'on "_this_host" { address 192.0.2.1:7400; }' in machine.drbd.net
-    assert resource_file.secret_of(b"key", WEB.id) in machine.drbd.net
-    assert "secret" not in run_files.path("web", "conf").read_text()
-    assert run_files.records()["web"].route == WEB.route
+    assert resource_file.derive_shared_secret(b"key", WEB.id) in machine.drbd.net
+    assert "secret" not in run_files.file_path("web", "conf").read_text()
+    assert run_files.read_records()["web"].route == WEB.route
 
 
 def test_no_connection_without_the_handler_or_the_port(machine):
@@ -167,7 +167,7 @@ def test_a_device_never_grows_beyond_its_volume_or_its_row(machine):
     assert machine.drbd.size == SIZE
     machine.do("connect", LARGER)
     assert machine.drbd.size == LARGER.size
-    assert run_files.records()["web"].size == LARGER.size
+    assert run_files.read_records()["web"].size == LARGER.size
 
 
 def test_a_rounded_volume_with_unreadable_metadata_shows_as_failed(machine):
@@ -229,7 +229,7 @@ def test_only_a_copy_that_may_write_alone_gets_the_waiting_requests(machine, dis
     machine.drbd.pending = 1
     machine.do("attach")
     assert (machine.drbd.pending, machine.drbd.suspended) == (pending, suspended)
-    assert not run_files.path("web", "release").exists()
+    assert not run_files.file_path("web", "release").exists()
 
 
 @pytest.mark.parametrize("flags", ["1:1:1:0:0:0:0", "1:1:0:0:0:0:1", "1:1:0:0:0:0:0", "0:1:1:0:0:0:1"])
@@ -246,7 +246,7 @@ def test_a_lost_handler_is_called_again_without_a_meeting(machine):
     machine.drbd.suspended = "fencing"
     for step, calls in (("forbid", 0), ("permit", 1)):
         machine.do(step)
-        machine.wait(machine.effect._revive("web"))
+        machine.wait(machine.effect._call_handler_if_stuck("web"))
         assert machine.drbd.handler_calls == calls
     assert "192.0.2.2" not in machine.drbd.net
     assert (machine.drbd.connection, machine.drbd.suspended) == ("StandAlone", "fencing")
@@ -267,7 +267,7 @@ def test_drbd_9_is_not_connected_for_its_handler(machine, places):
     machine.drbd.suspended = "fencing"
     machine.do("promote permit")
     (places / "version").write_text("9.2.0\n")
-    machine.wait(machine.effect._revive("web"))
+    machine.wait(machine.effect._call_handler_if_stuck("web"))
     assert not machine.drbd.net
 
 
@@ -278,16 +278,16 @@ def test_no_handler_is_called_without_a_disk_or_beside_the_peer(machine, disk, p
     machine.drbd.disk = disk
     machine.drbd.meet(peer)
     machine.look()
-    machine.wait(machine.effect._revive("web"))
+    machine.wait(machine.effect._call_handler_if_stuck("web"))
     assert not machine.drbd.handler_calls
 
 
 def test_a_host_that_leaves_keeps_its_data_and_an_open_mirror(machine):
     machine.do("promote permit")
     machine.drbd.is_open = True
-    assert "stays up" in "".join(machine.wait(teardown.all_down()))
-    assert run_files.records()
+    assert "stays up" in "".join(machine.wait(teardown.take_all_resources_down()))
+    assert run_files.read_records()
     machine.drbd.is_open = False
-    assert not machine.wait(teardown.all_down())
-    assert not run_files.permits()
+    assert not machine.wait(teardown.take_all_resources_down())
+    assert not run_files.read_permit_ids()
     assert machine.lvm.data() == DATA

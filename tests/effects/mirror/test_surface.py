@@ -34,7 +34,7 @@ class Disk:
         return os.pwritev(descriptor, buffers, offset)
 
     def search(self, sector=512, stop=None):
-        return surface.unreadable(self.path, sector, Progress(), stop or Event())
+        return surface.find_unreadable_sectors(self.path, sector, Progress(), stop or Event())
 
     def zeros(self):
         data = self.path.read_bytes()
@@ -89,5 +89,5 @@ def test_only_sectors_that_still_fail_are_overwritten(disk):
     disk.bad = {10, 11, 12, 4000}
     found = disk.search()
     disk.bad = {10, 12, 77}
-    assert surface.overwrite(disk.path, 512, found) == 1024
+    assert surface.zero_unreadable_sectors(disk.path, 512, found) == 1024
     assert disk.zeros() == {10, 12}

@@ -46,7 +46,7 @@ def test_half_a_copy_is_made_again(empty):
 def test_only_a_higher_serial_replaces_a_copy(machine):
     machine.do("make")
     assert machine.lvm.data() == DATA
-    names.failed_source("web").touch()
+    names.failed_source_path("web").touch()
     machine.do("make attach", RENEWED)
     assert machine.lvm.data() == bytes(SIZE)
     assert machine.drbd.disk == "Inconsistent"
@@ -105,7 +105,7 @@ def test_the_steps_of_a_namesake_leave_a_mirror_alone(machine):
     machine.do("connect promote")
     for step in ("permit", "make", "extend", "attach", "connect", "promote", "resize"):
         machine.refusal(step, NAMESAKE)
-    assert not run_files.permits()
+    assert not run_files.read_permit_ids()
     machine.do("disconnect demote down delete", NAMESAKE)
     assert (machine.drbd.role, machine.drbd.connection) == ("Primary", "Connecting")
     assert machine.link.is_symlink()
@@ -169,11 +169,11 @@ def test_a_copy_grows_by_zeros_and_never_shrinks(machine):
 
 def test_a_removal_leaves_nothing_for_a_successor(machine, places):
     machine.do("permit")
-    run_files.publish(WEB, qcow2=True)
-    for path in (names.failed_source("web"), run_files.path("web", "release"), places / "drbd-minor-7400.lkbd"):
+    run_files.create_device_link(WEB, qcow2=True)
+    for path in (names.failed_source_path("web"), run_files.file_path("web", "release"), places / "drbd-minor-7400.lkbd"):
         path.touch()
-    run_files.path("web", "feeding").touch()
-    machine.during["down"] = run_files.path("web", "paired").touch
+    run_files.file_path("web", "feeding").touch()
+    machine.during["down"] = run_files.file_path("web", "paired").touch
     machine.do("delete")
     assert machine.drbd.disk is None
     assert not machine.look()
@@ -231,5 +231,5 @@ def test_only_a_removal_of_the_volume_ends_its_reading(machine, monkeypatch, ste
         stops[0].set()
         await reading
 
-    monkeypatch.setattr(surface, "unreadable", slowly)
+    monkeypatch.setattr(surface, "find_unreadable_sectors", slowly)
     machine.wait(both())

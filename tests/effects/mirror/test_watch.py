@@ -58,7 +58,7 @@ def test_each_kind_of_resync(machine):
 
 def test_a_permit_is_gone_only_in_a_listing_that_began_without_it(machine):
     def withdraw():
-        run_files.forbid("web")
+        run_files.remove_permit("web")
         machine.drbd.meet("UpToDate")
 
     machine.do("permit")
@@ -70,13 +70,13 @@ def test_a_permit_is_gone_only_in_a_listing_that_began_without_it(machine):
 
 def test_a_listing_sets_no_mark_that_a_new_permit_may_have_outdated(machine):
     machine.drbd.meet("UpToDate")
-    machine.during["events2"] = lambda: run_files.permit(WEB)
+    machine.during["events2"] = lambda: run_files.write_permit(WEB)
     machine.look()
     assert not run_files.is_paired("web")
 
 
 def test_a_current_peer_ends_the_mark_of_a_broken_resync(machine):
-    feeding = run_files.path("web", "feeding")
+    feeding = run_files.file_path("web", "feeding")
     feeding.touch()
     machine.look()
     assert feeding.exists()
@@ -88,7 +88,7 @@ def test_a_current_peer_ends_the_mark_of_a_broken_resync(machine):
 def test_a_listing_restores_no_mark_that_the_handler_has_removed(machine):
     machine.drbd.meet("UpToDate")
     machine.do("permit")
-    machine.during["events2"] = run_files.path("web", "paired").unlink
+    machine.during["events2"] = run_files.file_path("web", "paired").unlink
     machine.look()
     assert not run_files.is_paired("web")
 
@@ -100,7 +100,7 @@ def test_without_a_listing_the_last_state_stays_and_only_permits_change(machine)
         with pytest.raises(EffectError):
             machine.wait(machine.perform(step))
     assert machine.drbd.role == "Secondary"
-    assert not run_files.permits()
+    assert not run_files.read_permit_ids()
     assert machine.posted[-1].copies == (replace(ALONE, permit=True),)
     assert machine.posted[-1].host.why == "events2 fails"
 

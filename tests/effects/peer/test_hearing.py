@@ -27,5 +27,5 @@ def reading(at, received=7, pings=0, connected=True, took=0.0):
 )
 def test_what_the_counters_say(monkeypatch, readings, heard):
     coming, ear = iter(readings), Hearing()
-    monkeypatch.setattr(hearing, "traffic", lambda node: next(coming))
-    assert [asyncio.run(ear.hears(NodeId(2))) for _ in readings] == heard
+    monkeypatch.setattr(hearing, "read_traffic_counters", lambda node: next(coming))
+    assert [asyncio.run(ear.is_node_heard(NodeId(2))) for _ in readings] == heard

@@ -35,20 +35,20 @@ def test_changes_are_told_and_a_corosync_without_an_answer_shows_no_life(corosyn
 
     async def looks() -> None:
         watching = links.Links(lambda: awaited, told.append)
-        await watching.look()
+        await watching.poll_and_report()
         assert told == []
         corosync[:] = [N1, N3]
-        await watching.look()
-        await watching.look()
+        await watching.poll_and_report()
+        await watching.poll_and_report()
         assert told == [Linked((N3,))]
         corosync.append(None)
-        await watching.look()
+        await watching.poll_and_report()
         assert told[-1] == Linked(())
         corosync[:] = [N2, N3]
-        await watching.look()
+        await watching.poll_and_report()
         assert told[-1] == Linked((N2, N3))
         awaited.clear()
-        await watching.look()
+        await watching.poll_and_report()
         assert told[-1] == Linked(())
 
     asyncio.run(looks())
@@ -94,12 +94,12 @@ def test_a_survey_has_the_own_links_or_the_nodes_that_answer(corosync: list[Node
     async def looks() -> None:
         survey = links.Survey(N2, lambda: True, lambda: answers, told.append)
         corosync[:] = [N3]
-        await survey.look()
-        await survey.look()
+        await survey.poll_and_report()
+        await survey.poll_and_report()
         assert told == [LinksSurveyed(((N2, (N3,)), (N3, (N1, N2))))]
         corosync[:] = [None]
         answers.append(Answered("192.0.2.1", N1, ConfigId(1), b"", N2, hears=(N3,)))
-        await survey.look()
+        await survey.poll_and_report()
         assert told[1:] == [LinksSurveyed(((N1, (N3,)), (N2, (N1, N3)), (N3, (N1, N2))))]
 
     asyncio.run(looks())

@@ -10,7 +10,7 @@ import pytest
 
 from corolistener.confchange.apply import config_id
 from corolistener.effects.peer import removal
-from corolistener.effects.peer.pull import Pull, Pulled, pull, receive
+from corolistener.effects.peer.pull import Pull, Pulled, pull_and_install, receive_frame
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
@@ -107,9 +107,9 @@ def test_a_newest_file_without_this_node_is_refused_and_no_older_one_taken(askin
     asking.run(scene)
     assert names(asking.directory) == ["corolistener-removed", "corosync.conf", "key"]
     path = asking.directory / "corosync.conf"
-    assert "have removed this node" in removal.doubt(path)
+    assert "have removed this node" in removal.why_ledger_is_untrusted(path)
     path.write_text("# the file of a new join")
-    assert not removal.doubt(path)
+    assert not removal.why_ledger_is_untrusted(path)
 
 
 def test_this_machine_s_node_is_found_by_its_address_even_under_another_id(asking: Asking) -> None:
@@ -200,7 +200,7 @@ def with_key(file: wire.File, secret: bytes = KEY.secret) -> Stranger:
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         greeting = wire.greeting()
         writer.write(wire.frame(greeting))
-        sent = wire.read_sealed_request(await receive(reader, wire.QUESTION_MOST))
+        sent = wire.read_sealed_request(await receive_frame(reader, wire.QUESTION_MOST))
         writer.write(wire.frame(wire.Channel(secret, greeting.nonce, sent.nonce).seal_reply(wire.Reply(file))))
         await reader.read()
 
@@ -326,7 +326,7 @@ def test_a_resolver_that_hangs_holds_up_nobody(asking: Asking, monkeypatch: pyte
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     asking.conf.write_bytes(text(5, nodes=2).replace(b"127.0.0.2", b"n2.example"))
     try:
-        result = pull(Pull(asking.conf, [asking.key], timeout_s=0.3))
+        result = pull_and_install(Pull(asking.conf, [asking.key], timeout_s=0.3))
         assert hanging.wait(60)
     finally:
         let_go.set()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.effects.peer.pull import Pull, Pulled, pull
+from corolistener.effects.peer.pull import Pull, Pulled, pull_and_install
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host.threads import detached
@@ -25,13 +25,13 @@ def asking(tmp_path: Path) -> Asking:
 def test_without_file_and_source_it_is_said_what_to_do(asking: Asking) -> None:
     asking.conf.unlink()
     with pytest.raises(ConfigError, match="No such file or directory; `config pull --from ADDRESS` asks a member"):
-        pull(Pull(asking.conf, [asking.key]))
+        pull_and_install(Pull(asking.conf, [asking.key]))
 
 
 def test_without_key_it_is_said_what_to_do(asking: Asking) -> None:
     asking.key.unlink()
     with pytest.raises(ConfigError, match="config keygen"):
-        pull(Pull(asking.conf, [asking.key]))
+        pull_and_install(Pull(asking.conf, [asking.key]))
 
 
 @pytest.mark.parametrize("broken", [None, b"totem {\n"])
@@ -64,7 +64,7 @@ def test_a_token_brings_file_and_keys(asking: Asking) -> None:
         asking.key.unlink()
         asking.conf.write_bytes(conf(0, name="debian", nodes=((1, address(1), 0),)))
         server = await asking.node(2, text(6), (KEY, AUTHKEY))
-        result = await asking.pull(source=address(2), token=server.tokens.new())
+        result = await asking.pull(source=address(2), token=server.tokens.create_token())
         assert (result.result, result.keys) == (Pulled.INSTALLED, (asking.key, asking.authkey))
         assert (server.counts.answered, server.counts.joined) == (1, 1)
         assert (await asking.pull()).result is Pulled.CURRENT
@@ -79,7 +79,7 @@ def test_a_token_brings_file_and_keys(asking: Asking) -> None:
 def test_a_token_works_once(asking: Asking) -> None:
     async def scene(asking: Asking) -> None:
         server = await asking.node(2, text(6), (KEY, AUTHKEY))
-        token = server.tokens.new()
+        token = server.tokens.create_token()
         assert (await asking.pull(source=address(2), token=token)).result is Pulled.INSTALLED
         again = await asking.pull(source=address(2), token=token)
         assert again.result is Pulled.UNANSWERED
@@ -95,7 +95,7 @@ def test_of_two_that_use_a_token_at_once_one_gets_in(asking: Asking, tmp_path: P
 
     async def scene(asking: Asking) -> None:
         server = await asking.node(2, text(6))
-        token = server.tokens.new()
+        token = server.tokens.create_token()
         for other in others:
             other.port = asking.port
             other.key.unlink()
@@ -111,7 +111,7 @@ def test_a_token_of_another_node_or_of_nobody_is_refused(asking: Asking) -> None
     async def scene(asking: Asking) -> None:
         await asking.node(2, text(6))
         other = PullServer(NodeId(3), (KEY,), lambda: text(6))
-        for token in (other.tokens.new(), wire.token_text(wire.new_token())):
+        for token in (other.tokens.create_token(), wire.token_text(wire.new_token())):
             result = await asking.pull(source=address(2), token=token)
             assert "this token is not known here" in result.failures[0][1]
         with pytest.raises(RequestRefused):
@@ -124,7 +124,7 @@ def test_a_node_that_is_not_in_the_file_gets_neither_file_nor_keys(asking: Askin
     async def scene(asking: Asking) -> None:
         asking.key.unlink()
         server = await asking.node(2, conf(6, nodes=((2, address(2), 3), (3, address(3), 2))))
-        result = await asking.pull(source=address(2), token=server.tokens.new())
+        result = await asking.pull(source=address(2), token=server.tokens.create_token())
         assert (result.result, result.keys) == (Pulled.REFUSED, ())
 
     asking.run(scene)
@@ -138,7 +138,7 @@ def test_a_token_again_repairs_a_join_that_broke_off(asking: Asking) -> None:
         asking.key.unlink()
         asking.conf.write_bytes(text(6))
         server = await asking.node(2, text(6))
-        result = await asking.pull(source=address(2), token=server.tokens.new())
+        result = await asking.pull(source=address(2), token=server.tokens.create_token())
         assert (result.result, result.keys) == (Pulled.CURRENT, (asking.key,))
 
     asking.run(scene)
@@ -157,7 +157,7 @@ def test_settings_come_along(asking: Asking) -> None:
 
         async def settings() -> tuple[Path, ...]:
             wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), settings=path)
-            result = await detached(lambda: pull(wanted))
+            result = await detached(lambda: pull_and_install(wanted))
             assert result.result is Pulled.CURRENT
             return result.settings
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from corolistener.effects.peer import pull_server
 from corolistener.effects.peer.join_tokens import TOKEN_S, Tokens
-from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, TermsFirst, ask_removal, pull
+from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, TermsFirst, ask_removal, pull_and_install
 from corolistener.effects.peer.pull_server import CLIENTS_MOST, PullServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host.threads import detached
@@ -111,7 +111,7 @@ def test_a_wrong_guess_does_not_use_a_token_up(asking: Asking) -> None:
 
     async def scene(asking: Asking) -> None:
         server = await asking.node(2, FILE)
-        token = server.tokens.new()
+        token = server.tokens.create_token()
         heard = wire.token_id(wire.token_of(token))
         assert await refused_code(asking, OTHER_KEY.secret, heard) == "other-key"
         assert (await asking.pull(source=address(2), token=token)).result is Pulled.INSTALLED
@@ -130,7 +130,7 @@ def test_a_node_that_cannot_read_its_file_says_so_and_keeps_the_token(asking: As
 
     async def scene(asking: Asking) -> None:
         server = await asking.node(2, current)
-        token = server.tokens.new()
+        token = server.tokens.create_token()
         result = await asking.pull(source=address(2), token=token)
         assert result.failures[0][1].startswith("refused: this node cannot read its own file: ")
         broken[0] = False
@@ -196,11 +196,11 @@ def test_slow_terms_do_not_use_up_the_clients_time(asking: Asking) -> None:
     async def scene(asking: Asking) -> None:
         server = await asking.node(2, FILE)
         server.terms = slowly
-        token = server.tokens.new(1)
+        token = server.tokens.create_token(1)
         who = Newcomer((), "fresh", "3.1.7")
         wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), token, timeout_s=20, newcomer=who, asks_terms=True)
         with pytest.raises(TermsFirst):
-            await detached(lambda: pull(wanted))
+            await detached(lambda: pull_and_install(wanted))
 
     asking.conf.unlink()
     asking.key.unlink()
@@ -401,14 +401,14 @@ def test_an_address_that_comes_later_is_served(station: Callable[[], Station]) -
 
 def secret(tokens: Tokens, token: bytes) -> bytes | None:
     """Look up the id of `token`, and return the matching stored token."""
-    found = tokens.find(wire.token_id(token))
+    found = tokens.find_valid(wire.token_id(token))
     return found.secret if found is not None else None
 
 
 def test_a_token_that_adds_nodes_is_good_for_so_many() -> None:
     tokens = Tokens()
-    token = wire.token_of(tokens.new(adds=2))
-    found = tokens.find(wire.token_id(token))
+    token = wire.token_of(tokens.create_token(adds=2))
+    found = tokens.find_valid(wire.token_id(token))
     assert found is not None
     assert found.adds
     assert [tokens.spend(wire.token_id(token)) for _ in range(3)] == [True, True, False]
@@ -427,15 +427,15 @@ def test_a_machine_that_joins_is_checked_before_it_gets_anything(asking: Asking)
         server = await asking.node(2, text(6))
         server.admit = admit
         for adds in (0, 1):
-            token = server.tokens.new(adds)
+            token = server.tokens.create_token(adds)
             who = Newcomer((), "fresh", "3.1.7")
             wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), token, timeout_s=20, newcomer=who)
-            result = await detached(lambda wanted=wanted: pull(wanted))
+            result = await detached(lambda wanted=wanted: pull_and_install(wanted))
             if adds:
                 assert result.result is Pulled.INSTALLED
             else:
                 assert result.failures == ((address(2), "refused: not in the nodelist"),)
-                assert server.tokens.find(wire.token_id(wire.token_of(token))) is not None
+                assert server.tokens.find_valid(wire.token_id(wire.token_of(token))) is not None
 
     asking.run(scene)
     assert [adds for _, adds in told] == [False, True]
@@ -478,11 +478,11 @@ def test_a_join_that_fails_is_undone_with_its_token(asking: Asking) -> None:
     async def scene(asking: Asking) -> None:
         member = await asking.node(2, text(6))
         member.dismiss = dismiss
-        token = member.tokens.new(adds=1)
+        token = member.tokens.create_token(adds=1)
         wanted = Pull(asking.conf, (), asking.port, address(2), token, timeout_s=20)
         await detached(lambda: ask_removal(wanted, NodeId(1)))
         assert (member.counts.answered, member.counts.joined) == (1, 0)
-        found = member.tokens.find(wire.token_id(wire.token_of(token)))
+        found = member.tokens.find_valid(wire.token_id(wire.token_of(token)))
         assert found is not None
         assert found.uses == 1
 
@@ -493,15 +493,15 @@ def test_a_join_that_fails_is_undone_with_its_token(asking: Asking) -> None:
 def test_a_token_lives_an_hour_and_is_used_once() -> None:
     now = [1000.0]
     tokens = Tokens(lambda: now[0])
-    one, two = wire.token_of(tokens.new()), wire.token_of(tokens.new())
+    one, two = wire.token_of(tokens.create_token()), wire.token_of(tokens.create_token())
     now[0] += TOKEN_S - 1
     assert secret(tokens, one) == one
     assert tokens.spend(wire.token_id(one))
     assert not tokens.spend(wire.token_id(one))
-    assert tokens.find(wire.token_id(one)) is None
+    assert tokens.find_valid(wire.token_id(one)) is None
     assert secret(tokens, two) == two
     now[0] += 1
-    assert tokens.find(wire.token_id(two)) is None
+    assert tokens.find_valid(wire.token_id(two)) is None
     assert not tokens.spend(wire.token_id(two))
 
 
@@ -511,25 +511,25 @@ def test_a_token_survives_a_restart_but_not_its_use_its_hour_a_boot_or_the_key(t
     def started(key: wire.Key = KEY, boot: str = "first") -> Tokens:
         server = PullServer(NodeId(2), (key,), lambda: FILE)
         server.tokens = Tokens(lambda: now[0])
-        server.keep_tokens(path, boot)
+        server.persist_tokens(path, boot)
         return server.tokens
 
-    once, twice = wire.token_of(started().new()), wire.token_of(started().new(adds=2))
+    once, twice = wire.token_of(started().create_token()), wire.token_of(started().create_token(adds=2))
     assert path.stat().st_mode & 0o777 == 0o600
     assert (secret(started(), once), secret(started(), twice)) == (once, twice)
-    assert started(boot="second").find(wire.token_id(once)) is None
-    assert started(OTHER_KEY).find(wire.token_id(once)) is None
+    assert started(boot="second").find_valid(wire.token_id(once)) is None
+    assert started(OTHER_KEY).find_valid(wire.token_id(once)) is None
     assert [started().spend(wire.token_id(once)) for _ in range(2)] == [True, False]
     assert [started().spend(wire.token_id(twice)) for _ in range(3)] == [True, True, False]
     assert not path.exists()
 
-    revoked = wire.token_of(started().new())
-    started().revoke()
-    assert started().find(wire.token_id(revoked)) is None
+    revoked = wire.token_of(started().create_token())
+    started().revoke_all()
+    assert started().find_valid(wire.token_id(revoked)) is None
     path.write_bytes(b"\x92\xc4")  # cut by a crash
-    late = wire.token_of(started().new())
+    late = wire.token_of(started().create_token())
     now[0] += TOKEN_S
-    assert started().find(wire.token_id(late)) is None
+    assert started().find_valid(wire.token_id(late)) is None
 
 
 def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
@@ -538,7 +538,7 @@ def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
     path.write_bytes(msgspec.msgpack.encode([b"scope", [[token, 2000.0, 2, True, True]]]))
     path.chmod(0o600)
     tokens = Tokens(lambda: 1000.0)
-    tokens.keep_in(path, lambda: b"scope")
+    tokens.load_and_persist_in(path, lambda: b"scope")
     assert tokens.spend(wire.token_id(token))
     assert msgspec.msgpack.decode(path.read_bytes()) == [b"scope", [[token, 2000.0, 1, True, False]]]
 
@@ -546,7 +546,7 @@ def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
 def test_a_token_serves_only_a_join(asking):
     async def scene(asking):
         server = await asking.node(2, FILE)
-        token = wire.token_of(server.tokens.new())
+        token = wire.token_of(server.tokens.create_token())
         reader, writer = await connect(asking, 2)
         writer.write(request(token, await greeted(reader), b"", wire.token_id(token)))
         await replied(reader)
@@ -557,6 +557,6 @@ def test_a_token_serves_only_a_join(asking):
 
 def test_the_oldest_token_makes_way() -> None:
     tokens = Tokens()
-    made = [wire.token_of(tokens.new()) for _ in range(wire.TOKENS_MOST + 1)]
-    assert tokens.find(wire.token_id(made[0])) is None
+    made = [wire.token_of(tokens.create_token()) for _ in range(wire.TOKENS_MOST + 1)]
+    assert tokens.find_valid(wire.token_id(made[0])) is None
     assert all(secret(tokens, token) == token for token in made[1:])

@@ -169,7 +169,7 @@ def test_whatever_stands_in_the_way_is_put_aside(tmp_path, occupy):
 
 @BY
 def test_without_an_exchange_of_names_too(tmp_path, occupy, monkeypatch):
-    monkeypatch.setattr(lockfiles, "_exchange", lambda one, other: errno.EINVAL)
+    monkeypatch.setattr(lockfiles, "_exchange_paths", lambda one, other: errno.EINVAL)
     occupy(tmp_path / NAME)
     inode = (tmp_path / NAME).lstat().st_ino
     facts = asyncio.run(unprepared(tmp_path, TAKE))
@@ -223,7 +223,7 @@ def test_a_former_process_is_found(tmp_path):
 def test_a_racing_stranger_does_not_win(tmp_path, kind, exchange, monkeypatch):
     """Another process keeps creating a file at the lock's path, while the lock is acquired and released a hundred times."""
     if not exchange:
-        monkeypatch.setattr(lockfiles, "_exchange", lambda one, other: errno.EINVAL)
+        monkeypatch.setattr(lockfiles, "_exchange_paths", lambda one, other: errno.EINVAL)
     program = (
         "import os, sys\n"
         "name, kind = sys.argv[1:]\n"
@@ -330,14 +330,14 @@ def test_something_mounted_on_the_name(tmp_path):
 def test_what_hangs_does_not_overtake(tmp_path, monkeypatch):
     """A `take` that hangs on the disk and was cancelled must not create the lock after a later release."""
     hangs, inside = threading.Event(), threading.Event()
-    create = lockfiles._create
+    create = lockfiles._create_lock_file
 
     def hanging(path, text):
         inside.set()
         assert hangs.wait(30)
         return create(path, text)
 
-    monkeypatch.setattr(lockfiles, "_create", hanging)
+    monkeypatch.setattr(lockfiles, "_create_lock_file", hanging)
 
     async def story():
         async with opened(tmp_path) as effect:

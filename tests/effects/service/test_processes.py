@@ -89,7 +89,7 @@ def test_a_stop_that_hangs_does_not_delay_the_kill_and_is_killed_itself(tmp_path
         await service.close()
 
     asyncio.run(story())
-    assert not processes.belonging(str(tmp_path))
+    assert not processes.find_marked(str(tmp_path))
 
 
 def test_a_service_that_only_the_hook_knows_and_that_runs_on_is_no_success(tmp_path: Path) -> None:
@@ -135,12 +135,12 @@ def test_what_another_daemon_on_this_machine_started_is_left_alone(tmp_path: Pat
 
     pid = asyncio.run(story())
     assert runs(pid)
-    assert processes.kill(str(tmp_path / "other"), 5) == ()
+    assert processes.kill_marked(str(tmp_path / "other"), 5) == ()
     assert not runs(pid)
 
 
 def test_this_process_is_not_among_what_belongs_to_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert os.getpid() not in processes.belonging("anything")
+    assert os.getpid() not in processes.find_marked("anything")
 
 
 def test_the_status_after_a_kill_does_not_wait_for_the_hook_of_the_database(tmp_path: Path) -> None:
@@ -166,6 +166,6 @@ def test_a_process_that_reuses_the_pid_is_not_killed(tmp_path):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={processes.MARK: str(tmp_path)}) as cat:
         os.write(cat.stdin.fileno(), b"x")
         assert cat.stdout.read(1) == b"x"
-        started = processes.belonging(str(tmp_path))[cat.pid]
-        processes._kill(cat.pid, started - 1)  # the search had found an earlier owner of this pid
+        started = processes.find_marked(str(tmp_path))[cat.pid]
+        processes._kill_unless_pid_reused(cat.pid, started - 1)  # the search had found an earlier owner of this pid
     assert cat.returncode == 0

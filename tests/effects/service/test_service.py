@@ -309,21 +309,21 @@ def test_nothing_is_moved_before_the_database_is_a_primary(tmp_path: Path) -> No
 
 def test_a_kill_ends_both_and_a_primary_counts_as_a_running_service(tmp_path: Path) -> None:
     effect = with_database(tmp_path, "exit 0")
-    assert asyncio.run(effect.running())
+    assert asyncio.run(effect.is_running_here())
     assert perform(effect, KillService(Ticket(4), Reason.QUORUM_LOST)) == Outcome(Result.DONE)
     assert sorted(verbs(tmp_path)[-2:]) == ["database kill", "hook kill"]
 
 
 @pytest.mark.parametrize(("code", "answer"), [(0, True), (3, False)])
 def test_status(hook, code, answer):
-    assert asyncio.run(hook(f'[ "$1" = status ] && exit {code}; exit 9').running()) is answer
+    assert asyncio.run(hook(f'[ "$1" = status ] && exit {code}; exit 9').is_running_here()) is answer
 
 
 @pytest.mark.parametrize(("script", "why"), [("echo bad >&2; exit 1", "status: exit 1: bad"), ("sleep 1000", "no answer")])
 def test_a_status_that_says_nothing(hook, script, why, monkeypatch):
     monkeypatch.setattr(service, "STATUS_S", 0.3 if why == "no answer" else 60)
     with pytest.raises(EffectError, match=why):
-        asyncio.run(hook(script).running())
+        asyncio.run(hook(script).is_running_here())
 
 
 def test_every_run_is_logged_with_the_end_of_its_output(hook, tmp_path):

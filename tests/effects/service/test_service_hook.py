@@ -103,27 +103,27 @@ def on_a_machine(station):
 def test_a_systemd_unit(on_a_machine):
     async def story():
         effect = Service(Programs(unit="vmmgr.service"), "")
-        assert not await effect.running()
+        assert not await effect.is_running_here()
         for _ in range(2):
             assert (await effect.perform(START)).result is Result.DONE
-            assert await effect.running()
+            assert await effect.is_running_here()
         assert [line for line in calls() if line.startswith(("start", "reset"))] == [
             "reset-failed -- vmmgr.service",
             "start -- vmmgr.service",
         ] * 2
         for _ in range(2):
             assert (await effect.perform(STOP)).result is Result.DONE
-            assert not await effect.running()
+            assert not await effect.is_running_here()
         assert [line for line in calls() if line.startswith("stop")] == ["stop -- vmmgr.service"]
         for state, runs in (("activating", True), ("deactivating", True), ("failed", False), ("inactive", False)):
             install("/run/vmmgr.service", state)
-            assert await effect.running() is runs
+            assert await effect.is_running_here() is runs
         effect.configure(Programs(unit="broken.service"), {})
         for action, verb in ((START, "start"), (STOP, "stop")):
             outcome = await effect.perform(action)
             assert (outcome.result, outcome.why) == (Result.FAILED, f"{HOOK} {verb}: exit 1: Job for broken.service failed.")
         with pytest.raises(EffectError, match=r"status: exit 4: Job for broken.service failed\."):
-            await effect.running()
+            await effect.is_running_here()
 
     on_a_machine(story, ("/usr/local/bin/systemctl", SYSTEMCTL))
 
@@ -132,17 +132,17 @@ def test_a_systemd_unit(on_a_machine):
 def test_the_vendors_control_program(on_a_machine, systemd):
     async def story():
         effect = Service(Programs(), "")
-        assert not await effect.running()
+        assert not await effect.is_running_here()
         for _ in range(2):
             assert (await effect.perform(START)).result is Result.DONE
-            assert await effect.running()
+            assert await effect.is_running_here()
         assert any(line.startswith("systemd-run") for line in calls()) is systemd
         for _ in range(2):
             assert (await effect.perform(STOP)).result is Result.DONE
-            assert not await effect.running()
+            assert not await effect.is_running_here()
         assert calls() == ["-m vmmgr -l"] * 2
         assert (await effect.perform(START)).result is Result.DONE, "what locked it is taken back"
-        assert await effect.running()
+        assert await effect.is_running_here()
         await effect.close()
 
     programs = [
@@ -211,7 +211,7 @@ def test_a_machine_without_a_manager(on_a_machine):
         assert outcome.result is Result.FAILED
         assert "no manager on this node: set [service] unit or hook, or install VMmanager" in outcome.why
         assert (await effect.perform(STOP)).result is Result.DONE
-        assert not await effect.running()
+        assert not await effect.is_running_here()
 
     on_a_machine(story)
 

@@ -28,7 +28,7 @@ from corolistener.effects.store.reader import Reader, Row, Wanted
 from corolistener.effects.store.record import HEAD, Limits, Moment, Place, Record
 from corolistener.effects.store.recorder import Origin, Recorder
 from corolistener.effects.store.schema import EVENT, METADATA
-from corolistener.effects.store.upgrade import configuration, upgrade
+from corolistener.effects.store.upgrade import alembic_config, upgrade_schema
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
 from effects.conftest import in_mounts_of_its_own, libc, root
@@ -93,7 +93,7 @@ def read(place: str | Path, wanted: Wanted | None = None) -> list[Row]:
     """Return all events at `place`, sorted by time. The result is empty if the store cannot be read."""
     try:
         with contextlib.closing(Reader(str(place))) as reader:
-            return reader.listed(wanted or Wanted(), None, 10_000)
+            return reader.read_page(wanted or Wanted(), None, 10_000)
     except EffectError:
         return []
 
@@ -105,8 +105,8 @@ def numbers(place: str | Path, wanted: Wanted | None = None) -> list[int]:
 def test_an_event_is_stored_once_and_read_as_it_was(place: str) -> None:
     database = Database(place, LIMITS)
     odd = {"vm": "Büro \udcfc\0 'x'", "z": "1", "a": "2"}
-    database.add([row(1), row(2, fields=odd)])
-    database.add([row(2), row(3)])
+    database.insert_and_trim([row(1), row(2, fields=odd)])
+    database.insert_and_trim([row(2), row(3)])
     found = read(place)
     assert [each["number"] for each in found] == [1, 2, 3]
     assert list(found[1]["fields"].items()) == list(odd.items())
@@ -117,24 +117,24 @@ def test_an_event_is_stored_once_and_read_as_it_was(place: str) -> None:
 
 def test_filters_and_pages(place: str) -> None:
     database = Database(place, LIMITS)
-    database.add([row(1, vm="web", nodes=",2,3,"), row(2, node=2), row(3, code="view"), row(4, nodes=",12,")])
+    database.insert_and_trim([row(1, vm="web", nodes=",2,3,"), row(2, node=2), row(3, code="view"), row(4, nodes=",12,")])
     assert numbers(place, Wanted(node=2)) == [1, 2]
     assert numbers(place, Wanted(vm="web")) == [1]
     assert numbers(place, Wanted(codes=("view",))) == [3]
     assert numbers(place, Wanted(datetime.fromtimestamp(2, UTC), datetime.fromtimestamp(4, UTC))) == [2, 3]
     database.close()
     with contextlib.closing(Reader(place)) as reader:
-        first = reader.listed(Wanted(), None, 3)
-        assert [each["number"] for each in reader.listed(Wanted(), first[-1], 3)] == [4]
-        assert [each["number"] for each in reader.newest(Wanted(), 2)] == [3, 4]
-        assert [each["number"] for each in reader.arrived(Wanted(codes=("role",)), first[1]["id"])] == [4]
+        first = reader.read_page(Wanted(), None, 3)
+        assert [each["number"] for each in reader.read_page(Wanted(), first[-1], 3)] == [4]
+        assert [each["number"] for each in reader.newest_events(Wanted(), 2)] == [3, 4]
+        assert [each["number"] for each in reader.events_after_id(Wanted(codes=("role",)), first[1]["id"])] == [4]
 
 
 def test_the_file_stops_growing_at_its_size_limit(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     with contextlib.closing(Database(str(path), LIMITS._replace(mib=4))) as database:
         for first in range(0, 10_000, 100):
-            database.add([row(number, fields={"why": "x" * 1000}) for number in range(first, first + 100)])
+            database.insert_and_trim([row(number, fields={"why": "x" * 1000}) for number in range(first, first + 100)])
     assert 4 << 20 < path.stat().st_size < 5 << 20
     kept = numbers(str(path))
     assert kept == list(range(kept[0], 10_000))
@@ -144,15 +144,15 @@ def test_the_file_stops_growing_at_its_size_limit(tmp_path: Path) -> None:
 def test_what_is_too_old_or_too_much_is_deleted(place: str) -> None:
     now = datetime.now(UTC)
     database = Database(place, Limits(2, 3000))
-    assert database.add([row(1, time=now - timedelta(days=3)), row(2, time=now - timedelta(days=1))]) == 1
+    assert database.insert_and_trim([row(1, time=now - timedelta(days=3)), row(2, time=now - timedelta(days=1))]) == 1
     assert numbers(place) == [2]
-    assert database.add([row(number, time=now) for number in range(3, 4002)]) == 1000
+    assert database.insert_and_trim([row(number, time=now) for number in range(3, 4002)]) == 1000
     database.close()
     smaller = Database(place, Limits(2, 10))
-    smaller.add([row(4002, time=now)])
+    smaller.insert_and_trim([row(4002, time=now)])
     assert numbers(place) == list(range(2002, 4003)), "a long deletion is done in steps"
     for number in (4003, 4004):
-        smaller.add([row(number, time=now)])
+        smaller.insert_and_trim([row(number, time=now)])
     assert numbers(place) == list(range(3995, 4005))
     smaller.close()
 
@@ -160,19 +160,21 @@ def test_what_is_too_old_or_too_much_is_deleted(place: str) -> None:
 def test_the_migrations_lead_to_the_tables_of_a_new_store(place: str) -> None:
     engine = create_engine(place if "://" in place else f"sqlite:///{place}")
     with engine.begin() as connection:
-        upgrade(connection)
+        upgrade_schema(connection)
         assert compare_metadata(MigrationContext.configure(connection, opts=COMPARED), METADATA) == []
     Path(place).chmod(0o600) if "://" not in place else None
     engine.dispose()
-    assert ScriptDirectory.from_config(configuration()).get_heads() == [HEAD]
-    Database(place, LIMITS).add([row(1)])
+    assert ScriptDirectory.from_config(alembic_config()).get_heads() == [HEAD]
+    Database(place, LIMITS).insert_and_trim([row(1)])
     assert numbers(place) == [1]
 
 
 def test_a_new_file_has_the_tables_and_needs_no_sqlalchemy(tmp_path: Path) -> None:
-    assert Path(schema.__file__).with_name("sqlite.sql").read_text() == schema.for_new_file(), f"python -m {schema.__name__}"
+    assert Path(schema.__file__).with_name("sqlite.sql").read_text() == schema.sqlite_schema_script(), (
+        f"python -m {schema.__name__}"
+    )
     assert set(METADATA.tables) == {*periods.TABLES, "event", "alembic_version"}
-    program = f"from {Database.__module__} import *; Database('{tmp_path}/store.db', Limits(1, 1)).oldest(1); import sys"
+    program = f"from {Database.__module__} import *; Database('{tmp_path}/store.db', Limits(1, 1)).oldest_events(1); import sys"
     subprocess.run([sys.executable, "-c", f"{program}; assert 'sqlalchemy' not in sys.modules"], check=True)
 
 
@@ -185,7 +187,7 @@ def sql(place: str, query: str) -> list[tuple[object, ...]]:
 
 
 def test_a_store_with_the_first_schema_and_100_000_events_is_upgraded(place: str) -> None:
-    engine, config = create_engine(place if "://" in place else f"sqlite:///{place}"), configuration()
+    engine, config = create_engine(place if "://" in place else f"sqlite:///{place}"), alembic_config()
     old = [row(n, code="vm-placed", vm="web", fields={"node": str(n), "generation": str(n)}) for n in range(1, 99)]
     old += [row(99, code="vm-forgotten", vm="web"), row(100, code="config-committed", fields={"version": "7", "sha": "ab"})]
     with engine.begin() as connection:
@@ -202,7 +204,7 @@ def test_a_store_with_the_first_schema_and_100_000_events_is_upgraded(place: str
     with pytest.raises(ConfigError, match="the daemon upgrades it"):
         Reader(place)
     with contextlib.closing(Database(place, Limits(36_500, 200_000))) as database:
-        database.add([row(100_001)])
+        database.insert_and_trim([row(100_001)])
     assert sql(place, "SELECT count(DISTINCT number), max(number) FROM event") == [(100_001, 100_001)]
     assert sql(place, "SELECT node, generation FROM placement WHERE until > since ORDER BY id") == [
         (n, n) for n in range(1, 99)
@@ -224,20 +226,23 @@ def test_periods_follow_from_the_events_once(place: str) -> None:
         row(6, code="hook-ran", fields={"of": "another version"}),
     ]
     with contextlib.closing(Database(place, LIMITS)) as database, contextlib.ExitStack() as stack:
-        database.add(events[:3])
-        database.add(events)
-        database.add(events)
+        database.insert_and_trim(events[:3])
+        database.insert_and_trim(events)
+        database.insert_and_trim(events)
         assert sql(place, "SELECT node, generation, until IS NULL FROM placement ORDER BY id") == [(1, 1, False), (2, 2, True)]
         assert sql(place, "SELECT vm, why, until IS NULL FROM obligation") == [("web", "no-proof", False)]
         assert sql(place, "SELECT verb, status, length(output), since < until FROM hook_run") == [("start", "75", 4096, True)]
         reader = stack.enter_context(contextlib.closing(Reader(place)))
-        (past,) = reader.pasts(datetime.fromtimestamp(3.5, UTC), "web")
+        (past,) = reader.cluster_states_at(datetime.fromtimestamp(3.5, UTC), "web")
         assert (past.cluster, past.alive, (past.vm or {})["state"]) == (cluster, True, "lost")
-        assert [each["number"] for each in reader.within(reader.span(read(place)[0], 4), Wanted(), 10)] == [1, 5]
+        assert [each["number"] for each in reader.events_in_range(reader.id_range_around(read(place)[0], 4), Wanted(), 10)] == [
+            1,
+            5,
+        ]
     with contextlib.closing(Database(place, Limits(36_500, 1))) as database:
-        database.add([row(7)])
+        database.insert_and_trim([row(7)])
         assert sql(place, "SELECT state FROM vm") == [("running",)], "what is still true outlives its event"
-        database.add([row(8, code="stopped")])
+        database.insert_and_trim([row(8, code="stopped")])
         assert sql(place, "SELECT count(*) FROM vm WHERE until IS NULL") == [(0,)]
 
 
@@ -249,25 +254,25 @@ def test_the_intake_survives_half_a_line_and_is_bounded(request: pytest.FixtureR
         [Queued(1, "p", n, record(n, why="\0\n\udcfc" + "x" * 10**6)) for n in range(7)],
     )
     intake = Intake(path)
-    places = [intake.put(each) for each in events[:5]]
+    places = [intake.append_event(each) for each in events[:5]]
     assert places[4] == NOWHERE
-    intake.erase(places[0])
-    intake.erase(places[1])
-    assert intake.put(events[5]).start == 0
-    intake.erase(slice(places[2].start + 9, places[2].stop))
+    intake.erase_event(places[0])
+    intake.erase_event(places[1])
+    assert intake.append_event(events[5]).start == 0
+    intake.erase_event(slice(places[2].start + 9, places[2].stop))
     del intake
     assert [each for each, _ in Intake(path).left] == [events[3], events[5]]
 
 
 def test_a_newer_store_is_refused_and_not_changed(place: str) -> None:
     database = Database(place, LIMITS)
-    database.add([row(1)])
+    database.insert_and_trim([row(1)])
     database.close()
     engine = create_engine(place if "://" in place else f"sqlite:///{place}")
     with engine.begin() as connection:
         connection.exec_driver_sql("UPDATE alembic_version SET version_num = '9999'")
     engine.dispose()
-    for use in (Reader, lambda place: Database(place, LIMITS).add([row(2)])):
+    for use in (Reader, lambda place: Database(place, LIMITS).insert_and_trim([row(2)])):
         with pytest.raises(ConfigError, match=r"a newer corolistener has written this store \(schema 9999, this one knows"):
             use(place)
 
@@ -281,12 +286,12 @@ def test_the_password_comes_from_a_file_or_the_environment(
     server.stop()
     server.start()
     with pytest.raises(EffectError, match="no password supplied"):
-        Database(url, LIMITS).add([row(1)])
+        Database(url, LIMITS).insert_and_trim([row(1)])
     (tmp_path / "pass").touch(0o600)
     (tmp_path / "pass").write_text("*:*:*:keeper:sesame\n")
     for number, place in enumerate((f"{url}&passfile={tmp_path}/pass", url)):
         with contextlib.closing(Database(place, LIMITS)) as database:
-            database.add([row(number)])
+            database.insert_and_trim([row(number)])
         assert number in numbers(place)
         monkeypatch.setenv("PGPASSWORD", "sesame")
 
@@ -299,7 +304,7 @@ def test_reading_creates_nothing(tmp_path: Path) -> None:
 
 def test_the_file_and_those_beside_it_are_only_for_their_owner(tmp_path: Path) -> None:
     database = Database(str(tmp_path / "store.db"), LIMITS)
-    database.add([row(1)])
+    database.insert_and_trim([row(1)])
     modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in tmp_path.iterdir()}
     assert modes == {"store.db": 0o600, "store.db-wal": 0o600, "store.db-shm": 0o600}
     database.close()
@@ -310,27 +315,27 @@ def test_a_file_of_another_user_is_refused(tmp_path: Path) -> None:
     (tmp_path / "store.db").touch()
     os.chown(tmp_path / "store.db", 65534, 65534)
     with pytest.raises(ConfigError, match=r"belongs to .*: chown root"):
-        Database(str(tmp_path / "store.db"), LIMITS).add([row(1)])
+        Database(str(tmp_path / "store.db"), LIMITS).insert_and_trim([row(1)])
     assert (tmp_path / "store.db").stat().st_size == 0
 
 
 def test_neither_a_writer_nor_a_reader_maps_the_store_into_its_process(tmp_path):
     place = str(tmp_path / "store.db")
     with contextlib.closing(Database(place, LIMITS)) as database:
-        database.add([row(1)])
+        database.insert_and_trim([row(1)])
         with contextlib.closing(Reader(place)) as reader:
-            assert reader.last() == 1
+            assert reader.last_event_id() == 1
             assert place not in Path("/proc/self/maps").read_text()
 
 
 def test_a_killed_worker_is_replaced(tmp_path):
     place = str(tmp_path / "store.db")
     with contextlib.closing(Database(place, LIMITS)) as database:
-        database.add([row(1)])
+        database.insert_and_trim([row(1)])
         database._connection._file._process.kill()
         with pytest.raises(EffectError, match="has ended"):
-            database.add([row(2)])
-        database.add([row(2)])
+            database.insert_and_trim([row(2)])
+        database.insert_and_trim([row(2)])
     assert len(read(place)) == 2
 
 
@@ -339,10 +344,10 @@ def test_events_from_before_the_start_are_stored_and_all_of_them_at_the_end(tmp_
     found = Recorder(
         Place(str(tmp_path / "store.db")), LIMITS, Origin(4, "boot"), lambda code, **fields: said.append((code, fields))
     )
-    found.add(record(1, vm="web"))
+    found.queue_event(record(1, vm="web"))
     found.start()
     for number in range(2, 1500):
-        found.add(record(number))
+        found.queue_event(record(number))
     found.close(LIMIT_S)
     stored = read(tmp_path / "store.db")
     assert [each["boot_ms"] for each in stored] == list(range(1, 1500))
@@ -366,11 +371,11 @@ def test_a_full_disk_stops_nothing_and_loses_nothing(tmp_path: Path) -> None:
         assert libc.mount(b"none", str(disk).encode(), b"tmpfs", 0, b"size=512k") == 0
         said: Said = []
         found = writer(Place(str(disk / "store.db")), said)
-        found.add(record(1))
+        found.queue_event(record(1))
         until(lambda: read(disk / "store.db"))
         (disk / "ballast").write_bytes(bytes(os.statvfs(disk).f_bavail * os.statvfs(disk).f_frsize))
         for number in range(2, 1000):
-            found.add(record(number))
+            found.queue_event(record(number))
         until(lambda: said)
         code, fields = said[0]
         assert code == "events-not-stored"
@@ -392,7 +397,7 @@ def test_more_events_than_may_wait_are_counted(tmp_path: Path, monkeypatch: pyte
         Place(str(tmp_path / "store.db")), LIMITS, Origin(1, "b"), lambda code, **fields: said.append((code, fields))
     )
     for number in range(15):
-        found.add(record(number))
+        found.queue_event(record(number))
     found.start()
     until(lambda: said)
     found.close(LIMIT_S)
@@ -405,7 +410,7 @@ def test_a_damaged_file_stops_nothing_and_can_be_removed_meanwhile(tmp_path: Pat
     path.chmod(0o600)
     found = writer(Place(str(path)), said)
     for number in range(1, 1000):
-        found.add(record(number))
+        found.queue_event(record(number))
     until(lambda: said)
     assert said == [("events-not-stored", {"why": f"store: {path}: file is not a database"})]
     path.unlink()
@@ -421,14 +426,14 @@ def test_events_wait_for_a_postgresql_that_is_away_and_arrive_once_and_in_order(
 ) -> None:
     url, path, said = emptied(server), str(tmp_path / "store.db"), []
     found = writer(Place(path, url), said)
-    found.add(record(1))
+    found.queue_event(record(1))
     until(lambda: numbers(url) == [1])
     # A pause stops only new connections, so the one that has moved this event must have ended.
     until(lambda: not server.query("SELECT pid FROM pg_stat_activity WHERE datname = 'history'"))
     away(server)
     try:
         for number in range(2, 1200):
-            found.add(record(number))
+            found.queue_event(record(number))
         until(lambda: said)
         assert said[0][0] == "events-not-stored"
         until(lambda: numbers(path) == list(range(2, 1200)))
@@ -445,14 +450,14 @@ def test_events_that_wait_for_postgresql_need_little_room_and_lost_ones_are_coun
     url, path, said = emptied(server), str(tmp_path / "store.db"), []
 
     def say(code: str, **fields: object) -> None:
-        found.add(record(0))
+        found.queue_event(record(0))
         said.append((code, fields))
 
     server.stop()
     found = Recorder(Place(path, url), Limits(36_500, 100), Origin(1, "boot"), say)
     found.start()
     for number in range(1, 1000):
-        found.add(record(number))
+        found.queue_event(record(number))
     until(lambda: said)
     until(lambda: len(numbers(path)) == 100)
     server.start()
@@ -472,7 +477,7 @@ def write():
     recorder = Recorder(Place(*sys.argv[2:]), Limits(90, 100_000), Origin(1, "boot"), lambda code, **fields: None)
     recorder.start()
     for number in range(1, 4000):
-        recorder.add(Record(Moment(time.time(), number), "INFO", "role", ()))
+        recorder.queue_event(Record(Moment(time.time(), number), "INFO", "role", ()))
         time.sleep(0.0005)
     time.sleep(60)
     os._exit(1)
@@ -503,7 +508,7 @@ def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing
         while killed.poll() is None:
             for place in (path, url):
                 with contextlib.suppress(EffectError), contextlib.closing(Reader(place)) as reader:
-                    for each in reader.newest(Wanted(), 1):
+                    for each in reader.newest_events(Wanted(), 1):
                         seen[each["process"]] = max(each["number"], seen.get(each["process"], 0))
                         (tmp_path / "seen" / each["process"]).touch()
             time.sleep(0.02)
@@ -511,8 +516,8 @@ def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing
         killed.kill()
     assert killed.wait() == 0
     last = writer(Place(path, url), [])
-    last.add(record(1))
-    until(lambda: Database(path, LIMITS).oldest(1) == [])
+    last.queue_event(record(1))
+    until(lambda: Database(path, LIMITS).oldest_events(1) == [])
     last.close(LIMIT_S)
     found: dict[str, list[int]] = {}
     for line in server.query("SELECT process, number FROM event ORDER BY id", "history"):
@@ -527,7 +532,7 @@ def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing
 
 
 def first_schema(path: Path) -> str:
-    engine, config = create_engine(f"sqlite:///{path}"), configuration()
+    engine, config = create_engine(f"sqlite:///{path}"), alembic_config()
     with engine.begin() as connection:
         config.attributes["connection"] = connection
         command.upgrade(config, "0001")
@@ -538,7 +543,7 @@ def first_schema(path: Path) -> str:
 
 def test_the_upgrade_of_a_file_leaves_no_library_in_the_process(tmp_path: Path) -> None:
     script = "import sys; from corolistener.effects.store.database import Database, Limits\n"
-    script += "Database(sys.argv[1], Limits(1, 1)).oldest(1); print(*sys.modules)"
+    script += "Database(sys.argv[1], Limits(1, 1)).oldest_events(1); print(*sys.modules)"
     file = first_schema(tmp_path / "events.db")
     done = subprocess.run([sys.executable, "-c", script, file], capture_output=True, text=True, timeout=60, check=True)
     assert sql(file, "SELECT version_num FROM alembic_version") == [(HEAD,)]
@@ -550,7 +555,7 @@ def test_a_failed_upgrade_of_a_file_is_one_line_and_changes_nothing(tmp_path: Pa
     with contextlib.closing(sqlite3.connect(file)) as connection:
         connection.execute("CREATE TABLE placement (foreign_column)")
     with pytest.raises(EffectError, match=r"the upgrade of the schema failed: table placement already exists$"):
-        Database(file, Limits(1, 1)).add([row(1)])
+        Database(file, Limits(1, 1)).insert_and_trim([row(1)])
     assert sql(file, "SELECT version_num FROM alembic_version") == [("0001",)]
 
 
@@ -565,7 +570,7 @@ def test_an_idle_store_is_closed_and_still_works_on_a_full_disk(tmp_path: Path, 
         said: Said = []
         found = writer(Place(str(disk / "store.db")), said)
         for number in range(1, 11):  # the WAL grows, and is then used again from its start
-            found.add(record(number))
+            found.queue_event(record(number))
             until(lambda number=number: len(read(disk / "store.db")) == number)
 
         def is_closed() -> bool:
@@ -575,7 +580,7 @@ def test_an_idle_store_is_closed_and_still_works_on_a_full_disk(tmp_path: Path, 
         (disk / "ballast").write_bytes(bytes(os.statvfs(disk).f_bavail * os.statvfs(disk).f_frsize))
         assert len(read(disk / "store.db")) == 10
         for number in range(11, 14):  # the database would have to grow, so no checkpoint succeeds
-            found.add(record(number, **{f"why{each}": "x" * 900 for each in range(6)}))
+            found.queue_event(record(number, **{f"why{each}": "x" * 900 for each in range(6)}))
             until(lambda number=number: len(read(disk / "store.db")) == number)
             until(is_closed)
         found.close(LIMIT_S)

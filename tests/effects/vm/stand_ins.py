@@ -71,7 +71,7 @@ class Libvirt:
         self.version = 9_000_000
         self.meanwhile = {}
         self.sent = []
-        self.lines = SimpleNamespace(line=lambda: contextlib.nullcontext(self))
+        self.lines = SimpleNamespace(borrow_connection=lambda: contextlib.nullcontext(self))
         self.call = operations.Call(self.lines, lambda *_: "", Driver())
         constant = {"name": "web", "UUIDString": "u", "ID": 1, "lookupByName": self, "connect": self, "metadata": ""}
         for method, value in (constant | {"controlInfo": [libvirt.VIR_DOMAIN_CONTROL_OK], "undefineFlags": 0}).items():

@@ -7,7 +7,7 @@ import tempfile
 import libvirt
 import pytest
 
-from corolistener.effects.vm.audit import Risk, audited, is_fragile
+from corolistener.effects.vm.audit import Risk, audit_vms, is_fragile_qcow2
 
 DISK = "<disk type='volume' device='disk'><source pool='{}' volume='{}'/></disk>"
 
@@ -16,7 +16,7 @@ def test_missing_pools_and_volumes_and_a_cpu_that_is_not_compared() -> None:
     disks = DISK.format("default-pool", "none.img") + DISK.format("nowhere", "a.img")
     disks += "<disk type='block' device='disk'><source dev='/dev/vg0/inactive'/></disk>"
     text = f"<domain type='kvm'><cpu mode='host-passthrough'/><devices>{disks}</devices></domain>"
-    (found,) = audited("test:///default", {"a": text.encode()}, ["/dev/vg0"]).values()
+    (found,) = audit_vms("test:///default", {"a": text.encode()}, ["/dev/vg0"]).values()
     assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), True, set(), False)
 
 
@@ -32,7 +32,7 @@ def test_missing_pools_and_volumes_and_a_cpu_that_is_not_compared() -> None:
 )
 def test_disks_that_a_failover_can_damage(disk: str, risks: set[Risk]) -> None:
     text = f"<domain><devices><disk>{disk}</disk></devices></domain>"
-    assert audited("test:///default", {"a": text.encode()}, [])["a"].risks == risks
+    assert audit_vms("test:///default", {"a": text.encode()}, [])["a"].risks == risks
 
 
 @pytest.mark.parametrize(("lazy", "bitmap"), [("off", False), ("on", False), ("off", True)])
@@ -44,12 +44,12 @@ def test_images_that_cannot_migrate_without_a_lock(lazy: str, bitmap: bool) -> N
             subprocess.run(create, check=True)
             if bitmap:
                 subprocess.run(["qemu-img", "bitmap", "--add", image.name, "daily"], check=True)
-            assert is_fragile(image.name) is ((lazy == "on" or bitmap) and not locks)
+            assert is_fragile_qcow2(image.name) is ((lazy == "on" or bitmap) and not locks)
 
 
 def test_a_mirror_is_not_opened(monkeypatch) -> None:
     opened = []
-    monkeypatch.setattr("corolistener.effects.vm.audit.is_fragile", opened.append)
+    monkeypatch.setattr("corolistener.effects.vm.audit.is_fragile_qcow2", opened.append)
     disk = "<disk type='block'><driver name='qemu' type='qcow2'/><source dev='/dev/mirror/web'/><target dev='vda'/></disk>"
     text = f"<domain type='test'><name>a</name><memory>1024</memory><os><type>hvm</type></os><devices>{disk}</devices></domain>"
     with contextlib.closing(libvirt.open("test:///default")) as connection, contextlib.ExitStack() as stack:
@@ -58,7 +58,7 @@ def test_a_mirror_is_not_opened(monkeypatch) -> None:
         domain.create()
         stack.callback(domain.destroy)
         texts = {"a": domain.XMLDesc().encode()}
-        assert not audited("test:///default", texts, [])["a"].fragile
+        assert not audit_vms("test:///default", texts, [])["a"].fragile
         stack.callback(domain.checkpointCreateXML("<domaincheckpoint/>").delete)
-        assert audited("test:///default", texts, [])["a"].fragile
+        assert audit_vms("test:///default", texts, [])["a"].fragile
     assert opened == []

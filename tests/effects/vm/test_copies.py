@@ -13,7 +13,7 @@ from odd_names import file_names
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import RestoreFiles, SaveCopy
 from corolistener.effects.vm.belongings import archive, local_files
-from corolistener.effects.vm.belongings.kinds import KINDS, Place, places_of
+from corolistener.effects.vm.belongings.kinds import KINDS, Place, belonging_places
 from corolistener.effects.vm.copies.operations import VmFiles
 from corolistener.effects.vm.copies.store import KEPT, CopyStore
 from corolistener.errors import EffectError
@@ -48,7 +48,7 @@ def files(tmp_path, state, aside):
 
 
 def save(files, base=""):
-    return files.save(SaveCopy(1, VM, base, False, False), active=True)
+    return files.save_copy(SaveCopy(1, VM, base, False, False), active=True)
 
 
 @pytest.mark.parametrize("length", [0, 8, 12])
@@ -69,7 +69,7 @@ def test_the_copy_is_never_newer_than_the_disk(files, state, monkeypatch):
             state.write_bytes(blob(b"new"))
 
     monkeypatch.setattr(local_files.files, "sync", sync_before_the_guests_next_write)
-    assert archive.unpacked(files.store.read(VM.uuid, save(files))) == {"tpm": on_disk}
+    assert archive.unpack(files.store.read_copy(VM.uuid, save(files))) == {"tpm": on_disk}
 
 
 def test_newer_state_stays_on_the_node_that_made_the_copy(files, state):
@@ -84,7 +84,7 @@ def test_replaced_state_that_no_copy_has_is_put_aside(files, state, aside):
     state.write_bytes(blob(b"other"))
     files.restore_files(RestoreFiles(1, VM, copy, True, 1))
     assert state.read_bytes() == blob(b"key")
-    assert archive.unpacked(aside[0].read_bytes()) == {"tpm": {state.name: blob(b"other")}}
+    assert archive.unpack(aside[0].read_bytes()) == {"tpm": {state.name: blob(b"other")}}
 
 
 def test_state_beyond_the_limit_is_refused(files, state):
@@ -123,7 +123,7 @@ def test_a_receipt_reaches_the_disk_after_the_state(files, state, monkeypatch):
     synced = set()
 
     def fsync(descriptor):
-        if files.store.receipt(VM.uuid) is None:
+        if files.store.read_receipt_generation(VM.uuid) is None:
             synced.add(os.fstat(descriptor).st_ino)
 
     monkeypatch.setattr(os, "fsync", fsync)
@@ -134,12 +134,12 @@ def test_a_receipt_reaches_the_disk_after_the_state(files, state, monkeypatch):
 def test_newer_copies_do_not_displace_the_one_that_the_ledger_names(tmp_path):
     named = ""
     store = CopyStore(tmp_path, lambda uuid: named)
-    named = store.keep(VM.uuid, b"named")
+    named = store.store_copy(VM.uuid, b"named")
     os.utime(next(tmp_path.rglob("*.tar.gz")), (0, 0))
     for number in range(KEPT + 1):
-        store.keep(VM.uuid, b"offer %d" % number)
-    assert store.has(VM.uuid, named)
-    assert len(store.every(VM.uuid)) == KEPT + 1
+        store.store_copy(VM.uuid, b"offer %d" % number)
+    assert store.verify_and_touch(VM.uuid, named)
+    assert len(store.read_all_copies(VM.uuid)) == KEPT + 1
 
 
 @pytest.mark.parametrize(("content", "used", "stays"), [(b"key", False, False), (b"key", True, True), (b"own", False, True)])
@@ -147,7 +147,7 @@ def test_only_an_unused_copy_of_a_forgotten_vm_is_removed(files, state, monkeypa
     monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
     save(files)
     state.write_bytes(blob(content))
-    files.clear_copied(lambda: {str(state.parent)} if used else set())
+    files.remove_copied_files(lambda: {str(state.parent)} if used else set())
     assert state.exists() is stays
 
 
@@ -155,15 +155,15 @@ def test_a_vm_that_has_left_loses_no_state_that_no_copy_has(files, state, aside,
     monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
     save(files)
     state.write_bytes(blob(b"new"))
-    files.clear(None)
+    files.remove_belongings(None)
     assert not state.exists()
-    assert [archive.unpacked(each.read_bytes()) for each in aside] == [{"tpm": {state.name: blob(b"new")}}]
+    assert [archive.unpack(each.read_bytes()) for each in aside] == [{"tpm": {state.name: blob(b"new")}}]
 
 
 def test_state_that_a_user_has_linked_elsewhere_is_not_removed(files, state, monkeypatch, tmp_path):
     monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
     (tmp_path / "link").symlink_to(state.parent)
-    replace(files, places={TPM: Place(str(tmp_path / "link"))}).clear(None)
+    replace(files, places={TPM: Place(str(tmp_path / "link"))}).remove_belongings(None)
     assert state.exists()
 
 
@@ -186,7 +186,7 @@ def test_a_restore_is_not_repeated_over_what_the_guest_has_written_since(files, 
     files.restore_files(restore)
     assert state.read_bytes() == blob(b"new")
     save(files)
-    assert files.store.receipt(VM.uuid) is None
+    assert files.store.read_receipt_generation(VM.uuid) is None
 
 
 @given(file_names)
@@ -195,12 +195,12 @@ def test_a_record_of_any_name_is_copied_but_not_its_temporary_file(tmp_path_fact
     directory = tmp_path_factory.mktemp("records")
     (directory / f"{name}.xml").write_bytes(b"whole")
     (directory / f"{name}.xml.new").write_bytes(b"half")
-    places = places_of(ElementTree.fromstring("<domain><name>db</name></domain>"))
-    found = {kind.name: local_files.read(kind, replace(place, directory=str(directory))) for kind, place in places}
+    places = belonging_places(ElementTree.fromstring("<domain><name>db</name></domain>"))
+    found = {kind.name: local_files.read_intact_files(kind, replace(place, directory=str(directory))) for kind, place in places}
     record = {f"{name}.xml": b"whole"}
-    assert archive.unpacked(archive.packed(found)) == {"snapshot": record, "checkpoint": record}
+    assert archive.unpack(archive.pack(found)) == {"snapshot": record, "checkpoint": record}
 
 
 def test_a_varstore_counts_as_the_variables():
     top = ElementTree.fromstring("<domain><os firmware='efi'><loader type='rom'/><varstore path='/a/db.json'/></os></domain>")
-    assert [(kind.name, place.path) for kind, place in places_of(top) if kind.need] == [("nvram", "/a/db.json")]
+    assert [(kind.name, place.path) for kind, place in belonging_places(top) if kind.need] == [("nvram", "/a/db.json")]

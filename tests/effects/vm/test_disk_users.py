@@ -5,7 +5,13 @@ import contextlib
 import libvirt
 import pytest
 
-from corolistener.effects.vm.disk_users import grown, harmful_users, users, written, written_by
+from corolistener.effects.vm.disk_users import (
+    resize_raw_disks_in_guests,
+    vms_naming_paths,
+    vms_that_would_harm_qcow2,
+    writable_paths_of_definition,
+    writable_paths_of_instances,
+)
 from corolistener.errors import EffectError
 
 URI = "test:///default"
@@ -17,13 +23,13 @@ def test_the_instance_and_the_definition_both_count():
     with contextlib.closing(libvirt.open(URI)) as connection, contextlib.ExitStack() as stack:
         domain = connection.defineXML(DOMAIN.format("/dev/mirror/old"))
         stack.callback(domain.undefine)
-        assert users(URI, {"/dev/mirror/old"}) == ["user"]
+        assert vms_naming_paths(URI, {"/dev/mirror/old"}) == ["user"]
         domain.create()
         stack.callback(domain.destroy)
         connection.defineXML(DOMAIN.format("/dev//mirror/new"))
-        assert users(URI, {"/dev/mirror/old"}) == users(URI, {"/dev/mirror/new"}) == ["user"]
-        assert users(URI, {"/dev/mirror/ne"}) == []
-        assert [path for vm, path in written(URI) if vm == "user"] == ["/dev/mirror/old"]
+        assert vms_naming_paths(URI, {"/dev/mirror/old"}) == vms_naming_paths(URI, {"/dev/mirror/new"}) == ["user"]
+        assert vms_naming_paths(URI, {"/dev/mirror/ne"}) == []
+        assert [path for vm, path in writable_paths_of_instances(URI) if vm == "user"] == ["/dev/mirror/old"]
 
 
 def test_a_volume_of_an_inactive_pool_counts():
@@ -32,18 +38,18 @@ def test_a_volume_of_an_inactive_pool_counts():
     with contextlib.closing(libvirt.open(URI)) as connection, contextlib.ExitStack() as stack:
         stack.callback(connection.storagePoolDefineXML(pool).undefine)
         stack.callback(connection.defineXML(text).undefine)
-        assert users(URI, {"/dev/mirror/web"}) == ["user"]
+        assert vms_naming_paths(URI, {"/dev/mirror/web"}) == ["user"]
 
 
 def test_no_answer_is_an_error(tmp_path):
     with pytest.raises(EffectError):
-        users(f"test://{tmp_path}/missing", set())
+        vms_naming_paths(f"test://{tmp_path}/missing", set())
 
 
 def test_a_vm_writes_to_its_disks_and_to_the_target_of_a_copy():
     text = """<domain><devices><disk><source file='/iso'/><readonly/></disk><disk><source file='/top'/>
     <backingStore><source file='/base'/></backingStore><mirror><source dev='/copy'/></mirror></disk></devices></domain>"""
-    assert list(written_by(text, {})) == ["/top", "/copy"]
+    assert list(writable_paths_of_definition(text, {})) == ["/top", "/copy"]
 
 
 def test_only_a_raw_disk_counts_as_raw_and_grows_with_its_mirror(monkeypatch):
@@ -61,12 +67,14 @@ def test_only_a_raw_disk_counts_as_raw_and_grows_with_its_mirror(monkeypatch):
         stack.callback(domain.undefine)
         domain.create()
         stack.callback(domain.destroy)
-        assert harmful_users(URI, paths) == []
+        assert vms_that_would_harm_qcow2(URI, paths) == []
         connection.defineXML(text("raw"))
-        assert harmful_users(URI, paths) == [("user", "/dev/mirror/web", "which the guest would destroy as a raw disk")]
-        grown(URI, paths, 8 << 20)
+        assert vms_that_would_harm_qcow2(URI, paths) == [
+            ("user", "/dev/mirror/web", "which the guest would destroy as a raw disk")
+        ]
+        resize_raw_disks_in_guests(URI, paths, 8 << 20)
         assert resized == []
         domain.destroy()
         domain.create()
-        grown(URI, paths, 8 << 20)
+        resize_raw_disks_in_guests(URI, paths, 8 << 20)
         assert resized == [("vda", 8 << 20)]

@@ -10,10 +10,18 @@ from corolistener.core.model.needs import TPM_STATE, VARIABLES, needs_of
 from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm_later import Need
 from corolistener.core.protocol.requests import Policy
-from corolistener.effects.vm.domain_xml import canonical, content, copy_element, merged, optional_media, policy_of, vm_element
-from corolistener.effects.vm.inspection import Rules, judge
-from corolistener.effects.vm.settings import QEMU, TEST, XEN, Manage, VmSettings, target
-from corolistener.effects.vm.storages import Disk, storage_of
+from corolistener.effects.vm.domain_xml import (
+    canonical_definition,
+    format_label_element,
+    format_policy_element,
+    merge_policies,
+    parse_content,
+    parse_policy,
+    with_optional_media,
+)
+from corolistener.effects.vm.inspection import Rules, build_vm_and_why_unmanaged
+from corolistener.effects.vm.settings import QEMU, TEST, XEN, Manage, VmSettings, migration_target
+from corolistener.effects.vm.storages import Disk, find_shared_storage
 from corolistener.ids import NodeId, VmName
 
 ME = NodeId(2)
@@ -36,24 +44,24 @@ def disk(kind: str, source: str, device: str = "disk", more: str = "") -> str:
 
 
 def test_a_definition_knows_nothing_of_a_copy() -> None:
-    plain = canonical(frame())
-    assert canonical(frame(metadata=COPY.format(7))) == plain
-    assert canonical(frame(metadata=" \n " + COPY.format(8) + "\n ")) == plain
+    plain = canonical_definition(frame())
+    assert canonical_definition(frame(metadata=COPY.format(7))) == plain
+    assert canonical_definition(frame(metadata=" \n " + COPY.format(8) + "\n ")) == plain
     assert b"metadata" not in plain
 
 
 def test_a_definition_is_the_same_however_it_is_laid_out() -> None:
     first = frame("<controller index='0' type='pci'/><controller type='ide' index='0'><a/></controller>", VM.format("", ""))
     second = first.replace("><", ">\n  <").replace("type='ide' index='0'", 'index="0" type="ide"')
-    assert canonical(first) == canonical(second)
+    assert canonical_definition(first) == canonical_definition(second)
     turned = frame("<controller type='ide' index='0'><a/></controller><controller index='0' type='pci'/>", VM.format("", ""))
-    assert canonical(first) == canonical(turned)
-    assert canonical(canonical(first).decode()) == canonical(first)
+    assert canonical_definition(first) == canonical_definition(turned)
+    assert canonical_definition(canonical_definition(first).decode()) == canonical_definition(first)
 
 
 def test_a_definition_keeps_what_is_not_ours() -> None:
     theirs = '<o:os xmlns:o="http://libosinfo.org/x"><o:id>a&amp;b</o:id></o:os>'
-    text = canonical(frame("<graphics passwd='a &lt; b'/>", theirs + COPY.format(1))).decode()
+    text = canonical_definition(frame("<graphics passwd='a &lt; b'/>", theirs + COPY.format(1))).decode()
     top = ElementTree.fromstring(text)
     assert top.findtext("metadata/{http://libosinfo.org/x}os/{http://libosinfo.org/x}id") == "a&b"
     assert "http://libosinfo.org/x" in text
@@ -63,13 +71,13 @@ def test_a_definition_keeps_what_is_not_ours() -> None:
 
 
 def test_what_matters_of_it() -> None:
-    found = content(frame(number=" id='3'", metadata=COPY.format(7) + VM.format("priority='5' manage='no'", "")))
+    found = parse_content(frame(number=" id='3'", metadata=COPY.format(7) + VM.format("priority='5' manage='no'", "")))
     assert (found.id, found.generation, found.definition, found.cpus, found.memory_kib) == (3, 7, "abc", 4, 65536)
     assert (found.policy.priority, found.policy.managed, found.uuid) == (5, False, "u")
-    assert content(frame()).generation == 0
-    assert content(frame(metadata=COPY.format("x"))).generation == 0
-    assert content(frame(unit="MiB", memory="16")).memory_kib == 16384
-    assert content(frame(unit="bytes", memory="2048")).memory_kib == 2
+    assert parse_content(frame()).generation == 0
+    assert parse_content(frame(metadata=COPY.format("x"))).generation == 0
+    assert parse_content(frame(unit="MiB", memory="16")).memory_kib == 16384
+    assert parse_content(frame(unit="bytes", memory="2048")).memory_kib == 2
 
 
 # -- policies
@@ -92,19 +100,19 @@ WISHES = st.builds(
 
 @given(WISHES)
 def test_wishes_come_back_as_they_were_written(policy: Policy) -> None:
-    element = vm_element(policy)
-    assert policy_of(ElementTree.fromstring(element) if element is not None else None) == (policy, ())
+    element = format_policy_element(policy)
+    assert parse_policy(ElementTree.fromstring(element) if element is not None else None) == (policy, ())
 
 
 @given(WISHES, WISHES)
 def test_what_is_not_wished_stays(old: Policy, new: Policy) -> None:
-    assert merged(old, Policy()) == old
-    assert merged(old, Policy(priority=new.priority)).priority == new.priority
-    assert merged(old, Policy(priority=new.priority)).apart == old.apart
+    assert merge_policies(old, Policy()) == old
+    assert merge_policies(old, Policy(priority=new.priority)).priority == new.priority
+    assert merge_policies(old, Policy(priority=new.priority)).apart == old.apart
 
 
 def test_mistakes_in_wishes_are_told() -> None:
-    found = content(frame(metadata=VM.format("priority='high' manage='maybe'", "<v:node>x</v:node><v:node>3</v:node>")))
+    found = parse_content(frame(metadata=VM.format("priority='high' manage='maybe'", "<v:node>x</v:node><v:node>3</v:node>")))
     told = {"manage 'maybe' is neither yes nor no", "priority 'high' is not a number", "node 'x' is not a number"}
     assert set(found.mistakes) == told
     assert (found.policy.priority, found.policy.managed, found.policy.nodes) == (0, None, {3})
@@ -112,7 +120,10 @@ def test_mistakes_in_wishes_are_told() -> None:
 
 def test_a_copy_s_element() -> None:
     assert (
-        content(frame(metadata=copy_element(9, "d").replace("<copy", '<copy xmlns="urn:corolistener:copy:1"'))).generation == 9
+        parse_content(
+            frame(metadata=format_label_element(9, "d").replace("<copy", '<copy xmlns="urn:corolistener:copy:1"'))
+        ).generation
+        == 9
     )
 
 
@@ -140,30 +151,30 @@ POOLS = {"pool:images": "/var/lib/images"}
     ],
 )
 def test_where_a_disk_lies(xml: str, storage: str | None) -> None:
-    (found,) = content(frame(xml)).disks
-    assert storage_of(found, DECLARED, POOLS) == storage
+    (found,) = parse_content(frame(xml)).disks
+    assert find_shared_storage(found, DECLARED, POOLS) == storage
 
 
 def test_any_pool_of_rbd() -> None:
-    assert storage_of(Disk("vda", "rbd", "other/a"), ("rbd",), {}) == "rbd"
+    assert find_shared_storage(Disk("vda", "rbd", "other/a"), ("rbd",), {}) == "rbd"
 
 
 def test_what_a_vm_can_run_without() -> None:
-    assert content(frame(disk("file", "file='/iso'", "cdrom", "<readonly/>"))).disks == ()
-    assert content(frame(disk("file", "file='/iso'", "cdrom"))).disks == ()
-    assert content(frame("<disk type='file' device='floppy'><target dev='fda'/></disk>")).disks == ()
+    assert parse_content(frame(disk("file", "file='/iso'", "cdrom", "<readonly/>"))).disks == ()
+    assert parse_content(frame(disk("file", "file='/iso'", "cdrom"))).disks == ()
+    assert parse_content(frame("<disk type='file' device='floppy'><target dev='fda'/></disk>")).disks == ()
 
 
 def test_an_image_that_another_one_is_based_on_counts() -> None:
     based = "<backingStore type='file'><source file='/own/base.img'/><backingStore/></backingStore>"
-    found = content(frame(disk("file", "file='/srv/shared/a.img'", more=based))).disks
+    found = parse_content(frame(disk("file", "file='/srv/shared/a.img'", more=based))).disks
     assert [each.place for each in found] == ["/srv/shared/a.img", "/own/base.img"]
 
 
 def judged(devices: str, manage: Manage, metadata: str = "") -> tuple[frozenset[NodeId] | None, frozenset[str], str]:
-    found = content(frame(devices, metadata))
+    found = parse_content(frame(devices, metadata))
     rules = Rules(VmSettings("qemu:///system", manage, DECLARED), ME, POOLS)
-    vm, why = judge(VmName("web"), found, found, rules, "")
+    vm, why = build_vm_and_why_unmanaged(VmName("web"), found, found, rules, "")
     return vm.nodes, vm.storages, why
 
 
@@ -200,13 +211,13 @@ def test_whose_a_vm_is() -> None:
     ],
 )
 def test_where_a_vm_migrates_to(uri: str, kind, address: str, expected: tuple[str, str, bool]) -> None:
-    found = target(uri, kind, address)
+    found = migration_target(uri, kind, address)
     assert (found.uri, found.data, found.unsafe) == expected
 
 
 def test_a_hypervisor_that_does_not_migrate() -> None:
     with pytest.raises(ValueError, match="set migrate_uri"):
-        target("", TEST, "n2")
+        migration_target("", TEST, "n2")
 
 
 # -- what else a VM needs from its node
@@ -232,8 +243,10 @@ NEEDED = {
 
 
 def judged_needs(nvram: str) -> tuple[frozenset[Need], frozenset[str]]:
-    found = content(MANY.format(nvram=nvram))
-    vm, why = judge(VmName("web"), found, found, Rules(VmSettings("qemu:///system", Manage.SHARED, DECLARED), ME, POOLS), "")
+    found = parse_content(MANY.format(nvram=nvram))
+    vm, why = build_vm_and_why_unmanaged(
+        VmName("web"), found, found, Rules(VmSettings("qemu:///system", Manage.SHARED, DECLARED), ME, POOLS), ""
+    )
     assert (vm.nodes, why) == (None, ""), "it is in the cluster's care, and may be migrated to any node"
     return needs_of(vm), vm.storages
 
@@ -244,7 +257,7 @@ def test_what_a_definition_needs_from_a_node() -> None:
         frozenset(),
     )
     assert judged_needs("/srv/shared/web.fd") == (NEEDED | {Tie(TPM_STATE)}, {"/srv/shared"})
-    assert content(frame()).needs == ("file /dev/kvm",)
+    assert parse_content(frame()).needs == ("file /dev/kvm",)
 
 
 @pytest.mark.parametrize(
@@ -260,37 +273,37 @@ def test_what_a_definition_needs_from_a_node() -> None:
     ],
 )
 def test_what_a_device_needs(device: str, need: str) -> None:
-    assert content(f"<domain><devices>{device}</devices></domain>").needs == (need,)
+    assert parse_content(f"<domain><devices>{device}</devices></domain>").needs == (need,)
 
 
 @pytest.mark.parametrize("device", ["<interface type='hostdev'/>", "<input type='evdev'><source dev='/dev/input/1'/></input>"])
 def test_a_device_of_the_node_binds_in_any_notation(device: str) -> None:
-    assert content(f"<domain><devices>{device}</devices></domain>").bound.startswith("a device of the node")
+    assert parse_content(f"<domain><devices>{device}</devices></domain>").bound.startswith("a device of the node")
 
 
 def test_broken_hugepages_need_no_certain_size() -> None:
     for size in ("x", "9" * 5000, "-1", ""):
         xml = f"<domain><memoryBacking><hugepages><page size='{size}' unit='M'/></hugepages></memoryBacking></domain>"
-        assert content(xml).needs == ()
-    assert content("<domain><memoryBacking><hugepages/></memoryBacking></domain>").needs == ("hugepages of any size",)
+        assert parse_content(xml).needs == ()
+    assert parse_content("<domain><memoryBacking><hugepages/></memoryBacking></domain>").needs == ("hugepages of any size",)
 
 
 def test_a_medium_may_be_missing_and_the_definition_stays_the_same() -> None:
     plain = frame(
         disk("file", "file='/srv/shared/a'") + disk("file", "file='/iso'", "cdrom") + disk("block", "dev='/f'", "floppy")
     )
-    eased = optional_media(plain)
+    eased = with_optional_media(plain)
     assert eased.count("startupPolicy='optional'") == 2
     assert "<source file='/srv/shared/a'/>" in eased
-    assert optional_media(eased) == eased
-    assert canonical(eased) == canonical(plain)
-    assert optional_media(canonical(plain).decode()).count("startupPolicy='optional'") == 2
-    assert optional_media(eased.replace("optional", "mandatory")) == eased
+    assert with_optional_media(eased) == eased
+    assert canonical_definition(eased) == canonical_definition(plain)
+    assert with_optional_media(canonical_definition(plain).decode()).count("startupPolicy='optional'") == 2
+    assert with_optional_media(eased.replace("optional", "mandatory")) == eased
     network = frame(disk("network", "protocol='rbd' name='a'", "cdrom"))
-    assert optional_media(network) == network
+    assert with_optional_media(network) == network
 
 
 def test_an_edit_keeps_what_a_later_release_has_written() -> None:
     ours = '<c:vm xmlns:c="urn:corolistener:vm:1" priority="1" weight="3"><c:apart>x</c:apart><c:zone a="b">z</c:zone></c:vm>'
-    element = vm_element(Policy(priority=2), f"<domain><metadata>{ours}</metadata></domain>")
+    element = format_policy_element(Policy(priority=2), f"<domain><metadata>{ours}</metadata></domain>")
     assert element == '<vm weight="3" priority="2"><zone a="b">z</zone></vm>'

@@ -39,7 +39,7 @@ def test_an_agent_that_hangs_holds_up_neither_the_addresses_nor_the_clock_of_ano
     async def story():
         seen = []
         with contextlib.closing(GuestAddresses(stage.uri, seen.append)) as addresses:
-            addresses.follow(NAMES)
+            addresses.set_watched_vms(NAMES)
             await eventually(lambda: seen and dict(seen[-1].addresses) == {"hung": (), "well": (guest_agent.ADDRESS,)}, seen)
         stage.libvirtd.virsh("suspend hung; suspend well")
         async with opened(stage):

@@ -138,7 +138,7 @@ def test_a_vm_that_is_given_up_to_its_user(stage: Libvirt) -> None:
             await stage.see(vm, RUNNING, 1)
             await stage.do(EditVm(stage.ticket(), vm.name, Policy(managed=False)))
             await eventually(lambda: stage.told.instances[vm.name].let_go, "reported as let go")
-            assert (vm.name, "its metadata says manage no") in stage.effect_.unmanaged()
+            assert (vm.name, "its metadata says manage no") in stage.effect_.unmanaged_vms()
             assert stage.told.instances[vm.name].unmanaged == "its metadata says manage no"
             await stage.see(vm, RUNNING, 1)
             await stage.suspend(vm)  # until the ledger contains the change, the core may have to suspend it
@@ -179,8 +179,8 @@ def test_a_vm_on_a_disk_of_this_node(stage: Libvirt) -> None:
             vm = stage.vm("web")
             local = stage.text(vm.name).replace(stage.settings.shared_storage[0], "/var/lib/elsewhere")
             stage.hand.defineXML(local)
-            await eventually(lambda: dict(stage.effect_.unmanaged()).get(vm.name))
-            why = dict(stage.effect_.unmanaged())[vm.name]
+            await eventually(lambda: dict(stage.effect_.unmanaged_vms()).get(vm.name))
+            why = dict(stage.effect_.unmanaged_vms())[vm.name]
             assert f"/var/lib/elsewhere/{vm.name}.img" in why
             assert vm.name not in stage.told.instances
             if isinstance(stage, Pretended):  # real QEMU cannot start the VM, because the disk does not exist

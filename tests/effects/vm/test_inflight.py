@@ -155,7 +155,7 @@ def test_a_migration_that_its_lane_gives_up_is_aborted():
             await eventually(lambda: node.host.job is None, "the job ends", limit_s=20)
         finally:
             node.answered.set()
-            await eventually(lambda: not node.calls.rogue("web", type(MIGRATE)))
+            await eventually(lambda: not node.calls.has_abandoned_call("web", type(MIGRATE)))
 
     asyncio.run(story())
 
@@ -167,9 +167,9 @@ def test_a_resume_that_its_lane_has_given_up_counts_as_a_run():
         resume = await node.hang(RESUME, "resume")
         resume.cancel()
         await asyncio.gather(resume, return_exceptions=True)
-        observed = node.calls.careful(ObservedInstance(Vm("web", 1), VmState.SUSPENDED))
+        observed = node.calls.adjust_for_pending_calls(ObservedInstance(Vm("web", 1), VmState.SUSPENDED))
         node.answered.set()
-        await eventually(lambda: not node.calls.rogue("web", type(RESUME)))
+        await eventually(lambda: not node.calls.has_abandoned_call("web", type(RESUME)))
         return observed.state
 
     assert asyncio.run(story()) is VmState.RUNNING

@@ -10,7 +10,7 @@ from corolistener.core.model.mirrors import non_mirror_storages
 from corolistener.core.model.reports import Pause
 from corolistener.effects.vm.domain_xml import Content
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.inspection import Rules, paused, read
+from corolistener.effects.vm.inspection import Rules, find_pause_reason, inspect_domain
 from corolistener.effects.vm.reports.sights import written_paths
 from corolistener.effects.vm.settings import VmSettings
 
@@ -22,9 +22,9 @@ def test_a_pause_that_has_ended_during_the_read_is_no_failure():
     with contextlib.closing(libvirt.open("test:///default")) as connection:
         domain = connection.createXML(XML)
         try:
-            assert paused(domain, *read_before, Content(""), Qemu()) is Pause.BUSY
+            assert find_pause_reason(domain, *read_before, Content(""), Qemu()) is Pause.BUSY
             domain.suspend()
-            assert paused(domain, *read_before, Content(""), Qemu()) is Pause.OTHER
+            assert find_pause_reason(domain, *read_before, Content(""), Qemu()) is Pause.OTHER
         finally:
             domain.destroy()
 
@@ -35,7 +35,7 @@ def with_disk(kind, source, group="vg0"):
     with contextlib.closing(libvirt.open("test:///default")) as connection:
         domain = connection.createXML(XML.replace("</os>", f"</os>{disk}"))
         try:
-            return read(domain, rules, "saved")
+            return inspect_domain(domain, rules, "saved")
         finally:
             domain.destroy()
 

@@ -8,8 +8,8 @@ import pytest
 from corolistener.core.model.reports import Pause
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.drivers.qemu import Standing
-from corolistener.effects.vm.inspection import Rules, read
-from corolistener.effects.vm.reports.sights import has_other_status
+from corolistener.effects.vm.inspection import Rules, inspect_domain
+from corolistener.effects.vm.reports.sights import has_new_disks_or_migration
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.host.hypervisor import domain_log
 
@@ -37,7 +37,7 @@ def log(monkeypatch):
 def inspect(log):
     with contextlib.closing(libvirt.open("test:///default")) as connection:
         domain = connection.createXML(XML)
-        yield lambda: read(domain, RULES, "web")
+        yield lambda: inspect_domain(domain, RULES, "web")
         domain.destroy()
 
 
@@ -54,25 +54,25 @@ def inspect(log):
 )
 def test_a_harmful_option_is_not_followed(flag, words):
     write_status("booted", job(libvirt.VIR_MIGRATE_LIVE | flag))
-    assert words in jobs.outgoing("web").why
+    assert words in jobs.outgoing_migration("web").why
 
 
 def test_nor_are_options_that_libvirt_does_not_show():
     write_status("booted", "<job type='none' async='migration out' phase='begin3'/>")
-    assert "too old" in jobs.outgoing("web").why
+    assert "too old" in jobs.outgoing_migration("web").why
 
 
 def test_a_further_harmful_option_makes_a_job_a_users():
     write_status("booted", job(OURS | libvirt.VIR_MIGRATE_POSTCOPY))
-    assert not jobs.outgoing("web").paused
+    assert not jobs.outgoing_migration("web").paused
 
 
 def test_a_retry_with_the_same_options_is_another_job(inspect):
     write_status("booted", job(started=7))
     sights = {"web": inspect()}
-    assert not has_other_status(sights, RULES.driver, "web")
+    assert not has_new_disks_or_migration(sights, RULES.driver, "web")
     write_status("booted", job(started=8))
-    assert has_other_status(sights, RULES.driver, "web")
+    assert has_new_disks_or_migration(sights, RULES.driver, "web")
 
 
 @pytest.mark.parametrize("phase", ["perform3", "confirm3"])
@@ -81,7 +81,7 @@ def test_the_start_of_a_transfer_is_noticed_without_an_event(inspect, phase):
     sights = {"web": inspect()}
     assert not sights["web"].observed.transfers
     write_status("booted", job(phase=phase))
-    assert has_other_status(sights, RULES.driver, "web")
+    assert has_new_disks_or_migration(sights, RULES.driver, "web")
     assert inspect().observed.transfers
 
 
@@ -99,8 +99,8 @@ def test_a_new_daemon_finds_the_latch_and_the_last_page(inspect, log):
     ids=["kept", "sent", "still-sending"],
 )
 def test_a_pause_is_the_latchs_own_only_if_no_memory_has_left_or_can_leave(inspect, monkeypatch, kept, running_job, pause):
-    monkeypatch.setattr(RULES.driver, "standing", lambda _: Standing(True, *IN_MIGRATION, 1))
-    monkeypatch.setattr(RULES.driver, "state", lambda _: IN_MIGRATION)
+    monkeypatch.setattr(RULES.driver, "read_full_state", lambda _: Standing(True, *IN_MIGRATION, 1))
+    monkeypatch.setattr(RULES.driver, "read_state_and_reason", lambda _: IN_MIGRATION)
     monkeypatch.setattr(RULES.driver, "has_kept_memory", lambda _: kept)
     write_status("migration", TAINT + running_job)
     assert inspect().observed.pause is pause

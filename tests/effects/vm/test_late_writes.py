@@ -52,16 +52,16 @@ def play(story, shared, run):
 def test_an_instance_lingers_until_its_disk_answers(shared, tmp_path, monkeypatch):
     async def story(start, told):
         writes = start()
-        writes.observe(RUNS)
+        writes.forward_or_hold_back(RUNS)
         shared.set(disk.Manner.HANGS, Node())
-        writes.observe(SHUT_DOWN)
+        writes.forward_or_hold_back(SHUT_DOWN)
         await eventually(lambda: len(told) == 2, lambda: told)
         with monkeypatch.context() as patch, pytest.raises(EffectError, match="wait for the storage"):  # noqa: PT012
             patch.setattr(late_writes, "ACTION_S", 0.2)
-            await writes.after(STOP, ABSENT)
+            await writes.await_flush_after_action(STOP, ABSENT)
         assert told == [RUNS, InstanceChanged("web", LINGERS)]
         shared.set(disk.Manner.WORKS, Node())
-        await writes.after(STOP, ABSENT)
+        await writes.await_flush_after_action(STOP, ABSENT)
         assert told[2:] == [SHUT_DOWN]
         assert not list((tmp_path / "writers").iterdir())
 
@@ -70,14 +70,14 @@ def test_an_instance_lingers_until_its_disk_answers(shared, tmp_path, monkeypatc
 
 def test_the_next_process_knows_an_instance_that_has_ended_unseen(shared, tmp_path):
     async def story(start, told):
-        start().observe(RUNS)
+        start().forward_or_hold_back(RUNS)
         shared.set(disk.Manner.HANGS, Node())
         writes = start()
-        await writes.catch_up(running=())
-        writes.observe(Listed(()))
+        await writes.flush_vanished_writers(running=())
+        writes.forward_or_hold_back(Listed(()))
         assert told == [RUNS, Listed((LINGERS,))]
         shared.set(disk.Manner.WORKS, Node())
-        await writes.after(STOP, ABSENT)
+        await writes.await_flush_after_action(STOP, ABSENT)
         assert told[-1] == InstanceChanged("web", None, None)
 
     play(story, shared, tmp_path)
@@ -86,10 +86,10 @@ def test_the_next_process_knows_an_instance_that_has_ended_unseen(shared, tmp_pa
 def test_an_error_is_an_answer(shared, tmp_path):
     async def story(start, told):
         writes = start()
-        writes.observe(RUNS)
+        writes.forward_or_hold_back(RUNS)
         shared.set(disk.Manner.FAILS, Node())
-        await writes.after(STOP, ABSENT)
-        writes.observe(SHUT_DOWN)
+        await writes.await_flush_after_action(STOP, ABSENT)
+        writes.forward_or_hold_back(SHUT_DOWN)
         assert told == [RUNS, SHUT_DOWN]
 
     play(story, shared, tmp_path)
@@ -104,8 +104,8 @@ def test_the_death_of_the_worker_is_no_answer(shared, tmp_path, monkeypatch, end
 
     async def story(start, told):
         writes = start()
-        writes.observe(RUNS)
-        writes.observe(SHUT_DOWN)
+        writes.forward_or_hold_back(RUNS)
+        writes.forward_or_hold_back(SHUT_DOWN)
         await eventually(lambda: SHUT_DOWN in told, lambda: told)
 
     play(story, shared, tmp_path)
@@ -115,7 +115,7 @@ def test_the_death_of_the_worker_is_no_answer(shared, tmp_path, monkeypatch, end
 def test_after_a_boot_no_instance_lingers(shared, tmp_path):
     async def story(start, told):
         shared.set(disk.Manner.HANGS, Node())
-        start().observe(Listed(()))
+        start().forward_or_hold_back(Listed(()))
         assert told == [Listed(())]
 
     play(story, shared, tmp_path)
@@ -139,10 +139,10 @@ def test_no_end_is_confirmed_while_a_file_without_a_path_hangs(tmp_path, monkeyp
 
     async def story():
         writes = LateWrites("", told.append, lambda _: [str(tmp_path)], asyncio.create_task, hangs)
-        writes.observe(RUNS)
+        writes.forward_or_hold_back(RUNS)
         with pytest.raises(EffectError, match="wait for the storage"):
-            await writes.after(action, outcome)
-        writes.observe(SHUT_DOWN)
+            await writes.await_flush_after_action(action, outcome)
+        writes.forward_or_hold_back(SHUT_DOWN)
         await eventually(lambda: len(looks) > 1 or SHUT_DOWN in told, lambda: told)
         assert SHUT_DOWN not in told
 

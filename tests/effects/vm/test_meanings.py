@@ -8,7 +8,7 @@ import libvirt
 import pytest
 
 from corolistener.core.model.reports import VmState
-from corolistener.effects.vm.meanings import JOBS, STATES, STOPS, is_wilful, job_named, meaning_of
+from corolistener.effects.vm.meanings import JOBS, STATES, STOPS, is_deliberate_stop, job_name_for_operation, meaning_of_state
 
 API = Path("/usr/share/libvirt/api/libvirt-api.xml")
 SINCE = {"VIR_DOMAIN_PAUSED_API_ERROR": 9_002_000}
@@ -41,7 +41,9 @@ def test_the_reasons_are_those_of_libvirt(enums, state):
     names = enums[f"virdomain{state.lower()}reason"]
     assert constants(f"{state}_", STATES[state]) == names
     for name in names:
-        assert meaning_of(getattr(libvirt, prefix), getattr(libvirt, name)) is STATES[state][name.removeprefix(f"{prefix}_")]
+        assert (
+            meaning_of_state(getattr(libvirt, prefix), getattr(libvirt, name)) is STATES[state][name.removeprefix(f"{prefix}_")]
+        )
 
 
 def test_the_stops_and_jobs_are_those_of_libvirt(enums):
@@ -50,8 +52,8 @@ def test_the_stops_and_jobs_are_those_of_libvirt(enums):
 
 
 def test_a_value_of_a_later_libvirt_gets_the_careful_meaning():
-    assert meaning_of(99, 0).state is VmState.RUNNING
-    assert meaning_of(libvirt.VIR_DOMAIN_PAUSED, 99).goes_on
-    assert meaning_of(libvirt.VIR_DOMAIN_SHUTOFF, 99) == STATES["SHUTOFF"]["UNKNOWN"]
-    assert is_wilful(99) is False
-    assert job_named("CLONE") == "clone"
+    assert meaning_of_state(99, 0).state is VmState.RUNNING
+    assert meaning_of_state(libvirt.VIR_DOMAIN_PAUSED, 99).goes_on
+    assert meaning_of_state(libvirt.VIR_DOMAIN_SHUTOFF, 99) == STATES["SHUTOFF"]["UNKNOWN"]
+    assert is_deliberate_stop(99) is False
+    assert job_name_for_operation("CLONE") == "clone"

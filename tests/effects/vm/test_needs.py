@@ -13,7 +13,7 @@ from lab.hypervisor import domain_xml
 from corolistener.core.model.needs import live_migration_needs, needs_of, resources_of
 from corolistener.core.protocol.events import Result
 from corolistener.effects.vm import needs, node_capacity
-from corolistener.effects.vm.needs import on_disk
+from corolistener.effects.vm.needs import exists_on_this_node
 from corolistener.host.threads import detached
 
 from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, clean, eventually, migration, opened, running, two_of
@@ -50,7 +50,7 @@ def test_a_node_reports_what_it_lacks_until_it_is_there(pretended: Pretended, tm
         async with opened(pretended):
             local = {"device lo", f"file {there}", f"directory {tmp_path}", "network default"}
             gone = {"bridge no-such-br", f"file {missing}", f"directory {there}", "network none", "hugepages 3 KiB"}
-            pretended.effect_.need(frozenset(local | gone))
+            pretended.effect_.set_needed_resources(frozenset(local | gone))
             await eventually(lambda: lacks(pretended) == gone, lambda: lacks(pretended))
             missing.touch()
             await eventually(lambda: lacks(pretended) == gone - {f"file {missing}"}, lambda: lacks(pretended))
@@ -69,7 +69,7 @@ def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: 
     async def story() -> None:
         async with opened(pretended):
             monkeypatch.setattr(node_capacity, "detached", counted)
-            pretended.effect_.need(frozenset(f"file {tmp_path}/{number}" for number in range(3000)))
+            pretended.effect_.set_needed_resources(frozenset(f"file {tmp_path}/{number}" for number in range(3000)))
             await eventually(lambda: lacks(pretended) == {"file"}, lambda: lacks(pretended))
             assert 0 < len(started) < 10
 
@@ -79,7 +79,7 @@ def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: 
 def test_a_hypervisor_without_trial_starts_misses_a_secret(pretended: Pretended) -> None:
     async def story() -> None:
         async with opened(pretended):
-            pretended.effect_.need(frozenset({"secret-for ceph key"}))
+            pretended.effect_.set_needed_resources(frozenset({"secret-for ceph key"}))
             await eventually(lambda: lacks(pretended) == {"secret-for ceph key"}, lambda: lacks(pretended))
 
     asyncio.run(story())
@@ -94,7 +94,7 @@ def test_a_network_or_a_cpu_is_missing(qemu: Qemu) -> None:
             (machine,) = (each for each in resources_of(qemu.told.instances[vm.name].vm) if each.startswith("machine pc-"))
             gone = {"cpu qemu64 +svm +vmx", "cpu no-such-model"}  # no CPU has both features
             gone |= {"network default", "filter clean-traffic"}  # this libvirt has no drivers for them
-            qemu.effect_.need(frozenset({machine, "cpu qemu64 -svm", *gone}))
+            qemu.effect_.set_needed_resources(frozenset({machine, "cpu qemu64 -svm", *gone}))
             await eventually(lambda: lacks(qemu) == gone, lambda: lacks(qemu))
 
     asyncio.run(story())
@@ -113,7 +113,7 @@ def test_a_vm_with_the_model_of_its_host_needs_that_cpu_only_for_a_migration(pri
             await qemu.see(vm, SUSPENDED, 1)
             seen = qemu.told.instances[vm.name].vm
             assert "cpu-feature hypervisor" in live_migration_needs(seen) - needs_of(seen)
-            qemu.effect_.need(live_migration_needs(seen) | {"cpu-feature ia64"})
+            qemu.effect_.set_needed_resources(live_migration_needs(seen) | {"cpu-feature ia64"})
             await eventually(lambda: "cpu-feature ia64" in lacks(qemu), lambda: lacks(qemu))
             print(seen.later, lacks(qemu))
             assert "cpu-feature hypervisor" not in lacks(qemu)
@@ -170,7 +170,7 @@ def test_a_vm_starts_and_migrates_without_its_cd(pair: tuple[WithCd, WithCd], cl
 
 def test_a_kernel_without_huge_pages_lacks_them(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr("corolistener.effects.vm.needs.HUGEPAGES", tmp_path / "missing")
-    assert not on_disk("hugepages of any size")
+    assert not exists_on_this_node("hugepages of any size")
 
 
 @pytest.mark.parametrize(
@@ -184,4 +184,4 @@ def test_a_kernel_without_huge_pages_lacks_them(monkeypatch: pytest.MonkeyPatch,
 def test_paths_on_qemus_command_line_are_needs(option, value, needed):
     arguments = f"<q:arg value='{option}'/><q:arg value='{value}'/>"
     top = ElementTree.fromstring(f"<domain xmlns:q='qemu'><q:commandline>{arguments}</q:commandline></domain>")
-    assert [each for each in needs.needs_of(top) if "/" in each] == needed
+    assert [each for each in needs.required_resources(top) if "/" in each] == needed

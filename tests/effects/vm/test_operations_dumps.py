@@ -92,45 +92,45 @@ def test_a_suspend_or_a_stop_does_not_wait_for_the_dump(host, monkeypatch, begin
 
 def test_only_a_new_resume_runs_the_guest_after_the_dump(host):
     host.finish.set()
-    assert operations.resume(host.call, UNLATCH).result is Result.SUPERSEDED
+    assert operations.resume_vm(host.call, UNLATCH).result is Result.SUPERSEDED
     host.ended.wait()
     assert host.condition == IN_MIGRATION
-    operations.resume(host.call, UNLATCH)
+    operations.resume_vm(host.call, UNLATCH)
     assert host.condition == RUNS
 
 
 def test_a_release_answers_during_the_dump_and_no_resume_queues_behind_it(host):
     host.condition = PAUSED
-    assert sending.latch(host.call, LatchVm(0, "web", closed=False, vouched=True)).result is Result.DONE
-    assert operations.resume(host.call, RESUME).result is Result.SUPERSEDED
+    assert sending.set_latch(host.call, LatchVm(0, "web", closed=False, vouched=True)).result is Result.DONE
+    assert operations.resume_vm(host.call, RESUME).result is Result.SUPERSEDED
     assert (host.condition, host.ended.is_set()) == (PAUSED, False)
 
 
 @pytest.mark.parametrize("condition", [IN_MIGRATION, PAUSED])
 def test_the_dump_is_never_aborted_and_does_not_count_as_a_job_that_resumes(host, condition):
     host.condition = condition
-    operations.unstick(host.call, host)
-    operations.abort(host.call, "web")
-    operations.suspend(host.call, SUSPEND, starting=False, migrating=True)
+    operations.start_dump_if_stuck(host.call, host)
+    operations.abort_current_job(host.call, "web")
+    operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=True)
     assert host.condition == condition
-    assert inspection.paused(host, *condition, Content(""), host.call.driver) is not Pause.BUSY
-    assert "domjobabort" not in jobs.obstacle("web", jobs.job_of("web"))
+    assert inspection.find_pause_reason(host, *condition, Content(""), host.call.driver) is not Pause.BUSY
+    assert "domjobabort" not in jobs.why_job_blocks_migration("web", jobs.current_job_name("web"))
 
 
 @pytest.mark.parametrize("reason", ["DUMP", "UNKNOWN", "WATCHDOG"])
 def test_a_dump_that_has_paused_the_guest_is_aborted(host, reason):
-    operations.unstick(host.call, host)
+    operations.start_dump_if_stuck(host.call, host)
     host.condition = (libvirt.VIR_DOMAIN_PAUSED, getattr(libvirt, f"VIR_DOMAIN_PAUSED_{reason}"))
-    assert inspection.paused(host, *host.condition, Content(""), host.call.driver) is Pause.BUSY
-    operations.suspend(host.call, SUSPEND, starting=False, migrating=False)
+    assert inspection.find_pause_reason(host, *host.condition, Content(""), host.call.driver) is Pause.BUSY
+    operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=False)
     assert host.call.aborted == {"dump"}
 
 
 def test_a_suspend_aborts_a_live_dump_instead_of_waiting_for_it(host):
-    operations.unstick(host.call, host)
+    operations.start_dump_if_stuck(host.call, host)
     host.condition = RUNS
     host.abortJob = lambda: None
-    operations.suspend(host.call, SUSPEND, starting=False, migrating=False)
+    operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=False)
     assert host.call.aborted == {"dump"}
 
 
@@ -140,7 +140,7 @@ def test_a_refused_dump_counts_as_a_refused_resume(host):
 
     host.meanwhile["coreDump"] = refuse
     host.isAlive = lambda: True
-    assert operations.resume(host.call, UNLATCH).facts == (UNRESUMABLE,)
+    assert operations.resume_vm(host.call, UNLATCH).facts == (UNRESUMABLE,)
 
 
 def test_a_dump_that_ends_between_the_reads_confirms_no_suspend(host):
@@ -153,6 +153,6 @@ def test_a_dump_that_ends_between_the_reads_confirms_no_suspend(host):
         jobs_read.append("")
         return ""
 
-    host.call.driver.job = end_dump
-    operations.suspend(host.call, SUSPEND, starting=False, migrating=False)
+    host.call.driver.current_job_name = end_dump
+    operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=False)
     assert host.condition == PAUSED

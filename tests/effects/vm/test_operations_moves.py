@@ -19,7 +19,7 @@ pytestmark = pytest.mark.usefixtures("status_files")
 def resume(host, action=RESUME):
     """Return the facts of the outcome. An error has none."""
     with contextlib.suppress(EffectError, libvirt.libvirtError):
-        return operations.resume(host.call, action).facts
+        return operations.resume_vm(host.call, action).facts
     return ()
 
 
@@ -59,14 +59,14 @@ def test_a_resume_does_not_wait_behind_a_migration():
 def test_half_an_instance_is_not_resumed():
     host = Libvirt(IN_MIGRATION, RECEIVES)
     with pytest.raises(EffectError, match="still arriving"):
-        operations.resume(host.call, RESUME)
+        operations.resume_vm(host.call, RESUME)
 
 
 def test_an_instance_that_would_run_at_its_arrival_is_destroyed():
     host = Libvirt(IN_MIGRATION, RECEIVES)
     facts = ()
     with contextlib.suppress(libvirt.libvirtError):
-        facts = operations.suspend(host.call, SUSPEND, starting=False, migrating=False).facts
+        facts = operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=False).facts
     assert (host.condition, facts) == (OFF, (INCOMING_DESTROYED,))
 
 
@@ -76,16 +76,16 @@ def test_a_source_in_its_last_pause_is_suspended_after_its_job(monkeypatch, ends
     host = Libvirt(IN_MIGRATION, SENDS)
     if ends_by_itself:
         host.meanwhile["jobInfo"] = host.fail_job
-    operations.suspend(host.call, SUSPEND, starting=False, migrating=False)
+    operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=False)
     assert (host.condition, host.job) == (PAUSED, None)
 
 
 def test_a_suspend_aborts_our_migration():
     host = Libvirt(RUNS, SENDS)
-    operations.suspend(host.call, SUSPEND, starting=False, migrating=True)
+    operations.suspend_vm(host.call, SUSPEND, starting=False, migrating=True)
     assert (host.condition, host.job) == (PAUSED, None)
 
 
 def test_no_label_keeps_the_latch_waiting_behind_a_job():
     write_status("booted", "<job type='none' async='migration out'/>")
-    assert operations.mark(Libvirt().call, MarkVm(0, "web", 4)).result is Result.SUPERSEDED
+    assert operations.update_label(Libvirt().call, MarkVm(0, "web", 4)).result is Result.SUPERSEDED

@@ -19,4 +19,4 @@ USED = [
 def test_a_pool_is_used_by_a_path_in_it(kind, path):
     use = PoolUse(["/srv/vms"], lambda name, definition: DEFINITION)
     pool = f"<pool type='{kind}'><name>p</name><target><path>{path}</path></target></pool>"
-    assert use.is_used(pool, [Vm("web", 1)]) == ((kind, path) in USED)
+    assert use.is_pool_used(pool, [Vm("web", 1)]) == ((kind, path) in USED)

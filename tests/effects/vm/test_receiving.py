@@ -13,7 +13,7 @@ from effects.vm.stages import opened
 def expect(stage, vm, transient):
     async def story():
         async with opened(stage):
-            await Receiving(stage.effect_, stage.definition, lambda *_: "kept", print).expect(vm, transient)
+            await Receiving(stage.effect_, stage.definition, lambda *_: "kept", print).prepare_for_arrival(vm, transient)
 
     asyncio.run(story())
 
@@ -35,6 +35,6 @@ def test_a_leftover_is_replaced(pretended, transient):
 
 
 def test_a_definition_with_older_disks_is_refused(pretended, monkeypatch):
-    monkeypatch.setattr(starting, "_older_disks", lambda *_: "it last had other disks")
+    monkeypatch.setattr(starting, "_why_disks_are_outdated", lambda *_: "it last had other disks")
     with pytest.raises(EffectError, match="other disks"):
         expect(pretended, pretended.vm("old"), transient=False)

@@ -21,9 +21,9 @@ NEW = Stamp(2, 2)
 
 def entry(in_libvirt: Vm, in_ledger: Vm) -> Entry:
     recorded = Recorded(1, None, lambda: (None, {}))
-    recorded.copied("u", Copied("new", 2))
+    recorded.on_copy_saved("u", Copied("new", 2))
     seen = Inspection("db", "u", 1, "", ObservedInstance(in_libvirt, VmState.RUNNING, 1), b"", False, stamp=NEW)
-    return recorded.entries({"db": seen}, {"u": Placed(in_ledger, 1)}, {"db": BEFORE})["db"]
+    return recorded.build_baseline_entries({"db": seen}, {"u": Placed(in_ledger, 1)}, {"db": BEFORE})["db"]
 
 
 def test_a_definition_and_other_disks_count_once_the_row_has_them() -> None:

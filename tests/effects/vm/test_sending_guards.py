@@ -22,7 +22,7 @@ TPM = "<tpm><backend type='emulator' version='2.0'/></tpm>"
 def migrate(host, action=MIGRATE):
     """Return the facts of the outcome. An error has none."""
     with contextlib.suppress(EffectError, libvirt.libvirtError):
-        return sending.migrate(host.call, action, TARGET).facts
+        return sending.migrate_vm(host.call, action, TARGET).facts
     return ()
 
 
@@ -54,7 +54,7 @@ def test_the_target_gets_the_generation_and_the_definition():
     operations.write_label(host, 4)
     migrate(host)
     [(parameters, _)] = host.sent
-    assert domain_xml.content(parameters[libvirt.VIR_MIGRATE_PARAM_DEST_XML]).generation == 4
+    assert domain_xml.parse_content(parameters[libvirt.VIR_MIGRATE_PARAM_DEST_XML]).generation == 4
     assert libvirt.VIR_MIGRATE_PARAM_PERSIST_XML in parameters
 
 
@@ -114,7 +114,7 @@ def test_no_tpm_state_that_libvirt_deletes_is_reported_as_kept(version, persiste
 @pytest.mark.parametrize(("job", "left"), [(SENDS, None), (libvirt.VIR_DOMAIN_JOB_OPERATION_BACKUP,) * 2])
 def test_an_abort_ends_only_a_migration(job, left):
     host = Libvirt(job=job)
-    sending.steer(host.call, SteerMigration(0, "web", "", True, 0))
+    sending.steer_migration(host.call, SteerMigration(0, "web", "", True, 0))
     assert host.job == left
 
 
@@ -123,5 +123,5 @@ def test_a_paused_source_that_has_sent_all_is_released_only_on_the_targets_word(
     host = Libvirt(PAUSED)
     host.latched = True
     with contextlib.suppress(EffectError):
-        sending.latch(host.call, LatchVm(0, "web", closed=False, vouched=vouched))
+        sending.set_latch(host.call, LatchVm(0, "web", closed=False, vouched=vouched))
     assert host.latched is not vouched

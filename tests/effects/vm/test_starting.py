@@ -11,9 +11,14 @@ import pytest
 from corolistener.core.model import origin
 from corolistener.core.protocol.events import Result
 from corolistener.effects.vm import files
-from corolistener.effects.vm.domain_xml import Content, astray, fingerprints
-from corolistener.effects.vm.needs import needs_of, on_disk
-from corolistener.effects.vm.starting import consoles_here, consoles_there, with_consoles, with_free_ports
+from corolistener.effects.vm.domain_xml import Content, describe_live_only_changes, per_disk_fingerprints
+from corolistener.effects.vm.needs import exists_on_this_node, required_resources
+from corolistener.effects.vm.starting import (
+    local_console_replacements,
+    target_console_replacements,
+    with_console_addresses,
+    with_free_ports,
+)
 from corolistener.ids import NodeId
 
 from .stages import ME, RUNNING, SUSPENDED, Pretended, Qemu, eventually, opened
@@ -66,8 +71,8 @@ def test_a_transient_vm_on_a_local_disk_does_not_start_from_the_shared_copy(pret
     ],
 )
 def test_disks_that_only_the_instance_has(began: str | None, written: str, live: str, told: list[str]) -> None:
-    instance = Content("u", data=frozenset(live), began=began and fingerprints(began))
-    assert astray(Content("u", data=frozenset(written)), instance) == told
+    instance = Content("u", data=frozenset(live), began=began and per_disk_fingerprints(began))
+    assert describe_live_only_changes(Content("u", data=frozenset(written)), instance) == told
 
 
 @pytest.mark.parametrize(
@@ -92,20 +97,20 @@ def test_disks_that_only_the_instance_has(began: str | None, written: str, live:
     ],
 )
 def test_what_ties_a_definition_to_a_host_is_a_need(xml: str, needs: list[str]) -> None:
-    assert list(needs_of(ElementTree.fromstring(f"<domain>{xml}</domain>"))) == needs
+    assert list(required_resources(ElementTree.fromstring(f"<domain>{xml}</domain>"))) == needs
 
 
 def test_addresses_and_huge_pages_are_measured() -> None:
-    assert on_disk("address 127.0.0.1")
-    assert not on_disk("address no address")
-    assert not on_disk(f"hugepage-memory {1 << 50} KiB")
+    assert exists_on_this_node("address 127.0.0.1")
+    assert not exists_on_this_node("address no address")
+    assert not exists_on_this_node(f"hugepage-memory {1 << 50} KiB")
 
 
 def test_libvirt_is_asked_for_secrets_and_security_drivers(qemu: Qemu) -> None:
     async def story() -> None:
         async with opened(qemu):
             missing = frozenset({"security-driver selinux", "secret 00000000-0000-4000-8000-000000000001"})
-            qemu.effect_.need(missing | {"security-driver dac"})
+            qemu.effect_.set_needed_resources(missing | {"security-driver dac"})
             await eventually(lambda: any(each and each.lacks == missing for each in qemu.told.capacities))
 
     asyncio.run(story())
@@ -123,20 +128,20 @@ def test_a_console_on_an_address_that_this_node_lacks_is_not_opened_to_another_n
     console = "<graphics type='vnc' passwd='{1}' listen='{0}'><listen type='address' address='{0}'/></graphics>"
     xml = f"<domain><devices>{console}</devices></domain>"
     foreign = xml.format("203.0.113.7", "203.0.113.7")
-    assert with_consoles(foreign, consoles_here(foreign)) == xml.format("127.0.0.1", "203.0.113.7")
-    assert consoles_there(foreign, ("", "127.0.0.1")) == {}
-    assert [consoles_here(xml.format(each, "")) for each in ("0.0.0.0", "127.0.0.1", "::")] == [{}] * 3
+    assert with_console_addresses(foreign, local_console_replacements(foreign)) == xml.format("127.0.0.1", "203.0.113.7")
+    assert target_console_replacements(foreign, ("", "127.0.0.1")) == {}
+    assert [local_console_replacements(xml.format(each, "")) for each in ("0.0.0.0", "127.0.0.1", "::")] == [{}] * 3
 
 
 def test_a_written_definition_ends_the_wait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def story() -> None:
         watched = files.DefinitionFiles((str(tmp_path),))
-        await watched.wait()
-        watched.changed()
+        await watched.wait_until_check_due()
+        watched.poll_changed_vms()
         monkeypatch.setattr(files, "EVERY_S", 3600)
         (tmp_path / "web.xml").touch()
-        await asyncio.wait_for(watched.wait(), 60)
-        assert watched.changed() == {"web"}
+        await asyncio.wait_for(watched.wait_until_check_due(), 60)
+        assert watched.poll_changed_vms() == {"web"}
         watched.close()
 
     asyncio.run(story())

@@ -40,36 +40,36 @@ def ends(watch: Watch) -> Ends:
 )
 def test_how_it_ended(ends: Ends, turned_off: int | None, how: str, by_user: bool) -> None:
     if turned_off is not None:
-        ends.shutdown(WEB, turned_off)
-    ends.stopped(WEB, getattr(libvirt, f"VIR_DOMAIN_EVENT_STOPPED_{how}"))
-    assert ends.take(WEB) is by_user
-    assert ends.take(WEB) is None, "it is told once"
+        ends.on_shutdown_event(WEB, turned_off)
+    ends.on_stopped_event(WEB, getattr(libvirt, f"VIR_DOMAIN_EVENT_STOPPED_{how}"))
+    assert ends.pop_stopped_by_user(WEB) is by_user
+    assert ends.pop_stopped_by_user(WEB) is None, "it is told once"
 
 
 def test_what_we_asked_for_is_ours(ends: Ends, watch: Watch) -> None:
-    ends.ask(WEB)
+    ends.record_own_stop_request(WEB)
     watch.now = 1e6
-    ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
-    assert ends.take(WEB) is False
-    ends.ask(WEB, STOPPED_S)
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
+    assert ends.pop_stopped_by_user(WEB) is False
+    ends.record_own_stop_request(WEB, STOPPED_S)
     watch.now += STOPPED_S + 1
-    ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
-    assert ends.take(WEB) is True, "that was long ago"
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
+    assert ends.pop_stopped_by_user(WEB) is True, "that was long ago"
 
 
 def test_a_system_that_was_asked_and_took_its_time(ends: Ends, watch: Watch) -> None:
-    ends.pressed(WEB, True)
+    ends.set_power_button_pressed(WEB, True)
     watch.now += 900
-    ends.shutdown(WEB, GUEST)
-    ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
-    assert ends.take(WEB) is False
-    ends.pressed(WEB, True)
-    ends.begin(WEB)
-    ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
-    assert ends.take(WEB) is True, "another copy"
+    ends.on_shutdown_event(WEB, GUEST)
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
+    assert ends.pop_stopped_by_user(WEB) is False
+    ends.set_power_button_pressed(WEB, True)
+    ends.record_own_start(WEB)
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
+    assert ends.pop_stopped_by_user(WEB) is True, "another copy"
 
 
 def test_a_press_of_the_button_explains_no_destroy(ends):
-    ends.pressed(WEB, True)
-    ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
-    assert ends.take(WEB) is True
+    ends.set_power_button_pressed(WEB, True)
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
+    assert ends.pop_stopped_by_user(WEB) is True

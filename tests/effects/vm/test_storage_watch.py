@@ -12,7 +12,7 @@ from lab import disk
 
 from corolistener.effects.vm import storage_watch
 from corolistener.effects.vm.storage_watch import HANGS, Worker
-from corolistener.effects.vm.storages import Disk, storage_of
+from corolistener.effects.vm.storages import Disk, find_shared_storage
 from corolistener.host import storage_probe
 from corolistener.host.storage_probe import Probe
 
@@ -62,17 +62,17 @@ def test_a_device_that_hangs_is_awaited_by_one_process(tmp_path: Path, monkeypat
 
     async def story(shared: disk.SharedDisk, worker: Worker) -> None:
         device = shared.device(Node())
-        assert await worker.test(device, []) == ""
+        assert await worker.test_storage(device, []) == ""
         shared.set(disk.Manner.FAILS, Node())
-        assert await worker.test(device, []) == "Input/output error"
-        assert await worker.test(storage_probe.BACKING, [(device, True), ("/dev/vg0/absent", True)]) == ""
+        assert await worker.test_storage(device, []) == "Input/output error"
+        assert await worker.test_storage(storage_probe.BACKING, [(device, True), ("/dev/vg0/absent", True)]) == ""
         shared.set(disk.Manner.HANGS, Node())
         with monkeypatch.context() as patch:
             patch.setattr(storage_watch, "HANG_S", 1)
-            assert [await worker.test(device, []) for _ in range(8)] == [HANGS] * 8
+            assert [await worker.test_storage(device, []) for _ in range(8)] == [HANGS] * 8
         assert not worker._left
         shared.set(disk.Manner.WORKS, Node())
-        assert await worker.test(device, []) == ""
+        assert await worker.test_storage(device, []) == ""
         assert recoveries == [True]
         worker.close()
 
@@ -93,11 +93,11 @@ def test_many_slow_requests_are_no_hang(tmp_path, monkeypatch):
         for each in volumes:
             each.symlink_to(shared.device(Node()))
         shared.set(disk.Manner.SLOW, Node())
-        assert await worker.test(str(san), [(str(each), True) for each in volumes]) == ""
+        assert await worker.test_storage(str(san), [(str(each), True) for each in volumes]) == ""
         assert worker.slow
         shared.set(disk.Manner.WORKS, Node())
         monkeypatch.setattr(storage_watch, "SLOW_S", 4)
-        assert await worker.test(str(san), [(str(each), True) for each in volumes]) == ""
+        assert await worker.test_storage(str(san), [(str(each), True) for each in volumes]) == ""
         assert not worker.slow
         worker.close()
 
@@ -117,7 +117,7 @@ def test_many_slow_requests_are_no_hang(tmp_path, monkeypatch):
 )
 def test_a_block_device_has_several_names(device: str, storage: str, holds: bool, tmp_path: Path) -> None:
     (link := tmp_path / "link").symlink_to("/dev/disk/by-id/wwn-1")
-    assert storage_of(Disk("vda", "block", device.format(link=link)), [storage], {}) == (storage if holds else None)
+    assert find_shared_storage(Disk("vda", "block", device.format(link=link)), [storage], {}) == (storage if holds else None)
 
 
 def test_a_device_that_is_missing_has_failed() -> None:
@@ -132,7 +132,7 @@ def test_ceph_has_failed_if_no_monitor_accepts():
         disks = "".join(f"<disk><source protocol='rbd' name='{name}'>{it}</source></disk>" for name, it in sources.items())
 
         def test(storage):
-            monitors = storage_watch._monitors(f"<domain><devices>{disks}</devices></domain>", storage)
+            monitors = storage_watch._ceph_monitors(f"<domain><devices>{disks}</devices></domain>", storage)
             return Probe().test(storage, [(each, True) for each in monitors])
 
         assert (test("rbd"), test("rbd:other"), test("rbd:vms")) == ("", "", "no monitor answers")

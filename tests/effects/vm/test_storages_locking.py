@@ -44,7 +44,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def unlocked(kind: Kind, directory: Path) -> frozenset[str]:
-    return storages.unlocked(replace(kind, conf=str(directory / "conf")), FILES | DEVICES | OTHERS, POOLS)
+    return storages.storages_without_locks(replace(kind, conf=str(directory / "conf")), FILES | DEVICES | OTHERS, POOLS)
 
 
 def test_only_files_are_locked_between_nodes(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ def test_a_lock_manager_locks_everything(tmp_path: Path, line: str, locks: bool)
 
 
 def test_how_long_the_locks_of_a_dead_node_last() -> None:
-    found = dict(storages.lasting(QEMU, FILES | DEVICES | OTHERS | {"/srv/soft"}, POOLS))
+    found = dict(storages.lock_lifetimes_ms(QEMU, FILES | DEVICES | OTHERS | {"/srv/soft"}, POOLS))
     assert found == {"/srv/v4": 15_000, "pool:files": 15_000, "/srv/soft": 90_000, "/srv/flock": UNTIL_BOOT, "rbd:vms": 30_000}
 
 
@@ -98,5 +98,5 @@ def test_check_sees_a_lock_as_qemu_takes_it(tmp_path: Path) -> None:
 def test_lvmlockd_locks_a_group_called_mirror_but_no_mirror(tmp_path: Path) -> None:
     (tmp_path / "lvmlockd").touch()
     kind = replace(QEMU, conf=str(tmp_path / "conf"))
-    assert not storages.unlocked(kind, ["/dev/mirror"], {})
-    assert storages.unlocked(kind, ["/dev/mirror"], {}, mirrored=True)
+    assert not storages.storages_without_locks(kind, ["/dev/mirror"], {})
+    assert storages.storages_without_locks(kind, ["/dev/mirror"], {}, mirrored=True)

@@ -31,7 +31,7 @@ def test_rules_are_kept_from_the_moment_at_which_the_vm_runs_here(row, state, re
     writes = []
     upkeep = Upkeep(1, print, lambda work: writes.append(work.close()), None)
     lines = Lines("test:///default", print)
-    upkeep.compare(lines, read(7, state), row)
-    upkeep.hear(REVERT)
-    upkeep.compare(lines, read(3, None), row)
+    upkeep.reconcile_rules_and_memory(lines, read(7, state), row)
+    upkeep.on_libvirt_event(REVERT)
+    upkeep.reconcile_rules_and_memory(lines, read(3, None), row)
     assert len(writes) == restores

@@ -15,7 +15,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import FreeDisks, Until
 from corolistener.core.protocol.events import Result
-from corolistener.effects.vm.storages import written_disks
+from corolistener.effects.vm.storages import exclusively_written_images
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 from corolistener.settings.schema import shipped_hook
@@ -144,6 +144,8 @@ def test_the_hook_gets_the_disks_that_only_the_vm_writes(tmp_path: Path) -> None
     hook = StorageHook(program(tmp_path, "hook", "printf '%s|' \"$@\" >asked; echo no route >&2; exit 1"), (), lambda: None)
     held = (NodeEntry(NodeId(3), "n3", "192.0.2.3"), Vm(VmName("a"), 1, 1))
     action = FreeDisks(Ticket(1), Until(RingId(NodeId(1), 1), Instant(0)), (held,))
-    outcome = asyncio.run(hook.release(action, lambda _: written_disks(text, {"pool:nas": "/mnt"})))
+    outcome = asyncio.run(
+        hook.release_lost_nodes_disks(action, lambda _: exclusively_written_images(text, {"pool:nas": "/mnt"}))
+    )
     assert (outcome.result, outcome.why.endswith("release: exit 1: no route")) == (Result.FAILED, True)
     assert (tmp_path / "asked").read_text() == "release|n3|192.0.2.3|/mnt/c|/srv/a b|rbd:vms/a|"

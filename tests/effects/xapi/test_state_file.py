@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.model.xapi import HostSlot, Pool, PoolState
-from corolistener.effects.disk.layout import TITLE, Layout, layout_of
+from corolistener.effects.disk.layout import TITLE, Layout, parse_header
 from corolistener.effects.xapi import state_file
 from corolistener.errors import EffectError
 from corolistener.host.rawdevice import CELL, RawDevice, seal
@@ -48,16 +48,16 @@ def test_260_kib_hold_every_slot_and_the_disk_if_it_fits(path, device, hosts):
     pool = initialized(device, hosts)
     slots = tuple(HostSlot(node, 1, True, hears=pool.nodes, reads=pool.nodes) for node in pool.nodes)
     for slot in slots:
-        found = asyncio.run(state_file.access(device, replace(pool, local=uuid(slot.node)), slot))
+        found = asyncio.run(state_file.read_and_update_slot(device, replace(pool, local=uuid(slot.node)), slot))
     assert (found.state, found.slots, found.diskless, path.stat().st_size) == (PoolState.ACTIVE, slots, hosts > 9, SIZE)
-    assert layout_of(path.read_bytes()[(hosts + 1) * CELL :][:CELL]) == (None if found.diskless else Layout(hosts))
+    assert parse_header(path.read_bytes()[(hosts + 1) * CELL :][:CELL]) == (None if found.diskless else Layout(hosts))
 
 
 def test_a_host_that_sees_a_larger_file_finds_no_disk_either(path, device):
     pool = initialized(device, 10)
     path.write_bytes(path.read_bytes() + bytes(SIZE))
-    asyncio.run(state_file.set_state(device, pool, PoolState.ACTIVE))
-    assert asyncio.run(state_file.access(device, pool)).diskless
+    asyncio.run(state_file.set_pool_state(device, pool, PoolState.ACTIVE))
+    assert asyncio.run(state_file.read_and_update_slot(device, pool)).diskless
 
 
 def test_no_rest_of_a_former_disk_stays_for_release_0_2_0(path, device):
@@ -73,7 +73,7 @@ def test_no_rest_of_a_former_disk_stays_for_release_0_2_0(path, device):
 def test_the_header_of_release_0_2_0_means_that_there_is_a_disk(path, device):
     header = '{"title":"corolistener xapi state file, format 1","generation":"%s","state":"active","hosts":["%s"]}'
     path.write_bytes(seal(b"1\0" + (header % (uuid(0), uuid(1))).encode()).ljust(SIZE, b"\0"))
-    found = asyncio.run(state_file.access(device, pool_of(1, path)))
+    found = asyncio.run(state_file.read_and_update_slot(device, pool_of(1, path)))
     assert (found.state, found.diskless) == (PoolState.ACTIVE, False)
 
 

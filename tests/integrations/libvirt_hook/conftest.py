@@ -34,8 +34,8 @@ class Machine:
         self.share = root / "a share"
         self.pid = pid
         self._log = log
-        managed_list.keep(str(root), ["web", "db"])
-        managed_list.keep_storages(str(root), [str(self.share)])
+        managed_list.write_managed_list(str(root), ["web", "db"])
+        managed_list.write_shared_storages(str(root), [str(self.share)])
 
     def path(self, path):
         return Path(f"/proc/{self.pid}/root{path}")

@@ -33,8 +33,8 @@ class Host:
             (self.share / name).touch()
         (root / "storage").mkdir()
         (root / "storage/in-test.xml").write_text(f"<pool><target><path>{self.share}</path></target></pool>")
-        managed_list.keep(str(root), ["web"])
-        managed_list.keep_storages(str(root), ["pool:in-test"])
+        managed_list.write_managed_list(str(root), ["web"])
+        managed_list.write_shared_storages(str(root), ["pool:in-test"])
         monkeypatch.setattr(protection, "protect", self.protect)
         monkeypatch.setattr(protection, "release", self.mounts.difference_update)
         monkeypatch.setattr(owners, "os", SimpleNamespace(**vars(os) | {"stat": self.stat, "chown": self.chown}))
@@ -113,7 +113,7 @@ def test_a_failure_spares_no_other_image_and_a_release_frees_all(host):
 @pytest.mark.parametrize("sign", ["uuid", "disk", "label", "no list", "none"])
 def test_only_a_vm_that_may_be_managed_is_protected(host, sign):
     lines = {"uuid": "1234", "disk": f"{host.share}/a"}
-    managed_list.keep(str(host.root), [lines.get(sign, "db")])
+    managed_list.write_managed_list(str(host.root), [lines.get(sign, "db")])
     body = disk()
     if sign == "label":
         body += "<metadata><copy xmlns='urn:corolistener:copy:1'/></metadata>"

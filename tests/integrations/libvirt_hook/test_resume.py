@@ -123,7 +123,7 @@ def test_a_start_a_restore_and_a_revert_need_no_python(machine, job):
 
 @pytest.mark.parametrize("listed", [["db"], []])
 def test_a_vm_that_the_cluster_does_not_manage_is_left_to_libvirt(machine, listed):
-    managed_list.keep(str(machine.root), listed)
+    managed_list.write_managed_list(str(machine.root), listed)
     assert not refusal(machine, "chmod 444 a")
 
 

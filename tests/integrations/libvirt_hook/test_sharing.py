@@ -19,14 +19,14 @@ def test_a_file_is_shared_under_each_of_its_names(tmp_path_factory, name):
     link = state / "link"
     link.symlink_to(share)
     for declared in (share, link):
-        managed_list.keep_storages(str(state), [str(declared), "rbd", "pool:unknown"])
+        managed_list.write_shared_storages(str(state), [str(declared), "rbd", "pool:unknown"])
         assert is_shared(state, share / "web.img")
         assert is_shared(state, link / "web.img")
         assert not is_shared(state, f"{share}2/web.img")
 
 
 def test_with_the_list_of_an_earlier_release_only_libvirts_own_files_are_local(tmp_path):
-    managed_list.keep(str(tmp_path), ["web"])
+    managed_list.write_managed_list(str(tmp_path), ["web"])
     assert is_shared(tmp_path, "/srv/vms/web.img")
     assert not is_shared(tmp_path, "/var/lib/libvirt/qemu/nvram/web_VARS.fd")
 
@@ -34,5 +34,5 @@ def test_with_the_list_of_an_earlier_release_only_libvirts_own_files_are_local(t
 def test_a_share_that_the_settings_omit_is_still_shared(tmp_path, monkeypatch):
     (tmp_path / "mounts").write_text("7 1 0:9 / /srv/vms rw - nfs4 a:/b rw\n")
     monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
-    managed_list.keep_storages(str(tmp_path), [])
+    managed_list.write_shared_storages(str(tmp_path), [])
     assert is_shared(tmp_path, "/srv/vms/web.img")

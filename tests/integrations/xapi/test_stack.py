@@ -52,7 +52,7 @@ class Host:
         return main(["--config", str(self.settings), "xapi", *words])
 
     def pool(self):
-        return xhad_conf.pool_of(str(self.conf), str(self.home / "corosync.conf"))
+        return xhad_conf.load_pool(str(self.conf), str(self.home / "corosync.conf"))
 
     def call(self, name, *words, path="/usr/bin:/bin"):
         return subprocess.run(
@@ -180,13 +180,16 @@ def test_the_state_file_without_a_daemon(host):
         11,
     ]
     pool = host.pool()
-    with contextlib.closing(state_file.opened(pool, 30, "")) as device:
+    with contextlib.closing(state_file.open_device(pool, 30, "")) as device:
         me = pool.nodes[1]
-        assert asyncio.run(state_file.access(device, pool, HostSlot(me, formed=True))).state is PoolState.ACTIVE
+        assert asyncio.run(state_file.read_and_update_slot(device, pool, HostSlot(me, formed=True))).state is PoolState.ACTIVE
         assert host.call("set_excluded").returncode == 0
-        assert asyncio.run(state_file.access(device, pool)).slots == (HostSlot(me, formed=True, excluded=True),)
+        assert asyncio.run(state_file.read_and_update_slot(device, pool)).slots == (HostSlot(me, formed=True, excluded=True),)
         before = host.state.read_bytes()
-        assert asyncio.run(state_file.access(device, replace(pool, generation=A), HostSlot(me))).generation == GENERATION
+        assert (
+            asyncio.run(state_file.read_and_update_slot(device, replace(pool, generation=A), HostSlot(me))).generation
+            == GENERATION
+        )
         assert host.state.read_bytes() == before
     host.state.write_bytes(bytes(4096))
     done = host.call("set_pool_state", "init")
@@ -222,14 +225,14 @@ def test_the_query_computes_ages_from_the_snapshot_of_this_boot(host):
     entry = HostEntry(1, True, False, True, False, False, (now - 5000, None, None), "<a> & \0\x1bä", (pool.nodes, (), (), ()))
     seen = Liveset((entry, replace(entry, live=False)), (Latency(),) * 3, (False,) * 4)
     online = Checkpoint(BOOT, pool, HostStage.ONLINE)
-    snapshot.store(str(host.run), online, seen)
-    snapshot.store(str(host.run), online, None)
+    snapshot.save_checkpoint_and_liveset(str(host.run), online, seen)
+    snapshot.save_checkpoint_and_liveset(str(host.run), online, None)
     read = liveset.read(host.call("query_liveset", path=str(Path(sys.executable).parent)).stdout, (A, B))
     raw = read.raw[A]
     assert (read.local, read.having("liveness"), raw["heartbeat_active_list_on_heartbeat"]) == (B, {A}, [A, B])
     assert (raw["time_since_last_update_on_statefile"] >= 5000, raw["time_since_last_heartbeat"]) == (True, -1)
-    assert (raw["xapi_error_string"], snapshot.recall(str(host.run), BOOT)) == ("<a> & ???", online)
-    snapshot.store(str(host.run), online, Liveset(), host_index=True)
+    assert (raw["xapi_error_string"], snapshot.load_checkpoint(str(host.run), BOOT)) == ("<a> & ???", online)
+    snapshot.save_checkpoint_and_liveset(str(host.run), online, Liveset(), host_index=True)
     assert "<HostIndex>1</HostIndex>\n  </localhost>" in host.call("query_liveset").stdout
-    snapshot.store(str(host.run), replace(online, boot="another"), seen)
-    assert (host.call("query_liveset").returncode, snapshot.recall(str(host.run), BOOT)) == (14, Checkpoint())
+    snapshot.save_checkpoint_and_liveset(str(host.run), replace(online, boot="another"), seen)
+    assert (host.call("query_liveset").returncode, snapshot.load_checkpoint(str(host.run), BOOT)) == (14, Checkpoint())

@@ -48,7 +48,7 @@ def holds(node: Node) -> bool:
     """The product's reader would refuse the file, because the node has another boot id."""
     path = node.path("/run/corolistener/hold/report")
     until = re.search(rb'"until":(\d+)', path.read_bytes()) if path.exists() else None
-    return until is not None and int(until[1]) > files.now()
+    return until is not None and int(until[1]) > files.now_ms()
 
 
 def keepers(node: Node) -> list[int]:

@@ -28,7 +28,7 @@ def report():
     return hold_files.read_report(run)
 
 def beats(for_ms=100):
-    end = files.now() + for_ms
+    end = files.now_ms() + for_ms
     until(lambda: report().heard_upto > end)
 
 def renews():
@@ -61,7 +61,7 @@ held.write_text('{"permits":true,"kills":[]}')
 device, descriptor = os.pipe()
 Holder(run).hold_descriptor(descriptor)
 keeper = link.Keeper(run, print)
-permit = Permit(voters=voters(1), lease_ms=HOUR_MS, beat_ms=50, granted=True, leased_until=files.now() + HOUR_MS)
+permit = Permit(voters=voters(1), lease_ms=HOUR_MS, beat_ms=50, granted=True, leased_until=files.now_ms() + HOUR_MS)
 keeper.set_permit(permit)
 keeper.open()
 until(was_fed)
@@ -112,8 +112,8 @@ assert hold_files.read_permit(run) is None
 
 def test_a_service_that_outlives_its_time(play):
     play("""
-keeper.set(files.now() + HOUR_MS)
-keeper.set_permit(replace(permit, serves_until=files.now()))
+keeper.set_deadline(files.now_ms() + HOUR_MS)
+keeper.set_permit(replace(permit, serves_until=files.now_ms()))
 assert not renews()
 assert not feeds()
 """)
@@ -129,7 +129,7 @@ assert not feeds()
 
 def test_a_feed_that_has_waited_does_not_outlast_the_permit(play):
     play("""
-with watchdog_loan.recalled(run):
+with watchdog_loan.without_loan(run):
     assert not feeds()
     keeper.set_permit(replace(permit, granted=False))
     beats()

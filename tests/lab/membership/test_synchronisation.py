@@ -32,7 +32,7 @@ async def main():
         pass
     held = [started(call) for call in (values.keys, nodes.local_get, group.local_nodeid, quorate.getquorate)]
     await detached(lambda: votes.getinfo(0))
-    await Hearing().hears(2)
+    await Hearing().is_node_heard(2)
     print("votes and links are known", flush=True)
     await asyncio.gather(*map(asyncio.wrap_future, held))
     print("all are answered", flush=True)

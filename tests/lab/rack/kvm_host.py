@@ -83,7 +83,7 @@ async def story(uuid: str) -> None:
     isolate = Isolate(1, IsolatedVms(((uuid, 1),), (SHARE,), 0))
 
     async def obstacle() -> str:
-        await effect.examine({SHARE: SHARE}, "", [uuid])
+        await effect.refresh_ability({SHARE: SHARE}, "", [uuid])
         return effect.ability.obstacle
 
     assert not await obstacle(), effect.ability

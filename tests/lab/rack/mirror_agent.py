@@ -23,7 +23,7 @@ def effect_of(me, cidr, handler, post):
         me=int(me),
         group="vg0",
         handler=handler,
-        address=lambda: network.address(cidr, "", ""),
+        address=lambda: network.find_mirror_address(cidr, "", ""),
         key=lambda: b"the key of this rack",
         users=lambda paths: [],
         grown=lambda paths, size: None,

@@ -23,8 +23,8 @@ verb, path, node = sys.argv[1], sys.argv[2], int(sys.argv[3])
 cluster = Cluster(ConfigId(), "rack", (NodeEntry(1, "n1", "192.0.2.1"), NodeEntry(2, "n2", "192.0.2.2")))
 if verb == "format":
     with Formatting(path, Layout(2)) as formatting:
-        formatting.examine(False)
-        formatting.write(cluster)
+        formatting.require_formattable(False)
+        formatting.write_layout(cluster)
 effect = Heartbeat(path, "/run", lambda: cluster, lambda: False)
 seen = asyncio.run(effect.perform(BeatDisk(1, Cell(node, 1, 1), 30_000))).disk
 print("cells:", *(cell.node for cell in seen.cells), flush=True)

@@ -80,7 +80,7 @@ def test_a_bad_sector_is_found_and_replaced_under_the_guest(pair, web):
     spoil(a)
     copy = a.do(web, "read")
     assert (copy.unreadable, copy.good) == (((BAD, 1),), True)
-    overwrite = f"surface.overwrite({DATA!r}, 512, (({BAD - 1}, 3),))"
+    overwrite = f"surface.zero_unreadable_sectors({DATA!r}, 512, (({BAD - 1}, 3),))"
     assert a.python(f"from corolistener.effects.mirror import surface; print({overwrite})").strip() == "512"
     assert a.do(web, "read").unreadable == ()
     assert stored(a) == "data"

@@ -38,14 +38,14 @@ def await_rates(pair, *kib):
 
 def pause(pair, rows, verb="pause-sync"):
     """A paused resync keeps its share, and lasts as long as the test needs it."""
-    pair.hosts[1].sh("; ".join(f"drbdsetup {verb} {names.minor(row.slot)}" for row in rows))
+    pair.hosts[1].sh("; ".join(f"drbdsetup {verb} {names.drbd_minor(row.slot)}" for row in rows))
 
 
 def begin_resyncs(pair, rows):
     first, second = pair.hosts
     pause(pair, rows)
     first.do_all(rows, "permit")
-    second.sh("; ".join(f"drbdsetup invalidate {names.minor(row.slot)}" for row in rows))
+    second.sh("; ".join(f"drbdsetup invalidate {names.drbd_minor(row.slot)}" for row in rows))
 
 
 def finish(pair, row):

@@ -478,7 +478,8 @@ def test_udev_ignores_the_data_of_guests(pair):
 
 def test_a_host_that_has_left_frees_its_unused_volumes(pair, web):
     a, b = pair.hosts
-    leave = "import asyncio; from corolistener.effects.mirror.teardown import all_down; print(*asyncio.run(all_down()))"
+    leave = "import asyncio; from corolistener.effects.mirror.teardown import take_all_resources_down; "
+    leave += "print(*asyncio.run(take_all_resources_down()))"
     assert "web stays up" in a.python(f"guest = open('/dev/mirror/web', 'r+b'); {leave}")
     assert a.copy(web).connected
     assert not b.python(leave)

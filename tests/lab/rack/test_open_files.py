@@ -19,7 +19,7 @@ from corolistener.effects.vm.settings import VmSettings
 def observe(event):
     if isinstance(event, Listed):
         rows = {each.vm.uuid: Placed(each.vm, 1, 1) for each in event.instances}
-        asyncio.get_running_loop().call_soon(effect.manage, rows)
+        asyncio.get_running_loop().call_soon(effect.set_managed_rows, rows)
     failed = event.failed if isinstance(event, StoragesChanged) else ()
     if isinstance(event, StoragesChanged) or not os.path.exists("/run/failed"):
         with open("/run/failed.new", "w") as file:

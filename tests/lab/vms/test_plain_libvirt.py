@@ -345,8 +345,8 @@ def test_the_switch_reboots_during_the_dump_of_a_stuck_qemu():
 KILL = """
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.drivers import leftovers
-(uuid,) = leftovers.processes()
-print(leftovers.kill_at_once(uuid, lambda: jobs.awaits_finish("web")))
+(uuid,) = leftovers.qemu_pids_by_uuid()
+print(leftovers.kill_at_once(uuid, lambda: jobs.is_arrival_unfinished("web")))
 """
 
 

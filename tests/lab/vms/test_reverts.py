@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from corolistener.cli.checks import locks
-from corolistener.effects.vm.domain_xml import canonical, digest
+from corolistener.effects.vm.domain_xml import canonical_definition, definition_checksum
 from lab import long_jobs
 from lab.machine import SHARED
 from lab.stories import noted, status
@@ -116,7 +116,9 @@ def test_a_revert_outlives_the_daemon_and_its_vm_outlives_the_node(made):
     n3.cli("vm", "stop", "db", "--force")
     n3.cli("vm", "start", "db", "--on", "n3")
     n3.cli("vm", "set", "db", "--priority", "7")
-    definition = digest(canonical(n3.hypervisor.virsh("dumpxml", "db", "--inactive", "--security-info")))
+    definition = definition_checksum(
+        canonical_definition(n3.hypervisor.virsh("dumpxml", "db", "--inactive", "--security-info"))
+    )
     wait_for(lambda: row(n1)["definition"] == definition, "the ledger has the rule")
     before = operations(n3)
     with begin_revert(n3, "live --paused") as revert:

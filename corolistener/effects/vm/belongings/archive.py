@@ -16,7 +16,7 @@ Contents = dict[str, Files]
 """The files of each kind, by the kind's name."""
 
 
-def packed(contents: Contents) -> bytes:
+def pack(contents: Contents) -> bytes:
     """Return the copy. Raises EffectError if it is too large."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
@@ -32,7 +32,7 @@ def packed(contents: Contents) -> bytes:
     return copy
 
 
-def unpacked(copy: bytes) -> Contents:
+def unpack(copy: bytes) -> Contents:
     """Return the files of a copy whose checksum is verified."""
     contents: Contents = {}
     with tarfile.open(fileobj=io.BytesIO(gzip.decompress(copy)), mode="r:") as archive:

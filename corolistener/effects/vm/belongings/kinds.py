@@ -25,7 +25,7 @@ class Place:
     def path(self) -> str:
         return os.path.join(self.directory, self.file) if self.file else self.directory
 
-    def includes(self, name: str) -> bool:
+    def includes_file(self, name: str) -> bool:
         """Return whether a file of this name counts. Locks and the temporary files of swtpm and libvirt do not."""
         if self.file:
             return name == self.file
@@ -51,30 +51,30 @@ class Kind:
     intact: Callable[[str, bytes], bool] = lambda name, data: bool(data)
 
 
-def _variables(top: Element) -> Place | None:
+def _uefi_variables_place(top: Element) -> Place | None:
     path = top.findtext("os/nvram", "").strip()
     source = top.find("os/nvram/source")
     if source is not None:
         path = source.get("file") or source.get("dev", "")
     elif (store := top.find("os/varstore")) is not None:
         path = store.get("path") or f"{LIBVIRT}/qemu/varstore/{top.findtext('name')}.json"
-    elif not path and top.find("os[@firmware='efi']") is not None and _is_writable(top.find("os/loader")):
+    elif not path and top.find("os[@firmware='efi']") is not None and _has_writable_variables(top.find("os/loader")):
         path = f"{LIBVIRT}/qemu/nvram/{top.findtext('name')}_VARS.fd"  # before 9.2, libvirt shows it only while the VM runs
     return Place(*os.path.split(path)) if path else None
 
 
-def _is_writable(loader: Element | None) -> bool:
+def _has_writable_variables(loader: Element | None) -> bool:
     return loader is None or (loader.get("stateless") != "yes" and loader.get("type") != "rom")
 
 
-def _whole_volume(name: str, data: bytes) -> bool:
+def _is_firmware_volume_intact(name: str, data: bytes) -> bool:
     """A firmware volume has its length before its signature (UEFI PI, EFI_FIRMWARE_VOLUME_HEADER)."""
     if data[40:44] == b"_FVH":
         return int.from_bytes(data[32:40], "little") <= len(data)
     return bool(data)
 
 
-def _tpm(top: Element) -> Place | None:
+def _tpm_state_place(top: Element) -> Place | None:
     backend = top.find("devices/tpm/backend[@type='emulator']")
     if backend is None:
         return None
@@ -85,26 +85,26 @@ def _tpm(top: Element) -> Place | None:
     return Place(f"{LIBVIRT}/swtpm/{top.findtext('uuid')}/{version}")
 
 
-def _whole_blob(name: str, data: bytes) -> bool:
+def _is_tpm_state_intact(name: str, data: bytes) -> bool:
     """swtpm begins a state file with a header of ten bytes, which ends with the file's length."""
     if name.endswith(".permall"):
         return 0 < int.from_bytes(data[6:10], "big") <= len(data)
     return bool(data)
 
 
-def _records(name: str) -> Kind:
+def _make_record_kind(name: str) -> Kind:
     return Kind(name, lambda top: Place(f"{LIBVIRT}/qemu/{name}/{top.findtext('name')}", suffix=RECORD))
 
 
 KINDS = (
-    Kind("nvram", _variables, needs.VARIABLES, _whole_volume),
-    Kind("tpm", _tpm, needs.TPM_STATE, _whole_blob),
-    _records("snapshot"),
-    _records("checkpoint"),
+    Kind("nvram", _uefi_variables_place, needs.VARIABLES, _is_firmware_volume_intact),
+    Kind("tpm", _tpm_state_place, needs.TPM_STATE, _is_tpm_state_intact),
+    _make_record_kind("snapshot"),
+    _make_record_kind("checkpoint"),
 )
 
 
-def places_of(top: Element) -> Iterator[tuple[Kind, Place]]:
+def belonging_places(top: Element) -> Iterator[tuple[Kind, Place]]:
     """Yield where the VM with this XML has each kind."""
     for kind in KINDS:
         if (place := kind.place(top)) is not None:

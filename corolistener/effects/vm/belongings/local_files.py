@@ -22,26 +22,26 @@ def is_local(place: Place) -> bool:
     return not storage_probe.names_devices(place.path) and not storage_probe.mount_of(place.path).remote
 
 
-def _names(place: Place) -> list[str]:
+def _list_file_names(place: Place) -> list[str]:
     if place.file:
         return [place.file]
     try:
-        return sorted(filter(place.includes, os.listdir(place.directory)))
+        return sorted(filter(place.includes_file, os.listdir(place.directory)))
     except FileNotFoundError:
         return []
 
 
-def stamps(place: Place) -> list[Stamp]:
+def change_stamps(place: Place) -> list[Stamp]:
     """Return a value that changes with the files. Never raises."""
     found = []
     with contextlib.suppress(OSError):
-        for name in _names(place):
+        for name in _list_file_names(place):
             status = os.stat(f"{place.directory}/{name}")
             found.append((name, status.st_ino, status.st_size, status.st_mtime_ns))
     return found
 
 
-def read(kind: Kind, place: Place) -> Files:
+def read_intact_files(kind: Kind, place: Place) -> Files:
     """Return the intact files, as they were at one moment. The firmware and swtpm recover from that as from a power loss."""
     before = _read_once(place)
     for _ in range(READS_MOST):
@@ -55,21 +55,21 @@ def read(kind: Kind, place: Place) -> Files:
 def _read_once(place: Place) -> Files:
     found = {}
     room = BYTES_MOST
-    for name in _names(place):
+    for name in _list_file_names(place):
         with contextlib.suppress(FileNotFoundError):
             found[name], _ = files.read(Path(place.directory, name), room, follow=False)
             room -= len(found[name])
     return found
 
 
-def sync(place: Place) -> None:
+def sync_to_disk(place: Place) -> None:
     """Write the files to the disk, which QEMU and swtpm do not. After a power loss, they must not be older than their copy."""
-    for name in _names(place):
+    for name in _list_file_names(place):
         with contextlib.suppress(FileNotFoundError):
             files.sync(Path(place.directory, name))
 
 
-def write(place: Place, wanted: Files) -> None:
+def write_files(place: Place, wanted: Files) -> None:
     """Replace these files, each at once. They get the directory's owner; libvirt sets the final one at the start."""
     directory = Path(place.directory)
     directory.parent.mkdir(mode=0o711, parents=True, exist_ok=True)
@@ -79,19 +79,19 @@ def write(place: Place, wanted: Files) -> None:
         files.put(directory / name, data, files.Owner(0o600, status.st_uid, status.st_gid), directory / f"{name}.new")
 
 
-def remove(place: Place, keep: Files) -> None:
+def remove_all_except(place: Place, keep: Files) -> None:
     """Remove all files but those named in `keep`."""
-    for name in _names(place):
+    for name in _list_file_names(place):
         if name not in keep:
             Path(place.directory, name).unlink(missing_ok=True)
 
 
-def discard(place: Place) -> None:
+def discard_if_default_place(place: Place) -> None:
     """Remove the files if libvirt has chosen their place, and no user has linked or mounted it elsewhere."""
     plain = place.path.startswith(f"{LIBVIRT}/") and storage_probe.followed(place.path) == place.path
     if not plain or storage_probe.mount_of(place.path) != storage_probe.mount_of(LIBVIRT):
         return
-    remove(place, {})
+    remove_all_except(place, {})
     if not place.file:
         with contextlib.suppress(OSError):  # libvirt sets up a new TPM only in an empty directory
             Path(place.directory, ".lock").unlink(missing_ok=True)

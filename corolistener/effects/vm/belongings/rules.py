@@ -26,25 +26,25 @@ class RuleMemory:
     def __init__(self) -> None:
         self._known: dict[VmName, Known] = {}
 
-    def knows(self, name: VmName) -> bool:
+    def has_entry_for(self, name: VmName) -> bool:
         return name in self._known
 
-    def forget(self, name: VmName) -> None:
+    def forget_vm(self, name: VmName) -> None:
         self._known.pop(name, None)
 
-    def reverted(self, name: VmName, now: float) -> None:
+    def on_snapshot_revert(self, name: VmName, now: float) -> None:
         """Take note that libvirt reverts the VM to a snapshot."""
         if (known := self._known.get(name)) is None:
             return
         overtaken = known.former and now < known.changed_at + OVERTAKES_S
         self._known[name] = Known(known.uuid, known.former if overtaken else known.element, reverted=True)
 
-    def set_by_operator(self, name: VmName) -> None:
+    def on_set_by_operator(self, name: VmName) -> None:
         """Take note of `vm set`: the next rules count, whatever has happened before."""
         if (known := self._known.get(name)) is not None:
             self._known[name] = Known(known.uuid, "")
 
-    def lost(self, name: VmName, uuid: str, element: str, now: float) -> str:
+    def record_and_find_lost_rules(self, name: VmName, uuid: str, element: str, now: float) -> str:
         """Take note of the element in the VM's definition, which may be ''. Return the element that it must get, or ''."""
         known = self._known.get(name)
         if known is None or known.uuid != uuid:
@@ -55,7 +55,7 @@ class RuleMemory:
             self._known[name] = Known(uuid, element, former=known.element, changed_at=now)
         return ""
 
-    def confirm(self, name: VmName, element: str) -> None:
+    def end_revert_if_restored(self, name: VmName, element: str) -> None:
         """Take note of a definition that was read after the last event. If it has the rules, a revert is over."""
         known = self._known.get(name)
         if known is not None and known.reverted and element == known.element:

@@ -29,15 +29,15 @@ from corolistener.core.protocol.events import BelongingsChanged, Event, Outcome,
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.belongings import local_files
 from corolistener.effects.vm.belongings.kinds import Kind, Place
-from corolistener.effects.vm.connections import Domain, Fault, Lines, plainly
+from corolistener.effects.vm.connections import Domain, Fault, Lines, wrap_errors_as_fault
 from corolistener.effects.vm.copies.operations import VmFiles
 from corolistener.effects.vm.copies.store import CopyStore
 from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.inflight import VmAction
-from corolistener.effects.vm.inspection import Inspection, copied_places, find, texts_of
-from corolistener.effects.vm.operations import DONE, undefine
-from corolistener.effects.vm.recorded import Copied, places_of
-from corolistener.effects.vm.starting import Text, text_of
+from corolistener.effects.vm.inspection import Inspection, copied_places, find_domain, read_xml_texts
+from corolistener.effects.vm.operations import DONE, undefine_keeping_state
+from corolistener.effects.vm.recorded import Copied, copied_paths
+from corolistener.effects.vm.starting import Text, read_canonical_definition
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
 from corolistener.host import files
@@ -64,7 +64,7 @@ class BelongingsEffect:
         definition: Text,
         fetch: Callable[[FetchCopy], Awaitable[bytes]],
     ) -> None:
-        self.store = CopyStore(directory, self._current)
+        self.store = CopyStore(directory, self._current_copy_checksum)
         self._directory = directory
         self._hypervisor = hypervisor
         self._observe = observe
@@ -75,37 +75,39 @@ class BelongingsEffect:
         self._locks = defaultdict[str, threading.Lock](threading.Lock)
         """One for each VM, because the thread of an action that has timed out goes on."""
 
-    def _current(self, uuid: str) -> str:
+    def _current_copy_checksum(self, uuid: str) -> str:
         row = self._hypervisor.managed.get(uuid)
         copy = None if row is None else copy_of(row.vm)
         return "" if copy is None else copy.sha256
 
-    async def watch(self) -> None:
+    async def watch_for_changes(self) -> None:
         """Report changes until cancelled. This needs no connection to libvirt."""
         for looks in itertools.count(1):
             await asyncio.sleep(LOOK_S)
-            await self._look()
+            await self._report_changed_files()
             if looks % TIDY_EVERY == 0:
                 with contextlib.suppress(OSError):
-                    await detached(partial(self.store.retain, self._hypervisor.managed))
+                    await detached(partial(self.store.expire_all_except, self._hypervisor.managed))
 
-    async def _look(self) -> None:
-        places = {each.uuid: each.belongings for each in self._hypervisor.host().managed.values() if each.belongings}
-        found = await detached(partial(_stamps, places)) if places else {}
+    async def _report_changed_files(self) -> None:
+        places = {
+            each.uuid: each.belongings for each in self._hypervisor.current_host_state().managed.values() if each.belongings
+        }
+        found = await detached(partial(_change_stamps_by_vm, places)) if places else {}
         for uuid, stamps in found.items():
             if stamps != self._stamps.get(uuid, []):
                 self._observe(BelongingsChanged(uuid))
         self._stamps = found
 
-    async def on_vm(self, action: VmAction) -> Outcome:
+    async def perform_vm_action(self, action: VmAction) -> Outcome:
         """Have the hypervisor carry out an action. A live migration first hands the records over."""
         if isinstance(action, MigrateVm):
-            await self._run(action.uuid, partial(self.store.drop_receipt, action.uuid))
+            await self._run_under_vm_lock(action.uuid, partial(self.store.drop_receipt, action.uuid))
         if isinstance(action, MigrateVm) and action.copy:
-            local = self._files(action.name, action.uuid, self._seen(action.name, action.uuid).belongings)
-            await self._with_domain(action.name, action.uuid, partial(local.hand_over_records, action.copy))
+            local = self._make_vm_files(action.name, action.uuid, self._require_inspection(action.name, action.uuid).belongings)
+            await self._run_with_domain(action.name, action.uuid, partial(local.hand_over_records, action.copy))
         elif isinstance(action, MigrateVm) and not self._stamps.get(action.uuid):
-            await self._look()
+            await self._report_changed_files()
             if self._stamps.get(action.uuid):
                 return Outcome(Result.SUPERSEDED)  # the core did not know of them
         return await self._hypervisor.perform(action)
@@ -113,105 +115,113 @@ class BelongingsEffect:
     async def perform(self, action: BelongingsAction) -> Outcome:
         """Carry out one action. Raises EffectError."""
         if isinstance(action, FetchCopy):
-            if not await detached(partial(self.store.has, action.uuid, action.sha256)):
-                await self._run(action.uuid, partial(self.store.keep, action.uuid, await self._fetch(action)))
+            if not await detached(partial(self.store.verify_and_touch, action.uuid, action.sha256)):
+                await self._run_under_vm_lock(
+                    action.uuid, partial(self.store.store_copy, action.uuid, await self._fetch(action))
+                )
             return DONE
         vm = action.vm
         match action:
             case SaveCopy():
-                seen = self._seen(vm.name, vm.uuid)
-                local = self._files(vm.name, vm.uuid, seen.belongings)
-                before = await self._run(vm.uuid, partial(checksum_of, places_of(seen)))
-                sha256 = await self._run(vm.uuid, partial(local.save, action, active=seen.observed is not None))
-                self._hypervisor.recorded.copied(vm.uuid, Copied(sha256, before))
+                seen = self._require_inspection(vm.name, vm.uuid)
+                local = self._make_vm_files(vm.name, vm.uuid, seen.belongings)
+                before = await self._run_under_vm_lock(vm.uuid, partial(checksum_of, copied_paths(seen)))
+                sha256 = await self._run_under_vm_lock(
+                    vm.uuid, partial(local.save_copy, action, active=seen.observed is not None)
+                )
+                self._hypervisor.recorded.on_copy_saved(vm.uuid, Copied(sha256, before))
                 return Outcome(Result.DONE, facts=(("sha256", sha256),))
             case RestoreFiles():
-                await self._run(vm.uuid, partial((await self._for_a_start(vm)).restore_files, action))
+                await self._run_under_vm_lock(vm.uuid, partial((await self._files_for_start(vm)).restore_files, action))
             case StoreReceipt():
-                local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
-                await self._run(vm.uuid, partial(local.store_receipt, action.generation, action.series))
+                local = self._make_vm_files(vm.name, vm.uuid, self._require_inspection(vm.name, vm.uuid).belongings)
+                await self._run_under_vm_lock(vm.uuid, partial(local.store_receipt, action.generation, action.series))
             case RestoreRecords():
-                local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
-                await self._with_domain(vm.name, vm.uuid, partial(local.restore_records, action))
+                local = self._make_vm_files(vm.name, vm.uuid, self._require_inspection(vm.name, vm.uuid).belongings)
+                await self._run_with_domain(vm.name, vm.uuid, partial(local.restore_records, action))
             case ClearLeftovers(forgotten=True):
                 with contextlib.suppress(EffectError):  # this node may never have had the VM's definition
-                    await self._run(vm.uuid, partial((await self._as_stored(vm)).clear_copied, self._paths_in_use))
+                    await self._run_under_vm_lock(
+                        vm.uuid, partial((await self._files_by_stored_definition(vm)).remove_copied_files, self._paths_in_use)
+                    )
             case ClearLeftovers():
-                if await self._run(vm.uuid, partial(self._clear, action, await self._as_stored(vm))):
+                if await self._run_under_vm_lock(
+                    vm.uuid, partial(self._clear_and_undefine_leftover, action, await self._files_by_stored_definition(vm))
+                ):
                     self._told("vm-leftover-cleared", {"vm": vm.name})
         return DONE
 
-    def _seen(self, name: VmName, uuid: str) -> Inspection:
-        seen = self._hypervisor.host().managed.get(name)
+    def _require_inspection(self, name: VmName, uuid: str) -> Inspection:
+        seen = self._hypervisor.current_host_state().managed.get(name)
         if seen is None or seen.uuid != uuid:
             raise EffectError("copy", "it is not defined here")
         return seen
 
-    async def _for_a_start(self, vm: Vm) -> VmFiles:
+    async def _files_for_start(self, vm: Vm) -> VmFiles:
         """Return the belongings by the definition from which the VM starts here (effects/vm/starting)."""
-        host = self._hypervisor.host()
+        host = self._hypervisor.current_host_state()
         seen = host.managed.get(vm.name)
         if seen is not None and seen.observed is not None:
             raise EffectError("copy", "it was started before its state was in place")
         if seen is not None and origin.is_at(vm, host.rules.me):
-            return self._files(vm.name, vm.uuid, seen.belongings)
-        return await self._as_stored(vm)
+            return self._make_vm_files(vm.name, vm.uuid, seen.belongings)
+        return await self._files_by_stored_definition(vm)
 
-    async def _as_stored(self, vm: Vm) -> VmFiles:
-        rules = self._hypervisor.host().rules
+    async def _files_by_stored_definition(self, vm: Vm) -> VmFiles:
+        rules = self._hypervisor.current_host_state().rules
 
-        def places() -> Mapping[Kind, Place]:
-            return copied_places(domain_xml.content(self._definition(vm.name, vm.definition).decode()), rules)
+        def read_places() -> Mapping[Kind, Place]:
+            return copied_places(domain_xml.parse_content(self._definition(vm.name, vm.definition).decode()), rules)
 
-        return self._files(vm.name, vm.uuid, await detached(places))
+        return self._make_vm_files(vm.name, vm.uuid, await detached(read_places))
 
-    def _files(self, name: VmName, uuid: str, places: Mapping[Kind, Place]) -> VmFiles:
+    def _make_vm_files(self, name: VmName, uuid: str, places: Mapping[Kind, Place]) -> VmFiles:
         loop = asyncio.get_running_loop()
 
-        def aside(path: Path) -> None:
+        def log_kept_state(path: Path) -> None:
             loop.call_soon_threadsafe(lambda: self._told("vm-state-kept", {"vm": name, "path": path}))
 
-        return VmFiles(self.store, uuid, dict(places), aside)
+        return VmFiles(self.store, uuid, dict(places), log_kept_state)
 
-    def _clear(self, action: ClearLeftovers, local: VmFiles) -> bool:
+    def _clear_and_undefine_leftover(self, action: ClearLeftovers, local: VmFiles) -> bool:
         """Return whether a definition was removed."""
-        with self._domain(action.vm.name) as domain:
+        with self._borrow_domain(action.vm.name) as domain:
             if domain is not None and not _is_leftover(domain, action):
                 return False
             if copy_of(action.vm) is not None:
-                local.clear(domain)
-            return domain is not None and not undefine(domain)
+                local.remove_belongings(domain)
+            return domain is not None and not undefine_keeping_state(domain)
 
     def _paths_in_use(self) -> set[str]:
         """Return where the VMs of this node have their belongings. A renamed VM keeps the path of its firmware variables."""
-        with self._lines().line() as connection:
-            texts = [texts_of(domain) for domain in connection.listAllDomains()]
-        contents = (domain_xml.content(text) for each in texts for text in each)
+        with self._require_connections().borrow_connection() as connection:
+            texts = [read_xml_texts(domain) for domain in connection.listAllDomains()]
+        contents = (domain_xml.parse_content(text) for each in texts for text in each)
         return {os.path.realpath(place.path) for content in contents for _, place in content.belongings}
 
-    def _lines(self) -> Lines:
+    def _require_connections(self) -> Lines:
         if (lines := self._hypervisor.lines) is None:
             raise EffectError("copy", "the hypervisor does not answer")
         return lines
 
     @contextlib.contextmanager
-    def _domain(self, name: VmName) -> Iterator[Domain | None]:
-        with self._lines().line() as connection:
-            yield find(connection, name)
+    def _borrow_domain(self, name: VmName) -> Iterator[Domain | None]:
+        with self._require_connections().borrow_connection() as connection:
+            yield find_domain(connection, name)
 
-    async def _with_domain(self, name: VmName, uuid: str, work: Callable[[Domain], None]) -> None:
-        def with_domain() -> None:
-            with self._domain(name) as domain:
+    async def _run_with_domain(self, name: VmName, uuid: str, work: Callable[[Domain], None]) -> None:
+        def find_domain_and_work() -> None:
+            with self._borrow_domain(name) as domain:
                 if domain is None or domain.UUIDString() != uuid:
                     raise EffectError("copy", "it is not defined here")
                 work(domain)
 
-        await self._run(uuid, with_domain)
+        await self._run_under_vm_lock(uuid, find_domain_and_work)
 
-    async def _run(self, uuid: str, work: Callable[[], T]) -> T:
+    async def _run_under_vm_lock(self, uuid: str, work: Callable[[], T]) -> T:
         lock = self._locks[uuid]
 
-        def alone() -> T:
+        def work_under_lock() -> T:
             if not lock.acquire(timeout=TURN_S):
                 raise EffectError("copy", "an earlier operation on its files hangs")
             try:
@@ -220,7 +230,7 @@ class BelongingsEffect:
                 lock.release()
 
         try:
-            return await detached(plainly(alone))
+            return await detached(wrap_errors_as_fault(work_under_lock))
         except OSError as error:
             raise EffectError("copy", files.words(error, self._directory)) from None
         except (Fault, ElementTree.ParseError) as error:
@@ -230,8 +240,10 @@ class BelongingsEffect:
 def _is_leftover(domain: Domain, action: ClearLeftovers) -> bool:
     if domain.UUIDString() != action.vm.uuid or domain.isActive() or domain.hasManagedSaveImage():
         return False
-    return domain_xml.digest(text_of(domain)) in action.definitions
+    return domain_xml.definition_checksum(read_canonical_definition(domain)) in action.definitions
 
 
-def _stamps(places: Mapping[str, Mapping[Kind, Place]]) -> dict[str, list[local_files.Stamp]]:
-    return {uuid: [each for place in some.values() for each in local_files.stamps(place)] for uuid, some in places.items()}
+def _change_stamps_by_vm(places: Mapping[str, Mapping[Kind, Place]]) -> dict[str, list[local_files.Stamp]]:
+    return {
+        uuid: [each for place in some.values() for each in local_files.change_stamps(place)] for uuid, some in places.items()
+    }

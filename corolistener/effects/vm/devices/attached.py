@@ -5,7 +5,7 @@ from typing import NamedTuple
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
-from corolistener.effects.vm.domain_xml import disk_of
+from corolistener.effects.vm.domain_xml import parse_disk_source
 from corolistener.effects.vm.storages import Disk
 
 SERVER_PORTS = {"rbd": [(3300, 3300), (6789, 7568)], "iscsi": [(3260, 3260)], "nbd": [(10809, 10809)]}
@@ -41,24 +41,24 @@ class Attached(NamedTuple):
     ports: tuple[Port, ...] = ()
 
 
-def attached(xml: str) -> Attached:
+def parse_attached_devices(xml: str) -> Attached:
     """Parse an instance's XML. Raises ElementTree.ParseError or ValueError if it is invalid."""
     top = ElementTree.fromstring(xml)
-    return Attached(tuple(_drives(top)), tuple(_ports(top)))
+    return Attached(tuple(_parse_writable_drives(top)), tuple(_parse_network_ports(top)))
 
 
-def _attribute(element: Element, tag: str, key: str) -> str:
+def _child_attribute(element: Element, tag: str, key: str) -> str:
     found = element.find(tag)
     return "" if found is None else found.get(key, "")
 
 
-def _drives(top: Element) -> Iterator[Drive]:
+def _parse_writable_drives(top: Element) -> Iterator[Drive]:
     for each in top.iterfind("devices/disk"):
         source = each.find("source")
         if source is None or each.find("readonly") is not None or each.get("device") in ("cdrom", "floppy"):
             continue
-        disk = disk_of(_attribute(each, "target", "dev"), each.get("type", "file"), source)
-        yield Drive(disk, _attribute(each, "alias", "name"), _server_ports(source))
+        disk = parse_disk_source(_child_attribute(each, "target", "dev"), each.get("type", "file"), source)
+        yield Drive(disk, _child_attribute(each, "alias", "name"), _server_ports(source))
 
 
 def _server_ports(source: Element) -> tuple[tuple[int, int], ...]:
@@ -69,9 +69,9 @@ def _server_ports(source: Element) -> tuple[tuple[int, int], ...]:
     return (*usual, *((port, port) for port in named))
 
 
-def _ports(top: Element) -> Iterator[Port]:
+def _parse_network_ports(top: Element) -> Iterator[Port]:
     for each in top.iterfind("devices/interface"):
-        name = _attribute(each, "target", "dev")
+        name = _child_attribute(each, "target", "dev")
         if name and each.get("type") in ("bridge", "network", "direct"):
             plain = all(each.find(tag) is None for tag in ("virtualport", "vlan", "port[@isolated='yes']"))
-            yield Port(name, _attribute(each, "source", "bridge"), plain)
+            yield Port(name, _child_attribute(each, "source", "bridge"), plain)

@@ -32,28 +32,28 @@ class Examiner:
         self._requests: dict[int, Request] = {}
         self._numbers = itertools.count()
 
-    def ask(self, arguments: Sequence[object]) -> Request:
+    def start_examination(self, arguments: Sequence[object]) -> Request:
         """Begin an examination. If the process cannot take it now, the request is done, without findings."""
         loop = asyncio.get_running_loop()
         request, number = Request(loop.time()), next(self._numbers)
         with contextlib.suppress(OSError):
-            if (connection := self._connection()) is not None:
+            if (connection := self._ensure_probe_process()) is not None:
                 connection.send(json.dumps([number, arguments]).encode())
                 self._requests[number] = request
         if number not in self._requests:
             request.done.set()
         return request
 
-    def _connection(self) -> socket.socket | None:
+    def _ensure_probe_process(self) -> socket.socket | None:
         if self._process is None:
             with workers.free_lock(self._lock) as lock:
                 if lock is None:
                     return None
                 self._process = workers.spawn([probe.__file__], lock)
-            asyncio.get_running_loop().add_reader(self._process[0], self._hear, self._process[0])
+            asyncio.get_running_loop().add_reader(self._process[0], self._on_probe_answer, self._process[0])
         return self._process[0]
 
-    def _hear(self, connection: socket.socket) -> None:
+    def _on_probe_answer(self, connection: socket.socket) -> None:
         try:
             number, last, findings = json.loads(connection.recv(1 << 18))
         except (OSError, ValueError):

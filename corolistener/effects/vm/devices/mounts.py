@@ -22,31 +22,31 @@ class Mount:
         self._work: asyncio.Task[None] | None = None
         self._ordered = ""
 
-    def tested(self, why: str, point: str) -> None:
+    def on_storage_tested(self, why: str, point: str) -> None:
         """Act on a test of the storage. `why` it has failed, or ''; `point`: where it was last mounted, or ''."""
         if self._work is not None and not self._work.done():
             return
         if why.endswith(storage_probe.NOT_MOUNTED):
-            self._work = asyncio.create_task(self._mount(why.removesuffix(storage_probe.NOT_MOUNTED)))
+            self._work = asyncio.create_task(self._try_to_mount(why.removesuffix(storage_probe.NOT_MOUNTED)))
         elif not why and point != self._ordered:
-            self._work = asyncio.create_task(self._order(point))
+            self._work = asyncio.create_task(self._order_unmount_after_daemon(point))
 
     def close(self) -> None:
         if self._work is not None:
             self._work.cancel()
 
-    async def _mount(self, point: str) -> None:
+    async def _try_to_mount(self, point: str) -> None:
         """systemd is asked if it knows the mount, so that its order, its log and an operator's mask apply."""
         state = ""
         if systemd.systemd():
-            state = await self._output("systemctl", "show", "--property=LoadState", point)
+            state = await self._run_for_output("systemctl", "show", "--property=LoadState", point)
         if state not in ("", "LoadState=not-found"):
-            await self._output("systemctl", "start", "--job-mode=fail", point)
+            await self._run_for_output("systemctl", "start", "--job-mode=fail", point)
         elif await detached(lambda: storage_probe.in_fstab(point)):
-            await self._output("mount", "--target", point)
+            await self._run_for_output("mount", "--target", point)
         await asyncio.sleep(AGAIN_S)
 
-    async def _order(self, point: str) -> None:
+    async def _order_unmount_after_daemon(self, point: str) -> None:
         """Start an empty unit that stands between the mount and the daemon. systemd stops the three in the reverse order.
 
         The daemon's own unit must not follow the mount: its restart would wait for a server that is away.
@@ -56,9 +56,9 @@ class Mount:
             return
         with contextlib.suppress(EffectError):
             if await detached(systemd.runs_this_process):
-                mount = await self._output("systemd-escape", "--path", "--suffix=mount", point)
+                mount = await self._run_for_output("systemd-escape", "--path", "--suffix=mount", point)
                 quoted = mount.replace("\\", "\\\\")  # systemd-run removes one level of backslashes
-                await self._output(
+                await self._run_for_output(
                     "systemd-run",
                     f"--unit=corolistener-storage-{zlib.crc32(mount.encode()):08x}",  # so there is only one
                     "--description=corolistener leaves before its storage is unmounted",
@@ -68,7 +68,7 @@ class Mount:
                     "/bin/true",
                 )
 
-    async def _output(self, *words: str) -> str:
+    async def _run_for_output(self, *words: str) -> str:
         """Run a program, and return its output. The next test of the storage shows whether it has helped."""
         try:
             _, output = await asyncio.wait_for(self._programs.output(words, b""), LIMIT_S)

@@ -12,7 +12,7 @@ import libvirt
 from corolistener.core.model.vm import Network
 from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.devices.ports import NET
-from corolistener.effects.vm.needs import on_disk
+from corolistener.effects.vm.needs import exists_on_this_node
 from corolistener.host.local_node import GUEST_PORT
 from corolistener.host.threads import detached
 
@@ -33,30 +33,31 @@ class Networks:
         self._known: tuple[Network, ...] = ()
         self._asking: asyncio.Task[None] | None = None
 
-    async def measure(self, lines: Lines, needs: Collection[str], wait_s: float) -> tuple[Network, ...]:
+    async def refresh_and_get(self, lines: Lines, needs: Collection[str], wait_s: float) -> tuple[Network, ...]:
         """Return the newest answer. A question that hangs is not repeated, because it keeps one of libvirt's workers."""
         if self._asking is None or self._asking.done():
-            self._asking = asyncio.create_task(self._ask(lines, needs))
+            self._asking = asyncio.create_task(self._fetch_networks(lines, needs))
             await asyncio.wait({self._asking}, timeout=wait_s)
         return self._known
 
-    async def _ask(self, lines: Lines, needs: Collection[str]) -> None:
-        self._known = await detached(partial(_networks_for, lines, needs))
+    async def _fetch_networks(self, lines: Lines, needs: Collection[str]) -> None:
+        self._known = await detached(partial(_read_needed_networks, lines, needs))
 
 
-def _networks_for(lines: Lines, needs: Collection[str]) -> tuple[Network, ...]:
+def _read_needed_networks(lines: Lines, needs: Collection[str]) -> tuple[Network, ...]:
     """Return the active networks that these needs of VMs name. Blocks."""
     if not any(each.startswith(("network ", "bridge ")) for each in needs):
         return ()
     found: list[Network] = []
-    with contextlib.suppress(libvirt.libvirtError), lines.fresh() as connection:  # libvirt may lack its network driver
+    # libvirt may lack its network driver
+    with contextlib.suppress(libvirt.libvirtError), lines.open_fresh_connection() as connection:
         for network in connection.listAllNetworks(libvirt.VIR_CONNECT_LIST_NETWORKS_ACTIVE):
             with contextlib.suppress(libvirt.libvirtError):  # it may have ended meanwhile
-                found += [each for each in described(network.XMLDesc()) if each.need in needs]
+                found += [each for each in parse_network(network.XMLDesc()) if each.need in needs]
     return tuple(sorted(found, key=lambda each: each.need)[:NETWORKS_MOST])
 
 
-def described(xml: str) -> list[Network]:
+def parse_network(xml: str) -> list[Network]:
     """Return a network under each name by which a VM can use it. A VM may also name libvirt's own bridge, such as virbr0."""
     top = ElementTree.fromstring(xml)
     need = f"network {top.findtext('name')}"
@@ -70,21 +71,21 @@ def described(xml: str) -> list[Network]:
     return [Network(need, bridges or tuple(each.attrib["dev"] for each in cards))]
 
 
-def without_device(networks: Iterable[Network]) -> list[str]:
+def needs_with_missing_device(networks: Iterable[Network]) -> list[str]:
     """Return the needs whose network is active, although its device does not exist.
 
     Of several cards, libvirt takes the first with the fewest VMs. So only a missing first card fails every start.
     """
-    return [each.need for each in networks if each.devices and not on_disk(f"device {each.devices[0]}")]
+    return [each.need for each in networks if each.devices and not exists_on_this_node(f"device {each.devices[0]}")]
 
 
 def _has_uplink(bridge: str) -> bool:
     """Return whether an administrator has added a card or a tunnel to the bridge."""
     try:
-        return any(_leads_out(NET / port.name) for port in (NET / bridge / "brif").iterdir())
+        return any(_is_uplink_port(NET / port.name) for port in (NET / bridge / "brif").iterdir())
     except OSError:
         return False
 
 
-def _leads_out(port: Path) -> bool:
+def _is_uplink_port(port: Path) -> bool:
     return not GUEST_PORT.match(port.name) and not (port / "tun_flags").exists() and port.exists()

@@ -61,7 +61,7 @@ Opened = dict[int, Identity | None]
 """The identities of open files, by descriptor. None if not even the identity can be read."""
 
 
-def identity(path: str) -> Identity | None:
+def file_identity(path: str) -> Identity | None:
     """Return what a path leads to; None if that is neither a file nor a block device. Raises OSError.
 
     Unlike stat, this does not ask the file's server, and does not make NFS write the file's cache back.
@@ -74,38 +74,38 @@ def identity(path: str) -> Identity | None:
     return Identity(system, inode) if stat.S_ISREG(mode) else None
 
 
-def _read(descriptor: int, offset: int) -> int:
+def _read_block(descriptor: int, offset: int) -> int:
     with mmap.mmap(-1, BLOCK) as block:
         return os.preadv(descriptor, [block], offset)
 
 
-def _close(descriptor: int) -> None:
+def _close_quietly(descriptor: int) -> None:
     with contextlib.suppress(OSError):  # a dead file reports its error here too
         os.close(descriptor)
 
 
-def readable(path: str) -> bool:
+def is_path_readable(path: str) -> bool:
     """Return whether the storage answers a process that opens this path now."""
     try:
         with open(os.open(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file:
-            return _read(file.fileno(), 0) > 0
+            return _read_block(file.fileno(), 0) > 0
     except OSError as error:
         return error.errno in ANSWERED
 
 
-def death(pid: int, number: int, block: bool) -> str:
+def why_open_file_is_dead(pid: int, number: int, block: bool) -> str:
     """Return why a file that a process has open cannot be read, or ''. Raises OSError if the file cannot be borrowed.
 
     The read uses the process's own open file, because NFS refuses only the owner of a lost lock.
     """
     with contextlib.ExitStack() as stack:
         descriptor = stack.enter_context(kernel.Process(pid)).borrow(number)
-        stack.callback(_close, descriptor)
+        stack.callback(_close_quietly, descriptor)
         os.posix_fadvise(descriptor, 0, CACHED, os.POSIX_FADV_DONTNEED)  # the page cache answers long after a failure
         why = ""
         for offset in OFFSETS:
             try:
-                if _read(descriptor, offset) or not block:
+                if _read_block(descriptor, offset) or not block:
                     return ""
                 why = "the device is gone"
             except OSError as error:
@@ -116,7 +116,7 @@ def death(pid: int, number: int, block: bool) -> str:
 
 
 @lru_cache(maxsize=1)
-def _connections(_second: int) -> dict[str, tuple[int, str, int]]:
+def _read_tcp_table(_second: int) -> dict[str, tuple[int, str, int]]:
     """Return the remote port, the state and the number of retransmissions of each TCP socket, by its name in /proc/PID/fd."""
     rows: list[list[str]] = []
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
@@ -139,19 +139,23 @@ class Examination:
         self._pid, self._paths, self._guessed, self._servers, self._thorough = pid, paths, guessed, servers, thorough
         self._links: dict[int, str] = {}
 
-    def run(self, unless_answered: Callable[[Findings], None]) -> Findings:
+    def examine_process(self, unless_answered: Callable[[Findings], None]) -> Findings:
         """Return the findings. Raises OSError if the process has ended."""
         for number in os.listdir(f"/proc/{self._pid}/fd"):
             with contextlib.suppress(FileNotFoundError):
                 self._links[int(number)] = os.readlink(f"/proc/{self._pid}/fd/{number}")
         if not self._links:
             raise ProcessLookupError
-        cut = {disk: (Verdict.DOUBTFUL.value, why) for disk, ports in self._servers.items() if (why := self._cut(ports))}
-        return cut | self._files(unless_answered)
+        cut = {
+            disk: (Verdict.DOUBTFUL.value, why)
+            for disk, ports in self._servers.items()
+            if (why := self._why_servers_unreachable(ports))
+        }
+        return cut | self._examine_disk_files(unless_answered)
 
-    def _cut(self, ports: list[list[int]]) -> str:
+    def _why_servers_unreachable(self, ports: list[list[int]]) -> str:
         """Return why QEMU does not reach a disk's servers, or ''. Its requests then wait, and none fails."""
-        table = _connections(int(time.monotonic()))
+        table = _read_tcp_table(int(time.monotonic()))
         own = [table[link] for link in self._links.values() if link in table]
         for port, state, resent in own:
             silent = state == CONNECTING or (state == ESTABLISHED and resent > RESENT_MOST)
@@ -159,32 +163,32 @@ class Examination:
                 return "its server does not answer"
         return "" if any(state == ESTABLISHED for _, state, _ in own) else "QEMU has no connection to its server"
 
-    def _opened(self) -> Opened:
+    def _open_file_identities(self) -> Opened:
         """Return the open files and block devices."""
         found: Opened = {}
         for number in (number for number, link in self._links.items() if link.startswith("/")):
             try:
-                if (known := identity(f"/proc/{self._pid}/fd/{number}")) is not None:
+                if (known := file_identity(f"/proc/{self._pid}/fd/{number}")) is not None:
                     found[number] = known
             except OSError as error:
                 if error.errno in DEAD:
                     found[number] = None
         return found
 
-    def _named(self) -> tuple[dict[str, Identity], Findings]:
+    def _identify_disk_paths(self) -> tuple[dict[str, Identity], Findings]:
         """Return what the paths lead to now, and the findings about paths that lead nowhere."""
         named: dict[str, Identity] = {}
         missing: Findings = {}
         for disk, path in self._paths.items():
             try:
-                if (known := identity(path)) is not None:
+                if (known := file_identity(path)) is not None:
                     named[disk] = known
             except OSError as error:
                 if error.errno == errno.ENOENT and disk not in self._guessed:
                     missing[disk] = Verdict.DOUBTFUL, f"{path} no longer exists, so the VM could not start again"
         return named, missing
 
-    def _writes(self, number: int) -> bool:
+    def _is_open_for_writing(self, number: int) -> bool:
         try:
             with open(f"/proc/{self._pid}/fdinfo/{number}") as file:
                 flags = next(int(line.split()[1], 8) for line in file if line.startswith("flags:"))
@@ -192,58 +196,62 @@ class Examination:
             return False
         return flags & os.O_ACCMODE == os.O_RDWR
 
-    def _restartable(self) -> bool:
-        return all(map(readable, self._paths.values()))
+    def _are_all_paths_readable(self) -> bool:
+        return all(map(is_path_readable, self._paths.values()))
 
-    def _files(self, unless_answered: Callable[[Findings], None]) -> Findings:
-        named, missing = self._named()
-        opened = self._opened()
+    def _examine_disk_files(self, unless_answered: Callable[[Findings], None]) -> Findings:
+        named, missing = self._identify_disk_paths()
+        opened = self._open_file_identities()
         replaced = [disk for disk, known in named.items() if known not in opened.values()]
         if missing or not named or not (replaced or self._thorough):
             return missing
-        if replaced and self._restartable():
+        if replaced and self._are_all_paths_readable():
             unless_answered({replaced[0]: (Verdict.HANGS, "the VM has a stale file open, which hangs; its path works")})
-        return self._dead(named, opened, replaced) or self._others(named, opened, replaced)
+        return self._dead_file_findings(named, opened, replaced) or self._replaced_file_findings(named, opened, replaced)
 
-    def _dead(self, named: dict[str, Identity], opened: Opened, replaced: list[str]) -> Findings:
+    def _dead_file_findings(self, named: dict[str, Identity], opened: Opened, replaced: list[str]) -> Findings:
         """Return the first disk whose open file is dead. A file to which no path leads belongs to a replaced disk."""
         disks = {known: disk for disk, known in named.items()}
         for number, known in opened.items():
             disk = disks[known] if known in disks else next(iter(replaced), "")
             if known not in disks and self._links[number].startswith(DRBD):
                 continue  # it may be a frozen mirror
-            if disk and (why := self._death(number, known)) and self._restartable():
+            if disk and (why := self._why_written_file_is_dead(number, known)) and self._are_all_paths_readable():
                 return {disk: (Verdict.DEAD, f"the VM has a stale file open ({why}); its path works")}
         return {}
 
-    def _others(self, named: dict[str, Identity], opened: Opened, replaced: list[str]) -> Findings:
+    def _replaced_file_findings(self, named: dict[str, Identity], opened: Opened, replaced: list[str]) -> Findings:
         """Return the disks whose path leads to another file. A second mount of the same share has the same inodes."""
         inodes = {known.inode for known in opened.values() if known is not None} - {None}
         others = [disk for disk in replaced if named[disk].inode not in inodes]
         return {disk: (Verdict.DOUBTFUL, f"{self._paths[disk]} was replaced; the VM uses the former one") for disk in others}
 
-    def _death(self, number: int, known: Identity | None) -> str:
+    def _why_written_file_is_dead(self, number: int, known: Identity | None) -> str:
         try:
-            return death(self._pid, number, known is not None and known.inode is None) if self._writes(number) else ""
+            return (
+                why_open_file_is_dead(self._pid, number, known is not None and known.inode is None)
+                if self._is_open_for_writing(number)
+                else ""
+            )
         except OSError:  # that proves nothing; before Linux 5.6, it always happens
             return ""
 
 
-def _answer(number: int, arguments: list[object]) -> None:
-    def send(last: bool, findings: Findings | None) -> None:
+def _examine_and_reply(number: int, arguments: list[object]) -> None:
+    def send_findings(last: bool, findings: Findings | None) -> None:
         os.write(0, json.dumps([number, last, findings]).encode())
 
     findings = None
     try:
-        findings = Examination(*arguments).run(lambda early: send(False, early))  # type: ignore[arg-type]
+        findings = Examination(*arguments).examine_process(lambda early: send_findings(False, early))  # type: ignore[arg-type]
     finally:
-        send(True, findings)
+        send_findings(True, findings)
 
 
 def main() -> None:
     """Answer requests until there are no more."""
     while request := os.read(0, 1 << 18):
-        threading.Thread(target=_answer, args=json.loads(request), daemon=True).start()
+        threading.Thread(target=_examine_and_reply, args=json.loads(request), daemon=True).start()
 
 
 if __name__ == "__main__":

@@ -15,14 +15,14 @@ from typing import NamedTuple
 from corolistener.core.model.health import WHY_MOST, StorageFailure
 from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.events import Event, StoragesChanged
-from corolistener.effects.vm.connections import Fault, Lines, plainly
+from corolistener.effects.vm.connections import Fault, Lines, wrap_errors_as_fault
 from corolistener.effects.vm.devices import ports
-from corolistener.effects.vm.devices.attached import Attached, Drive, attached
+from corolistener.effects.vm.devices.attached import Attached, Drive, parse_attached_devices
 from corolistener.effects.vm.devices.examiner import Examiner, Request
 from corolistener.effects.vm.devices.probe import Findings, Verdict
 from corolistener.effects.vm.inspection import Inspection, Rules
 from corolistener.effects.vm.settings import QEMU
-from corolistener.effects.vm.storages import POOL, storage_of
+from corolistener.effects.vm.storages import POOL, find_shared_storage
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.host.threads import detached
 from corolistener.ids import VmName
@@ -86,13 +86,13 @@ class Watched:
     reattached: list[float] = field(default_factory=list)
     counting: asyncio.Task[None] | None = None
 
-    def collect(self) -> None:
+    def collect_finished_results(self) -> None:
         """Take the results of the examinations that are done."""
         for request in [each for each in self.requests if each.done.is_set()]:
             self.requests.remove(request)
             self.disks = self.disks[1], request.findings or {}
 
-    def hanging(self, now: float) -> Findings:
+    def overdue_findings(self, now: float) -> Findings:
         """Return the findings of an examination that waits too long for a stale file."""
         late = (each for each in self.requests if not each.done.is_set() and now >= each.at + HANG_S)
         return next((each.findings for each in late if each.findings), {})
@@ -109,26 +109,26 @@ class DeviceWatch:
         self._tested = StoragesChanged()
         self._failed: tuple[StorageFailure, ...] = ()
 
-    def forward(self, event: Event) -> None:
+    def forward_with_device_failures(self, event: Event) -> None:
         """Pass an event of the storages' test on to the core, with the failures of devices added."""
         if isinstance(event, StoragesChanged):
             self._tested = event
-            self._failed = self._failures()
+            self._failed = self._device_failures()
             event = replace(event, failed=(*event.failed, *self._failed))
         self._observe(event)
 
-    def refused(self, name: VmName, alias: str, paused: bool) -> None:
+    def on_io_error(self, name: VmName, alias: str, paused: bool) -> None:
         """Take note of a failed request. If QEMU has paused the VM instead of telling the guest, the pause is shown."""
         if (watched := self._watched.get(name)) is not None:
             watched.thorough = True
             if not paused:
-                watched.errors[alias] = Errors(_now())
+                watched.errors[alias] = Errors(_loop_time_s())
 
-    def hangs(self, name: VmName) -> bool:
+    def has_hanging_file(self, name: VmName) -> bool:
         """Return whether a stale file of the VM hangs. Writes may be queued behind it, even after the process has ended."""
-        return name in self._watched and bool(self._watched[name].hanging(_now()))
+        return name in self._watched and bool(self._watched[name].overdue_findings(_loop_time_s()))
 
-    async def run(self) -> None:
+    async def watch_forever(self) -> None:
         """Watch until cancelled."""
         rules = self._host().rules
         if rules.driver.kind is not QEMU:
@@ -136,32 +136,34 @@ class DeviceWatch:
         with contextlib.closing(Examiner(rules.settings.locks and f"{rules.settings.locks}/devices")) as examiner:
             while True:
                 await asyncio.sleep(EVERY_S)
-                await self._round(examiner)
-                if self._failures() != self._failed:
-                    self.forward(self._tested)
+                await self._check_all_instances(examiner)
+                if self._device_failures() != self._failed:
+                    self.forward_with_device_failures(self._tested)
 
-    async def _round(self, examiner: Examiner) -> None:
+    async def _check_all_instances(self, examiner: Examiner) -> None:
         host = self._host()
         if host.lines is None:
             for each in self._watched.values():
                 each.thorough = True  # libvirt does not keep its events for us
             return
-        steady = self._follow(host)
+        steady = self._update_watched_instances(host)
         if unknown := [name for name, each in steady.items() if each.pid is None]:
-            pids = await detached(host.rules.driver.instances)
+            pids = await detached(host.rules.driver.instance_numbers_by_uuid)
             for name in unknown:
                 steady[name].pid = pids.get(host.managed[name].uuid, 0)
         for name, watched in steady.items():
-            await self._examine(examiner, host, name, watched)
-            await self._mend_ports(name, watched)
-            self._confirm(name, watched, host.managed[name])
+            await self._examine_disks_if_due(examiner, host, name, watched)
+            await self._check_and_reattach_ports(name, watched)
+            self._confirm_new_findings(name, watched, host.managed[name])
             if watched.errors and (watched.counting is None or watched.counting.done()):
-                watched.counting = asyncio.create_task(_forgive(host.lines, name, watched))
+                watched.counting = asyncio.create_task(_clear_errors_after_new_writes(host.lines, name, watched))
 
-    def _follow(self, host: Host) -> dict[VmName, Watched]:
+    def _update_watched_instances(self, host: Host) -> dict[VmName, Watched]:
         """Update the list of instances. Return those that are neither starting nor arriving, and so have their devices."""
         numbers = {name: each.id for name, each in host.managed.items() if each.observed is not None}
-        self._watched = {name: it for name, it in self._watched.items() if it.id == numbers.get(name) or self.hangs(name)}
+        self._watched = {
+            name: it for name, it in self._watched.items() if it.id == numbers.get(name) or self.has_hanging_file(name)
+        }
         steady = {}
         for name, each in host.managed.items():
             if each.observed is None or each.parsed is None or each.observed.pause in (Pause.BUSY, Pause.STARTING):
@@ -169,48 +171,53 @@ class DeviceWatch:
             watched = self._watched.setdefault(name, Watched(each.id))
             if watched.id == each.id:
                 if watched.xml != each.parsed.live_xml:
-                    watched.xml, watched.attached = each.parsed.live_xml, attached(each.parsed.live_xml)
+                    watched.xml, watched.attached = each.parsed.live_xml, parse_attached_devices(each.parsed.live_xml)
                 watched.storages = each.observed.vm.storages
                 steady[name] = watched
         return steady
 
-    def _is_stranded(self, watched: Watched) -> bool:
+    def _has_failed_storage(self, watched: Watched) -> bool:
         """Return whether a whole storage of the instance has failed. That explains the failures of its disks."""
         return any(each.storage in watched.storages for each in self._tested.failed)
 
-    async def _examine(self, examiner: Examiner, host: Host, name: VmName, watched: Watched) -> None:
-        if self._is_stranded(watched):
+    async def _examine_disks_if_due(self, examiner: Examiner, host: Host, name: VmName, watched: Watched) -> None:
+        if self._has_failed_storage(watched):
             watched.thorough, watched.disks = True, ({}, {})
             return
-        watched.collect()
+        watched.collect_finished_results()
         # If an earlier read still waits, another would wait too.
         thorough = not watched.requests and (watched.thorough or bool(watched.disks[1]))
-        due = thorough or _now() >= watched.asked_at + ROUTINE_S
-        if not due or not watched.pid or len(watched.requests) >= PENDING_MOST or self.hangs(name):
+        due = thorough or _loop_time_s() >= watched.asked_at + ROUTINE_S
+        if not due or not watched.pid or len(watched.requests) >= PENDING_MOST or self.has_hanging_file(name):
             return
-        request = examiner.ask([watched.pid, *_places(host.rules, watched.attached.drives), thorough])
+        request = examiner.start_examination(
+            [watched.pid, *_examination_arguments(host.rules, watched.attached.drives), thorough]
+        )
         watched.requests.append(request)
-        watched.asked_at, watched.thorough = _now(), watched.thorough and not thorough
+        watched.asked_at, watched.thorough = _loop_time_s(), watched.thorough and not thorough
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ANSWER_S):
                 await request.done.wait()
-        watched.collect()
+        watched.collect_finished_results()
 
-    async def _mend_ports(self, name: VmName, watched: Watched) -> None:
-        before, found = watched.ports[1], {port.name: why for port in watched.attached.ports if (why := ports.fault(port))}
-        watched.reattached = [at for at in watched.reattached if _now() < at + REATTACHED_S]
+    async def _check_and_reattach_ports(self, name: VmName, watched: Watched) -> None:
+        before, found = (
+            watched.ports[1],
+            {port.name: why for port in watched.attached.ports if (why := ports.why_cut_off(port))},
+        )
+        watched.reattached = [at for at in watched.reattached if _loop_time_s() < at + REATTACHED_S]
         loose = [port for port in watched.attached.ports if port.name in found.keys() & before.keys()]
         mended = False
         for port in loose if len(watched.reattached) < REATTACHED_MOST else ():
-            if await detached(partial(ports.reattach, port)):
+            if await detached(partial(ports.reattach_to_bridge, port)):
                 del found[port.name]
                 mended = True
                 self._told("vm-port-reattached", {"vm": name, "port": port.name, "bridge": port.bridge})
         if mended:
-            watched.reattached.append(_now())
+            watched.reattached.append(_loop_time_s())
         watched.ports = before, found
 
-    def _confirm(self, name: VmName, watched: Watched, examined: Inspection) -> None:
+    def _confirm_new_findings(self, name: VmName, watched: Watched, examined: Inspection) -> None:
         """Ask libvirt about an instance with new findings. It reports an end late, and some changes of a device never."""
         found = watched.disks[1].keys() | watched.ports[1].keys()
         if not examined.meaning.ends:
@@ -221,26 +228,30 @@ class DeviceWatch:
             watched.suspected = dict.fromkeys(unconfirmed, self._host().managed.get(name, examined))
             self._reread(name)
 
-    def _failures(self) -> tuple[StorageFailure, ...]:
+    def _device_failures(self) -> tuple[StorageFailure, ...]:
         rules = self._host().rules
-        found = [each for name, watched in sorted(self._watched.items()) for each in self._failures_of(rules, name, watched)]
+        found = [
+            each
+            for name, watched in sorted(self._watched.items())
+            for each in self._device_failures_of_vm(rules, name, watched)
+        ]
         return tuple(sorted(found, key=lambda each: not each.lies_on)[:SHOWN_MOST])
 
-    def _failures_of(self, rules: Rules, name: VmName, watched: Watched) -> Iterator[StorageFailure]:
-        explained, findings = self._is_stranded(watched), Findings()
+    def _device_failures_of_vm(self, rules: Rules, name: VmName, watched: Watched) -> Iterator[StorageFailure]:
+        explained, findings = self._has_failed_storage(watched), Findings()
         if not explained:
             refusing = (each.disk.target for each in watched.attached.drives if each.alias in watched.errors)
             findings |= dict.fromkeys(refusing, (Verdict.DOUBTFUL, REFUSED))
             for disk, (verdict, why) in watched.disks[1].items():
                 if disk in watched.disks[0] and (disk in watched.confirmed or verdict != Verdict.DOUBTFUL):
                     findings[disk] = verdict, why
-        findings |= watched.hanging(_now())
+        findings |= watched.overdue_findings(_loop_time_s())
         for drive in watched.attached.drives:
             if (found := findings.get(drive.disk.target)) is not None:
                 verdict, why = found
                 lies_on = ""
                 if verdict != Verdict.DOUBTFUL:
-                    lies_on = storage_of(drive.disk, rules.settings.shared_storage, rules.pools) or ""
+                    lies_on = find_shared_storage(drive.disk, rules.settings.shared_storage, rules.pools) or ""
                 yield StorageFailure(
                     f"disk {drive.disk.target} of {name}", why[:WHY_MOST], verdict == Verdict.HANGS, name, lies_on
                 )
@@ -249,38 +260,38 @@ class DeviceWatch:
                 yield StorageFailure(f"port {port} of {name}", why, vm=name)
 
 
-def _now() -> float:
+def _loop_time_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _places(rules: Rules, drives: tuple[Drive, ...]) -> tuple[dict[str, str], list[str], dict[str, object]]:
+def _examination_arguments(rules: Rules, drives: tuple[Drive, ...]) -> tuple[dict[str, str], list[str], dict[str, object]]:
     """Return the arguments `paths`, `guessed` and `servers` of an examination. Most pools name a volume's file like it.
 
     Mirrors are left out, because a read of a frozen one would prevent its demotion (safety rule 52).
     """
-    drives = tuple(each for each in drives if not rules.mirror_of(each.disk))
+    drives = tuple(each for each in drives if not rules.mirror_name_of(each.disk))
     paths = {each.disk.target: each.disk.place for each in drives if each.disk.kind in ("file", "block")}
     pools = {each: rules.pools.get(POOL + each.disk.place) for each in drives if each.disk.volume}
     guessed = {each.disk.target: f"{pool}/{each.disk.volume}" for each, pool in pools.items() if pool}
     return paths | guessed, list(guessed), {each.disk.target: each.ports for each in drives if each.ports}
 
 
-async def _forgive(lines: Lines, name: VmName, watched: Watched) -> None:
+async def _clear_errors_after_new_writes(lines: Lines, name: VmName, watched: Watched) -> None:
     """Forget the errors of each disk that has been written since. Silence is no recovery: a guest gives a failed disk up."""
 
-    def count(target: str) -> int:
-        with lines.line() as connection:
+    def count_successful_writes(target: str) -> int:
+        with lines.borrow_connection() as connection:
             return int(connection.lookupByName(name).blockStats(target)[2])  # QEMU counts failed requests separately
 
     targets = {each.alias: each.disk.target for each in watched.attached.drives}
     for alias, errors in list(watched.errors.items()):
         if alias not in targets:
             del watched.errors[alias]
-        elif _now() >= max(errors.at + EVERY_S, errors.counted_at + ROUTINE_S):
-            errors.counted_at = _now()
+        elif _loop_time_s() >= max(errors.at + EVERY_S, errors.counted_at + ROUTINE_S):
+            errors.counted_at = _loop_time_s()
             with contextlib.suppress(Fault):
-                writes = await detached(plainly(partial(count, targets[alias])))
+                writes = await detached(wrap_errors_as_fault(partial(count_successful_writes, targets[alias])))
                 if errors.writes is None:
                     errors.writes = writes
-                elif writes > errors.writes and _now() >= errors.at + QUIET_S and watched.errors.get(alias) is errors:
+                elif writes > errors.writes and _loop_time_s() >= errors.at + QUIET_S and watched.errors.get(alias) is errors:
                     del watched.errors[alias]

@@ -7,6 +7,6 @@ from corolistener.effects.vm.drivers.xen import Xen
 DRIVERS = {settings.QEMU: Qemu, settings.XEN: Xen, settings.TEST: Mock}
 
 
-def driver_of(uri: str) -> Qemu:
+def make_driver(uri: str) -> Qemu:
     """Return a new driver for the hypervisor at `uri`."""
-    return DRIVERS[settings.kind_of(uri)]()
+    return DRIVERS[settings.hypervisor_kind_of(uri)]()

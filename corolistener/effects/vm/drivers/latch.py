@@ -53,7 +53,7 @@ SCRATCH = "/run"
 _locks: dict[str, threading.Lock] = {}
 
 
-def close(domain: Domain, optional: bool = False) -> bool:
+def install(domain: Domain, optional: bool = False) -> bool:
     """Give the instance a latch that is not spent, and return True. Raises EffectError.
 
     If the latch could damage an image and is `optional`, leave the instance without one, and return False.
@@ -67,54 +67,56 @@ def close(domain: Domain, optional: bool = False) -> bool:
             raise EffectError("latch", f"{why}, so only `{instead}` can migrate it, to a node newer than 0.7.0")
         release(domain)
         return False
-    with _lock_of(domain):
-        if _nodes(domain):
-            _replace(domain)
+    with _lock_for_domain(domain):
+        if _present_latch_nodes(domain):
+            _replace_without_gap(domain)
         else:
-            _add(domain, NAME)
+            _add_latch_node(domain, NAME)
     return True
 
 
-def renew(domain: Domain) -> None:
+def renew_if_present(domain: Domain) -> None:
     """Replace the latch, if the instance has one. That is safe at any time. Raises EffectError."""
-    with _lock_of(domain):
-        if _nodes(domain):
-            _replace(domain)
+    with _lock_for_domain(domain):
+        if _present_latch_nodes(domain):
+            _replace_without_gap(domain)
 
 
 def release(domain: Domain) -> None:
     """Remove the latch, if the instance has it. Raises EffectError."""
-    with _lock_of(domain):
-        for name in _nodes(domain):
-            _remove(domain, name)
+    with _lock_for_domain(domain):
+        for name in _present_latch_nodes(domain):
+            _remove_latch_node(domain, name)
 
 
-def _replace(domain: Domain) -> None:
-    """QEMU 7.2 does not show whether a latch is spent. A migration may be running, so there is never a moment without one.
+def _replace_without_gap(domain: Domain) -> None:
+    """Replace the latch by a new one, with SPARE in between. QEMU 7.2 does not show whether a latch is spent. A migration may
+    be running, so there is never a moment without one.
 
     A latch that was added after the last page does not catch. So the older one stays if the final pause has begun.
     """
     for new, old in ((SPARE, NAME), (NAME, SPARE)):
-        _add(domain, new)
-        if _status(domain) not in ("running", "suspended", *KEPT):
+        _add_latch_node(domain, new)
+        if _query_run_state(domain) not in ("running", "suspended", *KEPT):
             return
-        _remove(domain, old)
+        _remove_latch_node(domain, old)
 
 
-def _add(domain: Domain, name: str) -> None:
-    why = _refusal(domain, "blockdev-add", NODE | {"node-name": name})
-    if why and name not in _nodes(domain):
+def _add_latch_node(domain: Domain, name: str) -> None:
+    why = _run_command_for_error(domain, "blockdev-add", NODE | {"node-name": name})
+    if why and name not in _present_latch_nodes(domain):
         raise EffectError("latch", f"QEMU refuses the latch that a live migration needs: {why}")
 
 
-def _remove(domain: Domain, name: str) -> None:
-    why = _refusal(domain, "blockdev-del", {"node-name": name})
-    if why and name in _nodes(domain):
+def _remove_latch_node(domain: Domain, name: str) -> None:
+    why = _run_command_for_error(domain, "blockdev-del", {"node-name": name})
+    if why and name in _present_latch_nodes(domain):
         raise EffectError("latch", f"QEMU does not release the latch of a live migration: {why}")
 
 
-def _lock_of(domain: Domain) -> threading.Lock:
-    """Two threads that replace the latch at once could each remove the other's."""
+def _lock_for_domain(domain: Domain) -> threading.Lock:
+    """Return the lock for changes of this instance's latch. Two threads that replace the latch at once could each remove the
+    other's."""
     return _locks.setdefault(domain.name(), threading.Lock())
 
 
@@ -124,10 +126,10 @@ def has_kept_memory(domain: Domain) -> bool:
     After a complete migration, QEMU's status is `postmigrate`, and only a resume leads from there to `paused`. QEMU begins no
     migration in that status. So if the last complete one went to a file, no earlier one has left the instance paused.
     """
-    migration = _result(domain, "query-migrate")  # first, because it may complete between the two questions
+    migration = _query_qemu(domain, "query-migrate")  # first, because it may complete between the two questions
     if migration is None or migration.get("status", "failed") not in (*FAILED, "completed"):
         return False
-    status = _status(domain)
+    status = _query_run_state(domain)
     if status == "finish-migrate":
         return migration.get("status") in FAILED
     if status == "postmigrate":
@@ -144,28 +146,30 @@ def dump_to_nowhere(domain: Domain) -> None:
 
 
 def is_stuck(domain: Domain) -> bool:
-    """An internal snapshot of a stuck instance counts as a completed migration."""
-    if _status(domain) != "finish-migrate":
+    """Return whether QEMU stays in `finish-migrate` after its migration has ended. An internal snapshot of a stuck instance
+    counts as a completed migration."""
+    if _query_run_state(domain) != "finish-migrate":
         return False
-    return (_result(domain, "query-migrate") or {}).get("status") in (*FAILED, "completed")
+    return (_query_qemu(domain, "query-migrate") or {}).get("status") in (*FAILED, "completed")
 
 
 def _refuse_inactive_disks(domain: Domain) -> None:
-    """An instance that has arrived paused activates its disks only at a resume. Until then, a migration aborts QEMU."""
-    if _status(domain) == "running":
+    """Raise EffectError if a paused instance has not activated its disks. An instance that has arrived paused activates its
+    disks only at a resume. Until then, a migration aborts QEMU."""
+    if _query_run_state(domain) == "running":
         return
-    graph = _result(domain, "x-debug-query-block-graph")
+    graph = _query_qemu(domain, "x-debug-query-block-graph")
     if graph is None or any(each["name"] == "root" and not each["perm"] for each in graph["edges"]):
         raise EffectError("latch", paused.why_cannot_migrate_again(domain.name()))
 
 
-def _status(domain: Domain) -> str:
-    return str((_result(domain, "query-status") or {}).get("status", ""))
+def _query_run_state(domain: Domain) -> str:
+    return str((_query_qemu(domain, "query-status") or {}).get("status", ""))
 
 
-def _result(domain: Domain, command: str) -> dict[str, Any] | None:
+def _query_qemu(domain: Domain, command: str) -> dict[str, Any] | None:
     """Return QEMU's answer to a command without arguments, or None after an error."""
-    found: dict[str, Any] | None = json.loads(_answer(domain, command, {})).get("return")
+    found: dict[str, Any] | None = json.loads(_run_monitor_command(domain, command, {})).get("return")
     return found
 
 
@@ -174,7 +178,7 @@ def _why_fragile(domain: Domain) -> str:
 
     QEMU reopens the disks before the latch catches. It would change such an image while the target writes to it.
     """
-    answer = json.loads(_answer(domain, "query-named-block-nodes", {}))
+    answer = json.loads(_run_monitor_command(domain, "query-named-block-nodes", {}))
     if "error" in answer:
         raise EffectError("latch", f"QEMU cannot list the disks: {answer['error']['desc']}")
     for node in answer["return"]:
@@ -187,14 +191,14 @@ def _why_fragile(domain: Domain) -> str:
             feature = "the persistent bitmaps of checkpoints"
         else:
             continue
-        path = _path_of(node["file"])
+        path = _image_path_of_node(node["file"])
         if not has_common_locks(path):
             return f"{path} has {feature} and no lock"
     return ""
 
 
-def _path_of(name: str) -> str:
-    """QEMU names a node by its options if a path would not open the same chain."""
+def _image_path_of_node(name: str) -> str:
+    """Return the path in the name of a block node. QEMU names a node by its options if a path would not open the same chain."""
     if not name.startswith("json:"):
         return name
     options = json.loads(name.removeprefix("json:"))
@@ -208,16 +212,17 @@ def has_common_locks(path: str) -> bool:
     return is_file and LOCAL_LOCKS.isdisjoint(mount_of(path).options)
 
 
-def _nodes(domain: Domain) -> list[str]:
+def _present_latch_nodes(domain: Domain) -> list[str]:
     """Return the latches that the instance has."""
-    answer = _answer(domain, "query-blockstats", {"query-nodes": True})
+    answer = _run_monitor_command(domain, "query-blockstats", {"query-nodes": True})
     return [name for name in (NAME, SPARE) if f'"{name}"' in answer]
 
 
-def _refusal(domain: Domain, command: str, arguments: object) -> str:
-    error = json.loads(_answer(domain, command, arguments)).get("error")
+def _run_command_for_error(domain: Domain, command: str, arguments: object) -> str:
+    """Run a command in QEMU, and return its error message, or ''."""
+    error = json.loads(_run_monitor_command(domain, command, arguments)).get("error")
     return "" if error is None else str(error["desc"])
 
 
-def _answer(domain: Domain, command: str, arguments: object) -> str:
+def _run_monitor_command(domain: Domain, command: str, arguments: object) -> str:
     return str(libvirt_qemu.qemuMonitorCommand(domain, json.dumps({"execute": command, "arguments": arguments}), 0))

@@ -17,12 +17,12 @@ TERM_MS, KILL_MS = 5000, 5000
 """Timeouts in ms: for QEMU to close its disk images after SIGTERM, and for the process to disappear after SIGKILL."""
 
 
-def processes() -> dict[str, int]:
+def qemu_pids_by_uuid() -> dict[str, int]:
     """Map each VM's UUID to its QEMU pid. Processes in other PID namespaces belong to another libvirt and are skipped."""
     here, found = os.readlink(PROC / "self/ns/pid"), {}
     for process in PROC.glob("[0-9]*"):
         try:
-            uuid = _uuid(int(process.name))
+            uuid = _read_vm_uuid(int(process.name))
             if uuid and os.readlink(process / "ns/pid") == here:
                 found[uuid] = int(process.name)
         except OSError:  # the process has ended
@@ -30,7 +30,7 @@ def processes() -> dict[str, int]:
     return found
 
 
-def _uuid(pid: int) -> str:
+def _read_vm_uuid(pid: int) -> str:
     """The UUID on the command line of a QEMU process that libvirt has started, "" for other processes. Raises OSError."""
     words = (PROC / str(pid) / "cmdline").read_bytes().split(b"\0")
     # Check the arguments, because the program name varies: on Debian it can also be /usr/bin/kvm.
@@ -39,13 +39,13 @@ def _uuid(pid: int) -> str:
     return words[words.index(b"-uuid") + 1].decode(errors="replace")
 
 
-def end(pid: int, uuid: str) -> bool:
+def terminate_qemu(pid: int, uuid: str) -> bool:
     """Terminate a QEMU process and wait for it to exit. Returns False if the process was already gone or does not exit."""
-    process = _opened(pid, uuid)
+    process = _open_process_of_vm(pid, uuid)
     if process is None:
         return False
     with process:
-        return _terminate(process)
+        return _signal_and_wait(process)
 
 
 def kill_at_once(uuid: str, probe: Callable[[], bool] = lambda: False) -> bool:
@@ -54,8 +54,8 @@ def kill_at_once(uuid: str, probe: Callable[[], bool] = lambda: False) -> bool:
     Returns what `probe` finds just after the signal, when libvirt has seldom cleaned up yet. Returns False without a process.
     """
     found = False
-    pid = processes().get(uuid)
-    process = None if pid is None else _opened(pid, uuid)
+    pid = qemu_pids_by_uuid().get(uuid)
+    process = None if pid is None else _open_process_of_vm(pid, uuid)
     if process is not None:
         with process, contextlib.suppress(OSError):
             process.signal(signal.SIGKILL)
@@ -64,20 +64,20 @@ def kill_at_once(uuid: str, probe: Callable[[], bool] = lambda: False) -> bool:
     return found
 
 
-def _opened(pid: int, uuid: str) -> kernel.Process | None:
+def _open_process_of_vm(pid: int, uuid: str) -> kernel.Process | None:
     """Return a reference to the VM's process, or None if that process is gone."""
     try:
         process = kernel.Process(pid)
     except OSError:
         return None
     with contextlib.suppress(OSError):
-        if _uuid(pid) == uuid:  # otherwise the pid belongs to another process now
+        if _read_vm_uuid(pid) == uuid:  # otherwise the pid belongs to another process now
             return process
     process.close()
     return None
 
 
-def _terminate(process: kernel.Process, force: bool = True) -> bool:
+def _signal_and_wait(process: kernel.Process, force: bool = True) -> bool:
     """Send SIGTERM, then SIGKILL if `force` is True. Return whether all threads of the process have exited."""
     for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL if force else signal.SIGTERM, KILL_MS)):
         with contextlib.suppress(OSError):
@@ -93,18 +93,18 @@ class Killer:
     def __init__(self) -> None:
         self._dying: dict[str, kernel.Process] = {}
 
-    def kill(self, uuid: str, force: bool) -> bool:
+    def ensure_qemu_ended(self, uuid: str, force: bool) -> bool:
         """Return True if the VM has no QEMU process, or no longer has one. Blocks for at most TERM_MS + KILL_MS.
 
         After SIGTERM, QEMU waits for its writes. SIGKILL leaves them to the kernel, where no flush finds them once the share
         is unmounted. So `force` must be False while the storage has failed.
         """
         process = self._dying.pop(uuid, None)
-        if process is None and (pid := processes().get(uuid)) is not None:
-            process = _opened(pid, uuid)
+        if process is None and (pid := qemu_pids_by_uuid().get(uuid)) is not None:
+            process = _open_process_of_vm(pid, uuid)
         if process is None:
             return True
-        if not _terminate(process, force):
+        if not _signal_and_wait(process, force):
             self._dying[uuid] = process
             return False
         process.close()

@@ -21,21 +21,21 @@ LOCK_DAEMON = "virtlockd"
 """It holds a disk for QEMU, and closes it when the VM has left."""
 
 
-def refuse(vm: str) -> None:
+def require_no_other_holder(vm: str) -> None:
     """Raise EffectError if a mirror of this running VM has a lasting holder besides its QEMU. Blocks for about two seconds."""
-    names = _published()
+    names = _published_mirror_devices()
     if not names:
         return
-    qemu = jobs.pid_of(vm)
+    qemu = jobs.qemu_pid_of(vm)
     holders = device_holders.find(names)
     used = {each.device for each in holders if each.pid == qemu}
     others = [each for each in holders if each.device in used and each.pid != qemu and each.program != LOCK_DAEMON]
-    if lasting := _lasting(others):
+    if lasting := _wait_for_lasting_holders(others):
         first = lasting[0]
         raise EffectError("mirror", f"{first.words} holds the mirror {names[first.device]} open; end that first")
 
 
-def _lasting(holders: list[Holder]) -> list[Holder]:
+def _wait_for_lasting_holders(holders: list[Holder]) -> list[Holder]:
     for _ in range(LOOKS - 1):
         if not holders:
             break
@@ -45,12 +45,12 @@ def _lasting(holders: list[Holder]) -> list[Holder]:
     return holders
 
 
-def _published() -> dict[int, str]:
+def _published_mirror_devices() -> dict[int, str]:
     """Return the name of each mirror that this host may open, by its device's number."""
     found = {}
     with contextlib.suppress(FileNotFoundError):
         for name in os.listdir(mirrors.DIRECTORY):
             number = device_holders.number_of(mirrors.device_path_of(name))
-            if number is not None and run_files.is_published(name):
+            if number is not None and run_files.has_device_link(name):
                 found[number] = name
     return found

@@ -12,17 +12,18 @@ from corolistener.effects.vm.connections import Connection, Fault
 
 
 def discard_stale(connection: Connection, xml: str) -> None:
-    """Call this only before a start. Raises Fault while an overlay is locked. The start reports any other failure.
+    """Delete the VM's overlays. Call this only before a start. Raises Fault while an overlay is locked. The start reports any
+    other failure.
 
     The fault counts as the lock of an image. libvirt's own refusal would not, so the node would give the VM up.
     """
     with contextlib.suppress(libvirt.libvirtError):
-        for path in _overlays(connection, xml):
+        for path in _overlay_paths(connection, xml):
             with contextlib.suppress(OSError):
-                _discard(path)
+                _delete_unless_locked(path)
 
 
-def _discard(path: str) -> None:
+def _delete_unless_locked(path: str) -> None:
     with open(path, "r+b") as overlay:
         try:
             fcntl.lockf(overlay, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -31,7 +32,7 @@ def _discard(path: str) -> None:
         os.unlink(path)
 
 
-def _overlays(connection: Connection, xml: str) -> Iterator[str]:
+def _overlay_paths(connection: Connection, xml: str) -> Iterator[str]:
     top = ElementTree.fromstring(xml)
     for source in top.iterfind("devices/disk[transient]/source"):
         image = source.get("file")

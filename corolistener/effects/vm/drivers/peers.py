@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.effects.vm.connections import Connection, words
+from corolistener.effects.vm.connections import Connection, libvirt_error_message
 
 CREDENTIALS = [libvirt.VIR_CRED_AUTHNAME, libvirt.VIR_CRED_PASSPHRASE]
 
@@ -30,17 +30,17 @@ class Answer:
     labels: dict[str, set[str]] = field(default_factory=dict)
 
 
-def host(uri: str) -> Answer:
+def query_host_facts(uri: str) -> Answer:
     """Return `uuid` and `drivers`."""
-    return _asked(uri, _host)
+    return _connect_and_ask(uri, _read_host_facts)
 
 
-def labels(uri: str) -> Answer:
+def query_vm_security_labels(uri: str) -> Answer:
     """Return `labels`. That takes a call for each VM."""
-    return _asked(uri, _labels)
+    return _connect_and_ask(uri, _read_security_labels)
 
 
-def _asked(uri: str, question: Callable[[Connection], Answer]) -> Answer:
+def _connect_and_ask(uri: str, question: Callable[[Connection], Answer]) -> Answer:
     """Connect as libvirtd does for a migration: with the credentials in auth.conf, and without a prompt."""
     libvirt.registerErrorHandler(lambda *_: None, None)
     if urlsplit(uri).scheme.endswith("+ssh"):
@@ -49,16 +49,16 @@ def _asked(uri: str, question: Callable[[Connection], Answer]) -> Answer:
         with contextlib.closing(libvirt.openAuth(uri, [CREDENTIALS, lambda *_: -1, None])) as connection:
             return question(connection)
     except libvirt.libvirtError as error:
-        return Answer(words(error), closed=error.get_int1() == errno.ECONNREFUSED)
+        return Answer(libvirt_error_message(error), closed=error.get_int1() == errno.ECONNREFUSED)
 
 
-def _host(connection: Connection) -> Answer:
+def _read_host_facts(connection: Connection) -> Answer:
     top = ElementTree.fromstring(connection.getCapabilities())
     drivers = frozenset(each.text or "" for each in top.iterfind("host/secmodel/model"))
     return Answer(uuid=top.findtext("host/uuid", ""), drivers=drivers - {"none"})
 
 
-def _labels(connection: Connection) -> Answer:
+def _read_security_labels(connection: Connection) -> Answer:
     found = {}
     for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
         with contextlib.suppress(libvirt.libvirtError):  # it may have ended meanwhile

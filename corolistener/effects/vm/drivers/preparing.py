@@ -7,11 +7,11 @@ import libvirt
 
 from corolistener.effects.vm.belongings.local_files import has_shared_tpm
 from corolistener.effects.vm.connections import Connection
-from corolistener.effects.vm.domain_xml import content
+from corolistener.effects.vm.domain_xml import parse_content
 from corolistener.effects.vm.drivers import overlays
 
 
-def volumes_of(xml: str) -> list[tuple[str, str]]:
+def pool_volumes_of(xml: str) -> list[tuple[str, str]]:
     """Return the pool and the name of each volume that a VM uses."""
     sources = ElementTree.fromstring(xml).iterfind("devices/disk//source[@pool]")
     return [(each.attrib["pool"], each.get("volume", "")) for each in sources]
@@ -29,14 +29,14 @@ def refresh_pools(connection: Connection, volumes: list[tuple[str, str]]) -> Non
                 pool.refresh()
 
 
-def is_needed(xml: str) -> bool:
+def needs_preparation(xml: str) -> bool:
     """Return whether `prepare_start` may have work to do."""
-    return bool(volumes_of(xml)) or "<transient" in xml
+    return bool(pool_volumes_of(xml)) or "<transient" in xml
 
 
 def prepare_start(connection: Connection, xml: str) -> None:
     """Prepare the disks of a VM that runs nowhere."""
-    refresh_pools(connection, volumes_of(xml))
+    refresh_pools(connection, pool_volumes_of(xml))
     overlays.discard_stale(connection, xml)
 
 
@@ -45,8 +45,8 @@ def prepare_target(uri: str, live: str, written: str) -> None:
 
     If an incoming migration fails, libvirt 9 deletes the TPM state of a VM that is not defined there, even on a share.
     """
-    volumes = volumes_of(live)
-    shared_tpm = has_shared_tpm(content(live).belongings)
+    volumes = pool_volumes_of(live)
+    shared_tpm = has_shared_tpm(parse_content(live).belongings)
     if not volumes and not shared_tpm:
         return
     with contextlib.closing(libvirt.open(uri)) as target:

@@ -8,9 +8,9 @@ import libvirt
 
 from corolistener.core.protocol.actions import MigrateVm
 from corolistener.effects.vm import jobs, settings
-from corolistener.effects.vm.connections import Connection, Domain, code
+from corolistener.effects.vm.connections import Connection, Domain, libvirt_error_code
 from corolistener.effects.vm.drivers import latch, leftovers, open_mirrors
-from corolistener.effects.vm.meanings import Job, meaning_of
+from corolistener.effects.vm.meanings import Job, meaning_of_state
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.stop_causes import Ends
 from corolistener.host.hypervisor.baseline import Folders
@@ -44,76 +44,76 @@ class Qemu:
 
     # -- the state
 
-    def standing(self, domain: Domain) -> Standing:
+    def read_full_state(self, domain: Domain) -> Standing:
         """Return the true state of a VM."""
-        number, active = max(domain.ID(), -1), self.active(domain)
+        number, active = max(domain.ID(), -1), self.has_instance(domain)
         state, reason = domain.state()
         return Standing(active, state, reason, number if active else -1)
 
-    def state(self, domain: Domain) -> tuple[int, int]:
-        """Return only the state and its reason, which takes one call less than `standing`."""
+    def read_state_and_reason(self, domain: Domain) -> tuple[int, int]:
+        """Return only the state and its reason, which takes one call less than `read_full_state`."""
         state, reason = domain.state()
         return state, reason
 
-    def active(self, domain: Domain) -> bool:
+    def has_instance(self, domain: Domain) -> bool:
         """Whether the VM has an instance here."""
         return bool(domain.isActive())
 
-    def strayed(self, suspended: Mapping[VmName, tuple[str, bool]]) -> list[VmName]:
-        """Return the suspended VMs that may have changed without an event. `suspended`: see `sights.suspended_in`."""
+    def vms_changed_without_event(self, suspended: Mapping[VmName, tuple[str, bool]]) -> list[VmName]:
+        """Return the suspended VMs that may have changed without an event. `suspended`: see `sights.suspended_vms`."""
         return []
 
-    def occupied(self, domain: Domain) -> bool:
+    def has_call_in_progress(self, domain: Domain) -> bool:
         """Whether libvirtd is working on a call for this VM. It may be a resume that a former daemon process has left there."""
         try:
             return bool(domain.controlInfo()[0] in (libvirt.VIR_DOMAIN_CONTROL_JOB, libvirt.VIR_DOMAIN_CONTROL_OCCUPIED))
         except libvirt.libvirtError as error:
-            if code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_OPERATION_INVALID):
+            if libvirt_error_code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_OPERATION_INVALID):
                 return False
             raise
 
-    def incoming(self, domain: Domain, reason: int) -> bool:
+    def is_migrating_in(self, domain: Domain, reason: int) -> bool:
         """Whether the VM is still migrating to this node. On the target of a migration, jobStats() fails as unsupported."""
         if reason != libvirt.VIR_DOMAIN_PAUSED_MIGRATION:
             return False
         try:
             domain.jobStats()
         except libvirt.libvirtError as error:
-            return bool(code(error) == libvirt.VIR_ERR_OPERATION_UNSUPPORTED)
+            return bool(libvirt_error_code(error) == libvirt.VIR_ERR_OPERATION_UNSUPPORTED)
         return False
 
-    def job(self, name: VmName) -> str:
+    def current_job_name(self, name: VmName) -> str:
         """Return the long job that libvirt runs for the VM's instance, or ''."""
-        return jobs.job_of(name)
+        return jobs.current_job_name(name)
 
     def is_dumped_while_paused(self, domain: Domain) -> bool:
         """Return whether libvirt dumps an instance that was paused before, and will leave it paused."""
-        if self.job(VmName(domain.name())) != Job.DUMP.value:
+        if self.current_job_name(VmName(domain.name())) != Job.DUMP.value:
             return False
-        state, reason = self.state(domain)
+        state, reason = self.read_state_and_reason(domain)
         if state != libvirt.VIR_DOMAIN_PAUSED or reason in RESUMED_AFTER_DUMP:
             return False
-        return bool(reason == libvirt.VIR_DOMAIN_PAUSED_MIGRATION) or not meaning_of(state, reason).goes_on
+        return bool(reason == libvirt.VIR_DOMAIN_PAUSED_MIGRATION) or not meaning_of_state(state, reason).goes_on
 
     def is_resumed_after_dump(self, domain: Domain, state: int, reason: int) -> bool:
         """Return whether a dump will end this pause, although the pause's reason does not show that."""
         if state != libvirt.VIR_DOMAIN_PAUSED or reason not in RESUMED_AFTER_DUMP:
             return False
-        return self.job(VmName(domain.name())) == Job.DUMP.value
+        return self.current_job_name(VmName(domain.name())) == Job.DUMP.value
 
-    def snapshots(self, domain: Domain) -> int:
+    def count_snapshots(self, domain: Domain) -> int:
         """Return the number of the VM's snapshots."""
         with contextlib.suppress(libvirt.libvirtError):
             return int(domain.snapshotNum())
         return 0
 
-    def own_kib(self, connection: Connection) -> int:
+    def host_own_memory_kib(self, connection: Connection) -> int:
         """Return the part of the machine's memory that no VM can get, apart from the configured reserve."""
         return 0
 
     # -- operations
 
-    def create(self, domain: Domain) -> None:
+    def create_paused(self, domain: Domain) -> None:
         """Create a suspended instance."""
         domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
 
@@ -126,7 +126,7 @@ class Qemu:
         domain.resume()
         return True
 
-    def abort(self, domain: Domain) -> bool:
+    def abort_job(self, domain: Domain) -> bool:
         """Abort libvirt's job for the VM, and return whether that was possible."""
         if self.is_dumped_while_paused(domain):
             return False  # that would crash a stuck QEMU
@@ -135,9 +135,9 @@ class Qemu:
             return True
         return False
 
-    def hold(self, domain: Domain) -> None:
+    def prepare_suspend_in_migration(self, domain: Domain) -> None:
         """Prepare the suspend of a VM that is migrating away."""
-        self.abort(domain)
+        self.abort_job(domain)
 
     def set_latch(self, domain: Domain, closed: bool, optional: bool = False) -> bool:
         """Close or release the latch (safety rule 54). Only QEMU has one. Return True if an `optional` latch was omitted.
@@ -149,8 +149,9 @@ class Qemu:
         if not closed:
             latch.release(domain)
             return False
-        is_closed = latch.close(domain, optional)
-        open_mirrors.refuse(domain.name())  # second, because it may wait while a migration out of the cluster goes on
+        is_closed = latch.install(domain, optional)
+        # second, because it may wait while a migration out of the cluster goes on
+        open_mirrors.require_no_other_holder(domain.name())
         return not is_closed
 
     def has_kept_memory(self, domain: Domain) -> bool:
@@ -161,14 +162,14 @@ class Qemu:
         """Return whether QEMU refuses every resume, because a migration has failed in its final pause."""
         return self.kind is settings.QEMU and latch.is_stuck(domain)
 
-    def migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
+    def prepare_migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
         """Prepare a migration after which the target has the definition `written`. Return its own parameters and flags."""
         flags = libvirt.VIR_MIGRATE_PERSIST_DEST | libvirt.VIR_MIGRATE_ABORT_ON_ERROR
         flags |= (libvirt.VIR_MIGRATE_UNSAFE if to.unsafe else 0) | (libvirt.VIR_MIGRATE_TLS if to.tls else 0)
         # Without PERSIST_XML, libvirt 10 stores the instance's XML as the definition, and loses an edit for the next start.
         return {libvirt.VIR_MIGRATE_PARAM_URI: to.data, libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: written}, flags
 
-    def tuning(self, action: MigrateVm, to: Target) -> tuple[dict[str, str | int], int]:
+    def migration_tuning(self, action: MigrateVm, to: Target) -> tuple[dict[str, str | int], int]:
         """Return the parameters and flags for the throttle, the bandwidth and the network of a migration."""
         steps = libvirt.VIR_MIGRATE_PARAM_AUTO_CONVERGE_INITIAL, libvirt.VIR_MIGRATE_PARAM_AUTO_CONVERGE_INCREMENT
         wanted: dict[str, str | int] = dict(zip(steps, action.throttle, strict=False))
@@ -179,17 +180,17 @@ class Qemu:
 
     # -- instances without libvirt
 
-    def instances(self) -> dict[str, int]:
+    def instance_numbers_by_uuid(self) -> dict[str, int]:
         """Return the number of each instance by its UUID, even if libvirt has lost track of it."""
-        return leftovers.processes()
+        return leftovers.qemu_pids_by_uuid()
 
-    def end(self, number: int, uuid: str) -> bool:
-        """End one of `instances`. Return False if it was already gone, or stays."""
-        return leftovers.end(number, uuid)
+    def terminate_instance(self, number: int, uuid: str) -> bool:
+        """End one of `instance_numbers_by_uuid`. Return False if it was already gone, or stays."""
+        return leftovers.terminate_qemu(number, uuid)
 
-    def kill(self, uuid: str, force: bool) -> bool:
+    def ensure_instance_ended(self, uuid: str, force: bool) -> bool:
         """End the instance of a VM whose storage has failed. Return True if nothing is left that could write."""
-        return self._killer.kill(uuid, force)
+        return self._killer.ensure_qemu_ended(uuid, force)
 
 
 class Mock(Qemu):
@@ -198,7 +199,7 @@ class Mock(Qemu):
     kind = settings.TEST
     folders = None
 
-    def create(self, domain: Domain) -> None:
+    def create_paused(self, domain: Domain) -> None:
         """It cannot start a VM paused. A start and a suspend are safe, because it runs no guest code."""
         domain.create()
         domain.suspend()

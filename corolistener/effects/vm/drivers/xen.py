@@ -52,7 +52,7 @@ class Memory(NamedTuple):
     job: bool
 
 
-def xl(*words: str) -> str:
+def run_xl(*words: str) -> str:
     """Run Xen's own tool, and return its output. Raises Fault."""
     try:
         done = subprocess.run(["xl", *words], capture_output=True, text=True, errors="replace", timeout=XL_S, check=False)
@@ -63,9 +63,9 @@ def xl(*words: str) -> str:
     return done.stdout
 
 
-def guests() -> list[Guest]:
+def list_xen_guests() -> list[Guest]:
     """Return Xen's domains except Domain-0. Raises Fault unless every line is understood: a missing guest counts as ended."""
-    lines = xl("list", "-v").splitlines()[1:]
+    lines = run_xl("list", "-v").splitlines()[1:]
     rows = [row.groups() for line in lines if (row := ROW.search(line))]
     if not rows or len(rows) != len(lines):
         raise Fault("the output of `xl list -v` is not understood")
@@ -76,37 +76,37 @@ def guests() -> list[Guest]:
     ]
 
 
-def _guest(domain: Domain) -> Guest | None:
-    return next((each for each in guests() if each.uuid == domain.UUIDString() and not each.dying), None)
+def _find_xen_guest(domain: Domain) -> Guest | None:
+    return next((each for each in list_xen_guests() if each.uuid == domain.UUIDString() and not each.dying), None)
 
 
-def _memory(domain: Domain) -> Memory:
+def _read_libvirt_view(domain: Domain) -> Memory:
     job = domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE
     state, reason = domain.state()
     return Memory(bool(domain.isActive()), (state, reason), job)
 
 
-def _read(domain: Domain) -> tuple[Memory, Guest | None]:
+def _read_consistent_views(domain: Domain) -> tuple[Memory, Guest | None]:
     """Return what libvirt and Xen say about the same moment."""
-    before = _memory(domain)
+    before = _read_libvirt_view(domain)
     for _ in range(READS_MOST):
-        guest, after = _guest(domain), _memory(domain)
+        guest, after = _find_xen_guest(domain), _read_libvirt_view(domain)
         if before == after:
             return after, guest
         before = after
     raise Fault(f"{domain.name()} kept changing while its state was being read")
 
 
-def _of_stopped(domain: Domain, memory: Memory, guest: Guest | None) -> tuple[int, int]:
+def _true_state_of_shut_off_guest(domain: Domain, memory: Memory, guest: Guest | None) -> tuple[int, int]:
     """Return the state of a guest that libvirt calls shut off."""
     if not memory.job:
         return CRASHED if memory.active and guest is not None else memory.state  # active: libvirt preserves the remains
-    if memory.active or not domain_xml.content(domain.XMLDesc(0)).generation:
+    if memory.active or not domain_xml.parse_content(domain.XMLDesc(0)).generation:
         return STARTS  # also while the old instance is destroyed, because a reboot may follow
     return memory.state if guest is None else MOVES  # only a guest that arrives has a label before it exists
 
 
-def _of_started(memory: Memory, guest: Guest | None) -> tuple[int, int]:
+def _true_state_of_started_guest(memory: Memory, guest: Guest | None) -> tuple[int, int]:
     """Return the state of a guest that libvirt calls running or paused."""
     if guest is None:
         return OFF
@@ -125,82 +125,84 @@ class Xen(Qemu):
     ends = Restarts
     hosts = frozenset({"Domain-0"})
 
-    def standing(self, domain: Domain) -> Standing:
-        memory, guest = _read(domain)
+    def read_full_state(self, domain: Domain) -> Standing:
+        memory, guest = _read_consistent_views(domain)
         stopped = memory.state[0] == libvirt.VIR_DOMAIN_SHUTOFF
-        state, reason = _of_stopped(domain, memory, guest) if stopped else _of_started(memory, guest)
+        state, reason = (
+            _true_state_of_shut_off_guest(domain, memory, guest) if stopped else _true_state_of_started_guest(memory, guest)
+        )
         return Standing(state != libvirt.VIR_DOMAIN_SHUTOFF, state, reason, max(domain.ID(), -1))
 
-    def state(self, domain: Domain) -> tuple[int, int]:
-        return self.standing(domain)[1:3]
+    def read_state_and_reason(self, domain: Domain) -> tuple[int, int]:
+        return self.read_full_state(domain)[1:3]
 
-    def active(self, domain: Domain) -> bool:
-        return self.standing(domain).active
+    def has_instance(self, domain: Domain) -> bool:
+        return self.read_full_state(domain).active
 
-    def strayed(self, suspended: Mapping[VmName, tuple[str, bool]]) -> list[VmName]:
+    def vms_changed_without_event(self, suspended: Mapping[VmName, tuple[str, bool]]) -> list[VmName]:
         """There is no event for `xl unpause`, nor for the end of a job that fails."""
-        paused = {each.uuid for each in guests() if each.paused} if suspended else set()
+        paused = {each.uuid for each in list_xen_guests() if each.paused} if suspended else set()
         return [name for name, (uuid, busy) in suspended.items() if busy or uuid not in paused]
 
-    def occupied(self, domain: Domain) -> bool:
+    def has_call_in_progress(self, domain: Domain) -> bool:
         """A job that could resume the guest already shows in its state."""
         return False
 
-    def incoming(self, domain: Domain, reason: int) -> bool:
+    def is_migrating_in(self, domain: Domain, reason: int) -> bool:
         return bool(reason == MOVES[1] and not domain.isActive())
 
-    def job(self, name: VmName) -> str:
+    def current_job_name(self, name: VmName) -> str:
         return ""
 
-    def snapshots(self, domain: Domain) -> int:
+    def count_snapshots(self, domain: Domain) -> int:
         return 0
 
-    def own_kib(self, connection: Connection) -> int:
+    def host_own_memory_kib(self, connection: Connection) -> int:
         return int(connection.lookupByID(0).info()[2])
 
     def pause(self, domain: Domain) -> None:
         """libvirt would wait for a job, and do nothing if it remembers a pause. But only it can wait for the end of a start."""
-        memory = _memory(domain)
+        memory = _read_libvirt_view(domain)
         if memory.state[0] == libvirt.VIR_DOMAIN_SHUTOFF or (memory.state[0] == libvirt.VIR_DOMAIN_RUNNING and not memory.job):
             domain.suspend()
         else:
-            self.hold(domain)
+            self.prepare_suspend_in_migration(domain)
 
     def unpause(self, domain: Domain) -> bool:
         if domain.state()[0] == libvirt.VIR_DOMAIN_PAUSED:
             domain.resume()
-        elif (guest := _guest(domain)) is not None:
-            xl("unpause", str(guest.id))
-        return (guest := _guest(domain)) is None or not guest.paused
+        elif (guest := _find_xen_guest(domain)) is not None:
+            run_xl("unpause", str(guest.id))
+        return (guest := _find_xen_guest(domain)) is None or not guest.paused
 
-    def abort(self, domain: Domain) -> bool:
+    def abort_job(self, domain: Domain) -> bool:
         """libxl cannot abort a job."""
         return False
 
-    def hold(self, domain: Domain) -> None:
+    def prepare_suspend_in_migration(self, domain: Domain) -> None:
         """Pause the guest behind libvirt's back. It then stays paused, however the migration ends."""
-        if (guest := _guest(domain)) is not None and not guest.paused:
-            xl("pause", str(guest.id))
+        if (guest := _find_xen_guest(domain)) is not None and not guest.paused:
+            run_xl("pause", str(guest.id))
 
-    def migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
+    def prepare_migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
         """PERSIST_DEST would store the instance's XML with its label, and lose an edit. So the definition goes ahead."""
         with contextlib.closing(libvirt.open(to.uri)) as there:
             there.defineXML(written)
         return ({}, libvirt.VIR_MIGRATE_TUNNELLED) if to.tls else ({libvirt.VIR_MIGRATE_PARAM_URI: to.data}, 0)
 
-    def tuning(self, action: MigrateVm, to: Target) -> tuple[dict[str, str | int], int]:
+    def migration_tuning(self, action: MigrateVm, to: Target) -> tuple[dict[str, str | int], int]:
         """libxl refuses all of these parameters."""
         return {}, 0
 
-    def instances(self) -> dict[str, int]:
-        return {each.uuid: each.id for each in guests() if not each.dying}
+    def instance_numbers_by_uuid(self) -> dict[str, int]:
+        return {each.uuid: each.id for each in list_xen_guests() if not each.dying}
 
-    def end(self, number: int, uuid: str) -> bool:
-        return self.instances().get(uuid) == number and self.kill(uuid, force=True)
+    def terminate_instance(self, number: int, uuid: str) -> bool:
+        return self.instance_numbers_by_uuid().get(uuid) == number and self.ensure_instance_ended(uuid, force=True)
 
-    def kill(self, uuid: str, force: bool) -> bool:
+    def ensure_instance_ended(self, uuid: str, force: bool) -> bool:
         """Xen keeps a destroyed domain as dying while dom0 has a request of it in flight."""
-        if (number := self.instances().get(uuid)) is not None:
+        if (number := self.instance_numbers_by_uuid().get(uuid)) is not None:
             with contextlib.suppress(Fault):
-                xl("destroy", str(number))
-        return all(each.uuid != uuid for each in guests())
+                run_xl("destroy", str(number))
+        return all(each.uuid != uuid for each in list_xen_guests())

@@ -39,13 +39,13 @@ class Incoming:
         self._ran: dict[VmName, bool] = {}
         self._ended: dict[VmName, Told] = {}
 
-    def hear(self, news: Told) -> None:
+    def on_libvirt_event(self, news: Told) -> None:
         """Take note of an event of libvirt. An unknown one may mean that the guest has run."""
         if news.kind != "lifecycle" or news.event in HARMLESS:
             return
         name = VmName(news.name)
         ran = self._ran.get(name)
-        self.forget(name)
+        self.forget_vm(name)
         if (news.event, news.detail) == ARRIVES:
             self._ran[name] = False
         elif ran is not None and news.event == libvirt.VIR_DOMAIN_EVENT_RESUMED:
@@ -54,9 +54,9 @@ class Incoming:
             self._observe(ArrivalEnded(name, ran=True))
         elif ran is not None and news.event == libvirt.VIR_DOMAIN_EVENT_STOPPED:
             self._ended[name] = news
-            self._spawn(self._vouch(name, news))
+            self._spawn(self._report_never_ran_if_orderly(name, news))
 
-    async def _vouch(self, name: VmName, end: Told) -> None:
+    async def _report_never_ran_if_orderly(self, name: VmName, end: Told) -> None:
         """Report that the guest has never run, if QEMU's exit was orderly and nothing has happened to the VM since."""
         for wait_s in LOG_WAITS_S:
             await asyncio.sleep(wait_s)
@@ -66,9 +66,9 @@ class Incoming:
             if orderly:
                 self._observe(ArrivalEnded(name, ran=False))
                 break
-        self.forget(name)
+        self.forget_vm(name)
 
-    def forget(self, name: VmName) -> None:
+    def forget_vm(self, name: VmName) -> None:
         """Report nothing about the present instance."""
         self._ran.pop(name, None)
         self._ended.pop(name, None)

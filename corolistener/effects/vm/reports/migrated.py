@@ -27,7 +27,8 @@ STOP = ("lifecycle", libvirt.VIR_DOMAIN_EVENT_STOPPED, libvirt.VIR_DOMAIN_EVENT_
 
 
 class Migrated:
-    """`managed` returns whether the ledger has a UUID. Call `read` and `listed` before the core learns of an end."""
+    """`managed` returns whether the ledger has a UUID. Call `on_vm_inspected` and `on_all_vms_inspected` before the core learns
+    of an end."""
 
     def __init__(self, observe: Callable[[Event], None], managed: Callable[[str], bool]) -> None:
         self._observe = observe
@@ -37,14 +38,14 @@ class Migrated:
         self._heard: set[VmName] = set()
         self._due = asyncio.Event()
 
-    def hear(self, news: Told) -> None:
+    def on_libvirt_event(self, news: Told) -> None:
         """Take note of an event of libvirt."""
         if (news.kind, news.event, news.detail) == STOP:
             self._heard.add(VmName(news.name))
         elif news.kind == "lifecycle" and news.event == libvirt.VIR_DOMAIN_EVENT_STARTED:
             self._heard.discard(VmName(news.name))
 
-    def read(self, name: VmName, inspected: Inspection | None) -> None:
+    def on_vm_inspected(self, name: VmName, inspected: Inspection | None) -> None:
         """Take note of the state of a VM."""
         if inspected is not None and inspected.observed is not None:
             last = inspected.uuid, inspected.observed.generation
@@ -59,31 +60,31 @@ class Migrated:
                 self._observe(MigratedAway(name, uuid, generation))
             self._heard.discard(name)
 
-    async def logged(self, sights: Mapping[VmName, Inspection]) -> list[VmName]:
-        """Return the VMs without an instance that has ended with a migration, according to libvirt or to its log."""
+    async def find_migrated_away(self, sights: Mapping[VmName, Inspection]) -> list[VmName]:
+        """Return the VMs whose last instance has ended with a migration, according to libvirt or to its log."""
         ended = [name for name in self._last if name not in sights or sights[name].observed is None]
         if not ended:
             return []
         known = {name for name in ended if name in sights and sights[name].meaning.migrated}
         return await detached(lambda: [name for name in ended if name in known or domain_log.has_migrated(name)])
 
-    def listed(self, sights: Mapping[VmName, Inspection], logged: list[VmName]) -> None:
-        """Take note of the state of all VMs, and of the result of `logged`."""
+    def on_all_vms_inspected(self, sights: Mapping[VmName, Inspection], logged: list[VmName]) -> None:
+        """Take note of the state of all VMs, and of the result of `find_migrated_away`."""
         self._last = {name: self._last[name] for name in logged if name in self._last}
         self._heard.difference_update(logged)
         for name, (uuid, generation) in self._last.items():
             self._observe(MigratedAway(name, uuid, generation))
         for name, inspected in sights.items():
             if inspected.observed is not None:
-                self.read(name, inspected)
+                self.on_vm_inspected(name, inspected)
 
-    async def load(self, state: str) -> None:
+    async def load_generations(self, state: str) -> None:
         """Continue from the file of the former daemon."""
         with contextlib.suppress(OSError, ValueError, TypeError):
             stored = dict(json.loads(await detached(Path(state, FILE).read_bytes)))
             self._last = {VmName(name): (str(uuid), int(generation)) for name, (uuid, generation) in stored.items()}
 
-    async def keep(self, state: str) -> None:
+    async def save_generations_forever(self, state: str) -> None:
         """Write the file after each change, until cancelled."""
         while await self._due.wait():
             self._due.clear()

@@ -12,7 +12,7 @@ from corolistener.effects.vm.inspection import Inspection
 from corolistener.effects.vm.meanings import Job
 
 
-def followed(now: Inspection, was: Inspection | None, announced: bool) -> Inspection:
+def adjust_for_revert(now: Inspection, was: Inspection | None, announced: bool) -> Inspection:
     """Return what to report after the read `now`. `announced`: an event says that a revert has ended the instance of `was`."""
     if now.observed is None or now.labelled or not _is_reverted(now, was, announced):
         return now
@@ -21,9 +21,9 @@ def followed(now: Inspection, was: Inspection | None, announced: bool) -> Inspec
         observed = replace(observed, pause=Pause.USER)
     elif observed.pause in (Pause.USER, Pause.NODE):
         observed = replace(observed, pause=now.meaning.pause)
-    if not _loads(now, was):
+    if not _is_revert_in_progress(now, was):
         return replace(now, observed=observed)
-    observed = replace(observed, pause=Pause.BUSY, immovable=jobs.obstacle(now.name, Job.REVERT.value))
+    observed = replace(observed, pause=Pause.BUSY, immovable=jobs.why_job_blocks_migration(now.name, Job.REVERT.value))
     if was is not None and was.observed is not None and was.uuid == now.uuid:
         # libvirt stores the snapshot's definition only at the end, and the VM's rules cannot be restored before that.
         observed = replace(observed, vm=was.observed.vm, unmanaged=was.observed.unmanaged, let_go=was.observed.let_go)
@@ -40,7 +40,7 @@ def _is_reverted(now: Inspection, was: Inspection | None, announced: bool) -> bo
     return announced
 
 
-def _loads(now: Inspection, was: Inspection | None) -> bool:
+def _is_revert_in_progress(now: Inspection, was: Inspection | None) -> bool:
     """Return whether the revert is still in progress. Near its end, libvirt 11 shows only a pause and a snapshot's job."""
     if now.meaning.state is not VmState.SUSPENDED or now.meaning.reverted:
         return False

@@ -9,7 +9,7 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.events import Defined, DefinitionSeen, Event, Listed, ObservedInstance
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.inspection import Inspection, stamp_now
+from corolistener.effects.vm.inspection import Inspection, read_file_stamp
 from corolistener.host.mounts.tables import contains
 from corolistener.ids import VmName
 
@@ -22,25 +22,25 @@ class Announced:
         self._texts: dict[VmName, str] = {}
         self._named: dict[VmName, DefinitionSeen] = {}
 
-    def everything(self, instances: Iterable[ObservedInstance], sights: Mapping[VmName, Inspection]) -> None:
+    def report_all_vms(self, instances: Iterable[ObservedInstance], sights: Mapping[VmName, Inspection]) -> None:
         """Report all instances and all defined VMs."""
-        named = [seen for name in sorted(sights) if (seen := _definition_of(name, sights[name])).uuid]
+        named = [seen for name in sorted(sights) if (seen := _make_definition_event(name, sights[name])).uuid]
         self._texts = {name: definition for name, definition in self._texts.items() if name in sights}
         self._named = {each.name: each for each in named}
         defined = tuple((each.name, each.uuid) for each in named)
         saved = tuple((each.name, each.saved) for each in named if each.saved)
         self._observe(Listed(tuple(instances), defined, saved, tuple(each.written for each in named if each.written)))
 
-    def definition(self, name: VmName, inspected: Inspection | None) -> None:
+    def report_definition_if_changed(self, name: VmName, inspected: Inspection | None) -> None:
         """Report that a VM was defined or undefined, or that its definition or its saved memory image has changed."""
         if inspected is None:
             self._texts.pop(name, None)  # the core forgets the text of a VM that is gone
-        seen = _definition_of(name, inspected)
+        seen = _make_definition_event(name, inspected)
         if self._named.get(name, DefinitionSeen(name, "")) != seen:
             self._named.update({name: seen}) if seen.uuid else self._named.pop(name)
             self._observe(seen)
 
-    def text(self, inspected: Inspection, own: bool) -> None:
+    def report_text_if_new(self, inspected: Inspection, own: bool) -> None:
         """Report the text of a new definition. Call this before any other report that refers to the definition.
 
         The text of a stopped VM is reported only on its origin (`own`), because other nodes have only leftovers.
@@ -52,13 +52,13 @@ class Announced:
             self._observe(Defined(inspected.name, definition, inspected.text))
 
 
-def _definition_of(name: VmName, inspected: Inspection | None) -> DefinitionSeen:
+def _make_definition_event(name: VmName, inspected: Inspection | None) -> DefinitionSeen:
     if inspected is None or not inspected.defined or not inspected.text:
         return DefinitionSeen(name, "")
     return DefinitionSeen(name, inspected.uuid, inspected.saved, inspected.written)
 
 
-def suspended_in(sights: Mapping[VmName, Inspection]) -> dict[VmName, tuple[str, bool]]:
+def suspended_vms(sights: Mapping[VmName, Inspection]) -> dict[VmName, tuple[str, bool]]:
     """Return each suspended VM's UUID, and whether a job of libvirt has suspended it."""
     return {
         name: (each.uuid, each.observed.pause in (Pause.BUSY, Pause.STARTING))
@@ -81,19 +81,19 @@ def written_paths(inspected: Inspection, pools: Mapping[str, str]) -> list[str]:
     return paths
 
 
-def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
+def is_same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
     """Whether `inspected` shows the same instance as the previous state `was`. If `was` is None, any instance matches."""
     return inspected is not None and inspected.observed is not None and (was is None or was.id == inspected.id)
 
 
-def has_other_status(sights: Mapping[VmName, Inspection], driver: Qemu, name: VmName) -> bool:
+def has_new_disks_or_migration(sights: Mapping[VmName, Inspection], driver: Qemu, name: VmName) -> bool:
     """Return whether an instance has other disks or a new migration. libvirt may write that after the event, or send none."""
     was = sights.get(name)
     if was is None or was.observed is None:
         return False
-    job = jobs.outgoing(name)
+    job = jobs.outgoing_migration(name)
     if job is not None and (was.observed.job is None or was.observed.job.id != job.id):
         return True
-    if job is not None and not was.observed.transfers and jobs.transfers(name):
+    if job is not None and not was.observed.transfers and jobs.is_transferring(name):
         return True
-    return was.stamp.disks != stamp_now(driver, name).disks
+    return was.stamp.disks != read_file_stamp(driver, name).disks

@@ -20,40 +20,40 @@ OMITTED_DEVICES = (
 )
 
 
-def harmless(text: bytes) -> str:
+def strip_for_trial(text: bytes) -> str:
     """Return the XML with which libvirt may try this definition."""
     top = ElementTree.fromstring(text)
     for devices in top.iterfind("devices"):
         for path in OMITTED_DEVICES:
-            _remove(devices, path)
-    _without_numad(top)
+            _remove_children(devices, path)
+    _disable_auto_placement(top)
     for volume in top.iterfind("devices//*[@type='volume']"):
-        _without_pool(volume)
+        _replace_volume_with_dummy(volume)
     for variables in top.iterfind("os/nvram"):
-        _without_path(variables)
+        _replace_nvram_path_with_dummy(variables)
     return ElementTree.tostring(top, "unicode")
 
 
-def _remove(parent: Element, path: str) -> None:
+def _remove_children(parent: Element, path: str) -> None:
     for child in parent.findall(path):
         parent.remove(child)
 
 
-def _without_numad(top: Element) -> None:
+def _disable_auto_placement(top: Element) -> None:
     """libvirt asks numad only in a real start, and would refuse the trial for the lack of its advice."""
-    _remove(top, "numatune/memory[@placement='auto']/..")
+    _remove_children(top, "numatune/memory[@placement='auto']/..")
     for processors in top.iterfind("vcpu[@placement='auto']"):
         processors.set("placement", "static")
 
 
-def _without_pool(volume: Element) -> None:
+def _replace_volume_with_dummy(volume: Element) -> None:
     """libvirt would open the volume while it holds the pool's lock. It would also miss a volume that another host has made."""
     volume.set("type", "block")
     for source in volume.iterfind("source"):
         source.attrib = {"dev": NOWHERE}
 
 
-def _without_path(variables: Element) -> None:
+def _replace_nvram_path_with_dummy(variables: Element) -> None:
     """libvirt 9 would look for the firmware's variables, which may lie on a share that hangs."""
     if (variables.text or "").strip():
         variables.text = NOWHERE

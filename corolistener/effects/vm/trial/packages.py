@@ -45,7 +45,7 @@ Command = tuple[str, ...]
 Stamp = list[tuple[int, int, int]]
 
 
-def stamp() -> Stamp:
+def read_change_stamp() -> Stamp:
     """Return a value that changes if a package is installed or removed."""
     found = []
     for path in WATCHED:
@@ -57,7 +57,7 @@ def stamp() -> Stamp:
     return found
 
 
-def missing(top: Element, native: str, memo: dict[Command, str]) -> str:
+def find_missing_part(top: Element, native: str, memo: dict[Command, str]) -> str:
     """Return what the definition `top` would miss, or ''. `native`: libvirt's command line for it. `memo`: QEMU's answers."""
     for path, program in PROGRAMS.items():
         if top.find(path) is not None and not shutil.which(program):
@@ -66,7 +66,7 @@ def missing(top: Element, native: str, memo: dict[Command, str]) -> str:
         if not os.path.exists(file):
             return f"the firmware {file} is not installed"
     own_firmware = top.find("os/loader") is not None or top.find("os[@firmware]") is not None
-    for command in _commands(top, native):
+    for command in _qemu_probe_commands(top, native):
         if command not in memo:
             memo[command] = _ask_qemu(command)
         why = memo[command]
@@ -75,7 +75,7 @@ def missing(top: Element, native: str, memo: dict[Command, str]) -> str:
     return ""
 
 
-def _commands(top: Element, native: str) -> Iterator[Command]:
+def _qemu_probe_commands(top: Element, native: str) -> Iterator[Command]:
     """Yield a command for each part that may need a package. No command names a disk or a server, so VMs share them."""
     emulator = top.findtext("devices/emulator")
     kind = top.find("os/type[@machine]")
@@ -83,13 +83,13 @@ def _commands(top: Element, native: str) -> Iterator[Command]:
         return
     machine = (emulator, "-machine", kind.attrib["machine"], *EMPTY_MACHINE)
     yield machine
-    for device in (*VIDEO.findall(native), *_cards(top)):
+    for device in (*VIDEO.findall(native), *_network_cards_with_rom(top)):
         yield (*machine, "-device", device)
     for protocol in PROTOCOL.findall(native):
         yield (*machine, "-drive", f"if=none,driver={protocol}")
 
 
-def _cards(top: Element) -> Iterator[str]:
+def _network_cards_with_rom(top: Element) -> Iterator[str]:
     """Yield QEMU's names for the network cards that load their default ROM."""
     for interface in top.iterfind("devices/interface/address[@type='pci']/.."):
         if any(interface.find(f"rom[{other}]") is not None for other in ("@enabled='no'", "@file", "@bar='off'")):
@@ -99,6 +99,7 @@ def _cards(top: Element) -> Iterator[str]:
 
 
 def _ask_qemu(command: Command) -> str:
+    """Run the command, and return QEMU's error about a missing part, or ''."""
     try:
         done = subprocess.run(
             [*UNPRIVILEGED, *command, "-device", END],

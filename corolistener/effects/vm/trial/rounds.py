@@ -15,7 +15,7 @@ from xml.etree.ElementTree import ParseError
 from corolistener.core.model import needs
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.vm import Refused, Vm
-from corolistener.effects.vm.connections import Fault, Lines, plainly
+from corolistener.effects.vm.connections import Fault, Lines, wrap_errors_as_fault
 from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.trial import asking, packages
@@ -67,7 +67,7 @@ class Trials:
         self.refused: Refused = ()
         self.tried = self._wanted
 
-    def follow(self, vms: Collection[Vm]) -> None:
+    def set_managed_vms(self, vms: Collection[Vm]) -> None:
         """Set the managed VMs. A refusal stands until the VM's new definition has been tried."""
         wanted = needs.checksum_of_definitions(vms)
         if wanted == self._wanted:
@@ -81,30 +81,30 @@ class Trials:
                 self._trials[vm.name] = old if old.definition == vm.definition else Trial(vm.definition, old.why)
         self._news.set()
 
-    async def run(self) -> None:
+    async def try_definitions_forever(self) -> None:
         """Try definitions until the task is cancelled."""
         while True:
             self._news.clear()
             lines = self._hypervisor.lines
             if lines is not None and self._trials:
-                await self._notice_changes(lines)
-                await self._try_due(lines)
-                await self._repeat_oldest(lines)
-            self._publish()
+                await self._invalidate_if_host_changed(lines)
+                await self._run_due_trials(lines)
+                await self._repeat_oldest_trial(lines)
+            self._publish_results()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._pause_s()):
+                async with asyncio.timeout(self._seconds_until_next_round()):
                     await self._news.wait()
 
-    def _pause_s(self) -> float:
+    def _seconds_until_next_round(self) -> float:
         if self._hypervisor.lines is None:
             return AWAY_S
         now = monotonic()
         waits = [trial.due - now for trial in self._trials.values() if trial.due is not None]
         return max(RETRY.first_ms / 1000, min([LOOK_S, *waits]))
 
-    async def _notice_changes(self, lines: Lines) -> None:
+    async def _invalidate_if_host_changed(self, lines: Lines) -> None:
         """Make all trials due after a restart of libvirtd, or a change of the node's resources or packages."""
-        host = (lines, self._hypervisor.room.lacks, await detached(packages.stamp))
+        host = (lines, self._hypervisor.room.lacks, await detached(packages.read_change_stamp))
         if host != self._host:
             self._host = host
             self._memo_until = 0.0
@@ -114,24 +114,24 @@ class Trials:
             self._memo = {}
             self._memo_until = monotonic() + MEMO_S
 
-    async def _try_due(self, lines: Lines) -> None:
-        for name, trial in self._trials.items():  # `follow` replaces the dictionary, and does not change it
+    async def _run_due_trials(self, lines: Lines) -> None:
+        for name, trial in self._trials.items():  # `set_managed_vms` replaces the dictionary, and does not change it
             if trial.due is not None and trial.due <= monotonic() and lines is self._hypervisor.lines:
-                await self._try(lines, name, trial)
+                await self._run_and_record_trial(lines, name, trial)
 
-    async def _repeat_oldest(self, lines: Lines) -> None:
+    async def _repeat_oldest_trial(self, lines: Lines) -> None:
         began = monotonic()
         if began < self._rest_until:
             return
         ends = [(trial.ended, name) for name, trial in self._trials.items() if trial.ended + REPEAT_S <= began]
         if ends:
             _, name = min(ends)
-            await self._try(lines, name, self._trials[name])
+            await self._run_and_record_trial(lines, name, self._trials[name])
             self._rest_until = monotonic() + min(MEMO_S, (monotonic() - began) / SHARE)
 
-    async def _try(self, lines: Lines, name: VmName, trial: Trial) -> None:
+    async def _run_and_record_trial(self, lines: Lines, name: VmName, trial: Trial) -> None:
         try:
-            trial.why = await detached(plainly(partial(self._ask, lines, name, trial.definition)))
+            trial.why = await detached(wrap_errors_as_fault(partial(self._why_start_would_fail, lines, name, trial.definition)))
         except (Fault, EffectError, ParseError):
             trial.failures += 1
             trial.due = monotonic() + RETRY.delay_ms(trial.failures) / 1000
@@ -140,13 +140,13 @@ class Trials:
             trial.due = None
         trial.ended = monotonic()
 
-    def _ask(self, lines: Lines, name: VmName, definition: str) -> str:
+    def _why_start_would_fail(self, lines: Lines, name: VmName, definition: str) -> str:
         text = self._text(name, definition)
         shares = [self._hypervisor.pools.get(each, each) for each in self._storages]
-        with lines.line() as connection:
-            return asking.refusal(connection, text, shares, self._memo)
+        with lines.borrow_connection() as connection:
+            return asking.why_start_would_fail(connection, text, shares, self._memo)
 
-    def _publish(self) -> None:
+    def _publish_results(self) -> None:
         before = (self.refused, self.tried)
         self.refused = needs.group_refusals_by_reason({name: trial.why for name, trial in self._trials.items() if trial.why})
         if all(trial.due is None or trial.failures >= FAILURES_MOST for trial in self._trials.values()):

@@ -6,7 +6,7 @@ import libvirt
 import pytest
 
 from corolistener.core.model.vm import Network
-from corolistener.effects.vm.devices.networks import described, without_device
+from corolistener.effects.vm.devices.networks import needs_with_missing_device, parse_network
 
 OWN = "<bridge name='virbr77'/><ip address='192.0.2.1' prefix='24'/>"
 CARDS = "<interface dev='eth1'/><interface dev='eth2'/>"
@@ -17,7 +17,7 @@ def read(body: str) -> list[Network]:
         network = connection.networkDefineXML(f"<network><name>my lan</name>{body}</network>")
         xml = network.XMLDesc()
         network.undefine()
-    return described(xml)
+    return parse_network(xml)
 
 
 @pytest.mark.parametrize(
@@ -51,4 +51,4 @@ def test_other_networks_are_their_devices(body: str, devices: str) -> None:
 
 def test_a_network_is_missing_without_its_first_device() -> None:
     networks = [Network("network a", ("absent0", "lo")), Network("network b", ("lo", "absent0")), Network("network c")]
-    assert without_device(networks) == ["network a"]
+    assert needs_with_missing_device(networks) == ["network a"]

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from corolistener.effects.vm.devices.attached import Port, attached
+from corolistener.effects.vm.devices.attached import Port, parse_attached_devices
 
 LINKS = """
 mount -t sysfs sysfs /sys
@@ -18,7 +18,7 @@ MEND = """
 import sys
 from corolistener.effects.vm.devices import attached, ports
 port = attached.Port("vnet0", "br0", sys.argv[1] == "True")
-print(ports.fault(port), ports.reattach(port), ports.fault(port), sep="; ")
+print(ports.why_cut_off(port), ports.reattach_to_bridge(port), ports.why_cut_off(port), sep="; ")
 """
 OUTSIDE = "it is not in its bridge br0"
 XML = """<domain><devices>
@@ -60,6 +60,6 @@ def test_only_a_plain_port_that_is_in_no_bridge_is_put_back(change: str, plain: 
 
 
 def test_the_devices_of_an_instance() -> None:
-    (drive,), ports = attached(XML)
+    (drive,), ports = parse_attached_devices(XML)
     assert (drive.disk.target, drive.alias, drive.ports) == ("vda", "virtio-disk0", ((3260, 3260), (3261, 3261)))
     assert ports == (Port("vnet0", "virbr0", True), Port("vnet1", "br0", False))

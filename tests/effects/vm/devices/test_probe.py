@@ -27,7 +27,7 @@ def holding(*descriptors: int) -> Iterator[int]:
 
 
 def examined(pid: int, path: Path, thorough: bool = True) -> Findings:
-    return Examination(pid, {"vda": str(path)}, [], {}, thorough).run(lambda _: None)
+    return Examination(pid, {"vda": str(path)}, [], {}, thorough).examine_process(lambda _: None)
 
 
 @pytest.fixture
@@ -76,7 +76,9 @@ def test_a_file_that_was_replaced_or_removed_is_only_named(image: Path) -> None:
         assert examined(pid, image) == {}
         image.unlink()
         assert examined(pid, image) == {"vda": (Verdict.DOUBTFUL, f"{image} no longer exists, so the VM could not start again")}
-        assert Examination(pid, {"vda": str(image)}, ["vda"], {}, True).run(lambda _: None) == {}, "the path is a guess"
+        assert Examination(pid, {"vda": str(image)}, ["vda"], {}, True).examine_process(lambda _: None) == {}, (
+            "the path is a guess"
+        )
         image.write_bytes(bytes(4096))
         assert examined(pid, image) == {"vda": (Verdict.DOUBTFUL, f"{image} was replaced; the VM uses the former one")}
 
@@ -105,7 +107,7 @@ def test_a_dead_medium_that_is_only_read_does_not_count(share: Share, image: Pat
 def test_a_file_that_hangs_holds_up_no_other_examination_and_may_answer_later(share: Share, image: Path) -> None:
     async def story(pid: int) -> None:
         def ask(path: Path) -> Request:
-            return examiner.ask([pid, {"vda": str(path)}, [], {}, False])
+            return examiner.start_examination([pid, {"vda": str(path)}, [], {}, False])
 
         with contextlib.closing(Examiner("")) as examiner:
             waiting = ask(share.path)
@@ -130,7 +132,7 @@ def test_a_file_that_hangs_holds_up_no_other_examination_and_may_answer_later(sh
 def test_a_process_without_a_connection_to_its_server() -> None:
     async def findings(pid: int) -> Findings | None:
         with contextlib.closing(Examiner("")) as examiner:
-            request = examiner.ask([pid, {}, [], {"vda": [[port, port]]}, False])
+            request = examiner.start_examination([pid, {}, [], {"vda": [[port, port]]}, False])
             await eventually(request.done.is_set)
             return request.findings
 

@@ -78,7 +78,7 @@ def test_a_spent_latch_does_not_count_as_closed(qemu: Qemu) -> None:
         vm = qemu.vm("spent")
         qemu.start_by_hand(vm)
         domain = qemu.domain(vm)
-        latch.close(domain)
+        latch.install(domain)
         ask(domain, "migrate-set-capabilities", capabilities=[{"capability": "return-path", "state": True}])
         with socket.create_server(str(qemu.libvirtd.node.path("/tmp/target")), family=socket.AF_UNIX) as target:
             qemu.libvirtd.node.path("/tmp/target").chmod(0o666)
@@ -90,7 +90,7 @@ def test_a_spent_latch_does_not_count_as_closed(qemu: Qemu) -> None:
                 await eventually(lambda: ask(domain, "query-migrate")["return"]["status"] == "failed")
         ask(domain, "migrate-set-capabilities", capabilities=[{"capability": "return-path", "state": False}])
         await eventually(lambda: ask(domain, "query-status")["return"]["running"])
-        latch.close(domain)
+        latch.install(domain)
         domain.suspend()
         assert "error" not in ask(domain, "cont")
         assert not runs_after_a_dump(qemu, vm)

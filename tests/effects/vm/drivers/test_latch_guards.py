@@ -52,9 +52,9 @@ class Guest:
         self.dumps = []
         self.on_command = lambda request: None
         self.condition = (libvirt.VIR_DOMAIN_RUNNING, 1)
-        self.job = lambda _: ""
+        self.current_job_name = lambda _: ""
         connection = SimpleNamespace(lookupByName=lambda _: self)
-        self.call = operations.Call(SimpleNamespace(line=lambda: contextlib.nullcontext(connection)), None, self)
+        self.call = operations.Call(SimpleNamespace(borrow_connection=lambda: contextlib.nullcontext(connection)), None, self)
 
     def name(self):
         return "web"
@@ -62,10 +62,10 @@ class Guest:
     def UUIDString(self):
         return "u"
 
-    def active(self, _):
+    def has_instance(self, _):
         return True
 
-    def state(self, _):
+    def read_state_and_reason(self, _):
         return self.condition
 
     def jobStats(self, _):
@@ -108,7 +108,7 @@ class Guest:
 
     def refusal(self, action):
         try:
-            sending.latch(self.call, action)
+            sending.set_latch(self.call, action)
         except EffectError as error:
             return error.why
         return ""
@@ -154,7 +154,7 @@ def test_a_latch_catches_whenever_the_last_page_interrupts_its_renewal(guest, be
 
     guest.nodes = set(before)
     guest.on_command = send_last_page
-    latch.renew(guest)
+    latch.renew_if_present(guest)
     if guest.status == "running":
         assert guest.nodes == {latch.NAME}
     else:
@@ -164,15 +164,15 @@ def test_a_latch_catches_whenever_the_last_page_interrupts_its_renewal(guest, be
 
 
 def test_a_resume_ends_the_label_of_a_migration_without_a_latch(guest):
-    labels = [domain_xml.copy_element(7, "digest")]
+    labels = [domain_xml.format_label_element(7, "digest")]
     guest.metadata = lambda *_: labels[0].replace("<copy", f"<copy{domain_xml.UNLATCHED}")
     guest.setMetadata = lambda _, label, *more: labels.append(label)
-    operations._unpause(guest.call, RESUME, guest)
+    operations._unlatch_and_unpause(guest.call, RESUME, guest)
     assert labels[1:] == labels[:1]
 
 
 def test_a_renewal_closes_no_latch(guest):
-    latch.renew(guest)
+    latch.renew_if_present(guest)
     assert not guest.nodes
 
 
@@ -187,10 +187,10 @@ def stop_with_latch(guest, status, migration, reason=libvirt.VIR_DOMAIN_PAUSED_M
 def test_a_stuck_qemu_goes_on_after_a_dump_to_nowhere(guest, migration):
     stop_with_latch(guest, "finish-migrate", migration)
     assert "not recovered" in guest.refusal(CLOSE)
-    assert operations._unpause(guest.call, replace(RESUME, unlatch=False), guest) == operations.ASK_AGAIN
+    assert operations._unlatch_and_unpause(guest.call, replace(RESUME, unlatch=False), guest) == operations.ASK_AGAIN
     assert guest.dumps == [(os.devnull, [])]
     guest.last_job = {"operation": libvirt.VIR_DOMAIN_JOB_OPERATION_DUMP}
-    operations._unpause(guest.call, replace(RESUME, unlatch=False), guest)
+    operations._unlatch_and_unpause(guest.call, replace(RESUME, unlatch=False), guest)
     assert guest.status == "running"
 
 
@@ -214,8 +214,8 @@ def test_a_user_can_resume_a_paused_guest_after_the_release(guest):
 def test_a_resume_releases_the_latch_only_if_the_memory_went_to_a_file(guest, operation, job, runs):
     stop_with_latch(guest, "postmigrate", "completed")
     guest.last_job = {"operation": operation}
-    guest.job = lambda _: job
-    outcome = operations._unpause(guest.call, replace(RESUME, unlatch=False), guest)
+    guest.current_job_name = lambda _: job
+    outcome = operations._unlatch_and_unpause(guest.call, replace(RESUME, unlatch=False), guest)
     assert (guest.status == "running") is runs
     assert (LATCHED not in outcome.facts) is runs
 
@@ -226,7 +226,7 @@ def test_the_latch_stays_during_a_migration_and_after_its_last_page(guest):
         guest.status = "postmigrate"
         return ""
 
-    for guest.job in (lambda _: Job.MIGRATION.value, ends_now):
+    for guest.current_job_name in (lambda _: Job.MIGRATION.value, ends_now):
         assert not guest.refusal(CLOSE)
         assert "may be complete" in guest.refusal(RELEASE)
         assert guest.nodes == {latch.NAME}
@@ -255,7 +255,7 @@ def test_a_paused_guest_is_released_only_if_it_has_kept_its_memory(guest, status
 
 @pytest.mark.parametrize("present", [None, OutgoingJob("second"), OutgoingJob("first")])
 def test_the_latch_closes_only_for_the_present_job(guest, monkeypatch, present):
-    monkeypatch.setattr(sending.jobs, "outgoing", lambda _: present)
+    monkeypatch.setattr(sending.jobs, "outgoing_migration", lambda _: present)
     assert (guest.refusal(LatchVm(0, "web", closed=True, job="first")) == "") is (present == OutgoingJob("first"))
 
 
@@ -288,7 +288,7 @@ def test_a_fragile_image_needs_a_common_lock(guest, tmp_path, monkeypatch, featu
         guest.disks = [plain, plain | feature | {"ro": True}, plain | feature | {"file": file}]
         assert ("no lock" in guest.refusal(CLOSE)) is (file not in locked)
         guest.nodes = {latch.NAME}
-        assert latch.close(guest, optional=True) is (file in locked)
+        assert latch.install(guest, optional=True) is (file in locked)
         assert bool(guest.nodes) is (file in locked)
 
 
@@ -310,7 +310,7 @@ def test_a_failed_resume_leads_to_a_boot_only_if_waiting_does_not_help(guest, er
     guest.connect = lambda: SimpleNamespace(isAlive=lambda: is_alive)
     facts = ()
     with contextlib.suppress(libvirt.libvirtError):
-        facts = operations._unpause(guest.call, RESUME, guest).facts
+        facts = operations._unlatch_and_unpause(guest.call, RESUME, guest).facts
     assert (UNRESUMABLE in facts) is counts
 
 
@@ -320,10 +320,10 @@ def test_a_failed_resume_leads_to_a_boot_only_if_waiting_does_not_help(guest, er
 def test_no_call_overtakes_one_that_could_undo_it(guest, monkeypatch, hanging, later):
     answered = threading.Event()
     calls = CallsInFlight(lambda _: None, 1, guest, bool, print, bool)
-    monkeypatch.setattr(calls, "_migrate", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(calls, "_migrate_and_track", lambda *_: asyncio.sleep(0))
 
     async def story():
-        first = asyncio.create_task(calls._fly(hanging, guest.call, answered.wait))
+        first = asyncio.create_task(calls._run_tracked_call(hanging, guest.call, answered.wait))
         await asyncio.sleep(0)
         try:
             with pytest.raises(EffectError, match="an earlier call"):

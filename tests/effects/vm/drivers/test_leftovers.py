@@ -16,11 +16,11 @@ def test_a_process_that_waits_for_its_writes_is_killed_only_by_force(monkeypatch
         process.stdout.readline()
         with monkeypatch.context() as patch:
             patch.setattr(leftovers, "KILL_MS", 50)
-            assert not killer.kill(which, force=False)
+            assert not killer.ensure_qemu_ended(which, force=False)
         assert process.poll() is None
-        assert killer.kill(which, force=True)
+        assert killer.ensure_qemu_ended(which, force=True)
         assert process.wait() == -signal.SIGKILL
-    assert killer.kill(which, force=False)
+    assert killer.ensure_qemu_ended(which, force=False)
 
 
 def test_a_process_that_must_not_touch_its_disks_gets_no_sigterm():
@@ -46,6 +46,6 @@ def test_a_process_that_has_got_the_pid_since_is_spared(monkeypatch):
     argv = ["sh", "-c", "echo; read line", "guest=db", "-uuid", str(uuid.uuid4())]
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         process.stdout.readline()
-        monkeypatch.setattr(leftovers, "processes", lambda: {"ended": process.pid})
+        monkeypatch.setattr(leftovers, "qemu_pids_by_uuid", lambda: {"ended": process.pid})
         leftovers.kill_at_once("ended")
         assert process.poll() is None

@@ -232,7 +232,7 @@ def test_a_resume_that_nobody_waits_for_counts_as_running(qemu: Qemu) -> None:
                 await eventually(lambda: domain.controlInfo()[0] == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED, "libvirt asks QEMU")
                 resume.cancel()
                 assert (await qemu.suspend(vm)).result is Result.FAILED
-                qemu.effect_._look_at(vm.name)
+                qemu.effect_._schedule_reread(vm.name)
                 await qemu.see(vm, RUNNING, 1)
             finally:
                 os.kill(pid, signal.SIGCONT)
@@ -257,7 +257,7 @@ def test_a_suspend_that_nobody_waits_for_is_reported_as_late(qemu: Qemu) -> None
                 suspend = asyncio.create_task(qemu.suspend(vm))
                 await eventually(lambda: domain.controlInfo()[0] == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED, "libvirt asks QEMU")
                 suspend.cancel()
-                await eventually(lambda: qemu.effect_._flights.rogue(vm.name, SuspendVm), "the call is given up")
+                await eventually(lambda: qemu.effect_._flights.has_abandoned_call(vm.name, SuspendVm), "the call is given up")
             finally:
                 os.kill(pid, signal.SIGCONT)
             await qemu.see(vm, SUSPENDED, 1)
@@ -380,7 +380,7 @@ def test_a_copy_goes_to_another_node(pair: tuple[Qemu, Qemu]) -> None:
             await executes(two, vm)
             assert vm.name not in one.libvirtd.states(), "it is defined where it lives"
             assert two.libvirtd.states()[vm.name] == "running"
-            assert one.effect_.migrations() == {}
+            assert one.effect_.migration_progress() == {}
 
     asyncio.run(story())
 
@@ -394,7 +394,7 @@ async def under_way(one: Qemu, two: Qemu) -> tuple[Vm, "asyncio.Task[Outcome]"]:
     one.domain(vm).migrateSetMaxSpeed(1)
     task = asyncio.create_task(one.do(migration(one, vm, two)))
     await two.see(vm, SUSPENDED, 1)
-    while one.effect_.migrations()[vm.name] == (0, 0):  # a KeyError ends the loop with the migration
+    while one.effect_.migration_progress()[vm.name] == (0, 0):  # a KeyError ends the loop with the migration
         await one.do(SteerMigration(one.ticket(), vm.name))
         await asyncio.sleep(0.1)
     return vm, task

@@ -31,7 +31,7 @@ class Libvirt:
         self.has_run = False
         self.defined = True
         self.has_tpm_state = True
-        lines = SimpleNamespace(line=lambda: contextlib.nullcontext(self))
+        lines = SimpleNamespace(borrow_connection=lambda: contextlib.nullcontext(self))
         self.call = operations.Call(lines, lambda *_: "", Qemu())
         constant = {"name": "web", "ID": 1, "getLibVersion": 9_000_000, "lookupByName": self, "connect": self}
         for method, value in (constant | dict.fromkeys(("hasManagedSaveImage", "autostart", "setMetadata"))).items():
@@ -68,7 +68,7 @@ class Libvirt:
             self.undefineFlags(0)
 
     def start(self):
-        outcome = operations.start(self.call, StartVm(0, Vm("web", 1), 1, UNTIL, Reason.PLACED), None, None, 1)
+        outcome = operations.start_vm_paused(self.call, StartVm(0, Vm("web", 1), 1, UNTIL, Reason.PLACED), None, None, 1)
         assert outcome.result is Result.DONE
         return dict(outcome.facts)
 
@@ -92,8 +92,8 @@ def test_the_tpm_state_outlasts_a_move(monkeypatch, live):
     host = Libvirt(TPM)
     host.start()
     if live:
-        sending.migrate(host.call, MigrateVm(0, "web", 2, "192.0.2.2", UNTIL, Reason.ORDERED), Target("", "", unsafe=False))
+        sending.migrate_vm(host.call, MigrateVm(0, "web", 2, "192.0.2.2", UNTIL, Reason.ORDERED), Target("", "", unsafe=False))
     else:
-        operations.stop(host.call, StopVm(0, "web", Reason.MOVED))
+        operations.stop_vm(host.call, StopVm(0, "web", Reason.MOVED))
     assert not host.defined
     assert host.has_tpm_state

@@ -143,12 +143,12 @@ def test_a_snapshot_of_disks_is_another_definition_though_libvirt_tells_nobody(
 
 def test_files_of_definitions_are_noticed_when_they_are_written(tmp_path: Path) -> None:
     watch = DefinitionFiles((str(tmp_path), str(tmp_path / "missing")))
-    assert watch.changed() == frozenset()
+    assert watch.poll_changed_vms() == frozenset()
     (tmp_path / "a.xml").write_text("one")
     (tmp_path / "notes.txt").write_text("none of ours")
-    assert watch.changed() == {"a"}
-    assert watch.changed() == frozenset()
+    assert watch.poll_changed_vms() == {"a"}
+    assert watch.poll_changed_vms() == frozenset()
     (tmp_path / "a.xml").write_text("another")
-    assert watch.changed() == {"a"}
+    assert watch.poll_changed_vms() == {"a"}
     (tmp_path / "a.xml").unlink()
-    assert watch.changed() == {"a"}
+    assert watch.poll_changed_vms() == {"a"}

@@ -180,7 +180,7 @@ def test_the_state_is_xens_word_and_domain_0_is_no_vm(play, state, expected):
 def test_a_guest_that_arrives_is_busy_until_the_migration_has_ended(play):
     async def story(stage, replay):
         for replay.state in [each for each in phases("arriving") if "web" in STATES[each]["xl"]]:
-            stage.effect.hooked(WEB.name)
+            stage.effect.on_start_hook(WEB.name)
             await becomes(stage, (SUSPENDED, Pause.BUSY))
             assert (await stage.resume(WEB)).result is Result.FAILED
         assert stage.told.state(WEB.name) == (SUSPENDED, 3)
@@ -225,7 +225,7 @@ def test_a_reboot_is_no_stop(play, hook):
         step = RECORDED["steps"]["running: reboot"]
         replay.state = next(each for each in phases("rebooting") if STATES[each]["ID"] < 0)
         if hook:
-            stage.effect.hooked(WEB.name)
+            stage.effect.on_start_hook(WEB.name)
             await becomes(stage, STARTS)
         replay.state = step["to"]
         replay.tell(step["events"])
@@ -233,7 +233,7 @@ def test_a_reboot_is_no_stop(play, hook):
         assert ends(stage) == []
         await asyncio.sleep(0.1)
         replay.state = "off"  # the next end is seen before its event: the reboot's event must not explain it
-        stage.effect.hooked(WEB.name)
+        stage.effect.on_start_hook(WEB.name)
         assert await eventually(lambda: ends(stage)) == [None]
 
     play("running", story)
@@ -242,7 +242,7 @@ def test_a_reboot_is_no_stop(play, hook):
 def test_a_reboot_that_the_hook_refuses_is_no_shutdown_by_the_user(play):
     async def story(stage, replay):
         replay.state, step = "not rebooted", RECORDED["steps"]["rebooted: reboot, refused by the hook"]
-        stage.effect.hooked(WEB.name)
+        stage.effect.on_start_hook(WEB.name)
         replay.tell(step["events"])
         await eventually(lambda: set(ends(stage)) - {None})
         assert set(ends(stage)) - {None} == {False}
@@ -253,7 +253,7 @@ def test_a_reboot_that_the_hook_refuses_is_no_shutdown_by_the_user(play):
 def test_a_shutdown_is_the_users_even_after_a_question_about_the_running_guest(play):
     async def story(stage, replay):
         before = len(stage.told.events)
-        stage.effect.hooked(WEB.name)
+        stage.effect.on_start_hook(WEB.name)
         await eventually(lambda: len(stage.told.events) > before)
         replay.go("shutdown")
         await eventually(lambda: True in ends(stage), lambda: ends(stage), limit_s=20)
@@ -304,9 +304,9 @@ def test_a_suspend_does_not_wait_for_a_migration(play):
 
 @pytest.mark.parametrize("said", ["", STATES["running"]["xl"].replace(WEB.uuid, "?")])
 def test_a_list_that_is_not_understood_proves_nothing(monkeypatch, said):
-    monkeypatch.setattr(xen, "xl", lambda *_: said)
+    monkeypatch.setattr(xen, "run_xl", lambda *_: said)
     with pytest.raises(Fault, match="not understood"):
-        xen.guests()
+        xen.list_xen_guests()
 
 
 def test_a_guest_that_only_xen_knows_is_destroyed_and_counts_until_xen_has_let_it_go(monkeypatch):
@@ -318,9 +318,13 @@ def test_a_guest_that_only_xen_knows_is_destroyed_and_counts_until_xen_has_let_i
             listed.append(listed[0].replace("-b----", "--p--d"))
         return listed[-1]
 
-    monkeypatch.setattr(xen, "xl", xl)
+    monkeypatch.setattr(xen, "run_xl", xl)
     driver, number = xen.Xen(), STATES["running"]["ID"]
-    assert (driver.instances(), driver.end(number + 1, WEB.uuid), asked) == ({WEB.uuid: number}, False, [])
-    assert (driver.end(number, WEB.uuid), asked) == (False, [str(number)])
+    assert (driver.instance_numbers_by_uuid(), driver.terminate_instance(number + 1, WEB.uuid), asked) == (
+        {WEB.uuid: number},
+        False,
+        [],
+    )
+    assert (driver.terminate_instance(number, WEB.uuid), asked) == (False, [str(number)])
     listed.append(STATES["off"]["xl"])
-    assert driver.kill(WEB.uuid, force=True)
+    assert driver.ensure_instance_ended(WEB.uuid, force=True)

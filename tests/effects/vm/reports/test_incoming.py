@@ -25,7 +25,7 @@ def reported(logs, events, log=STARTS + TERMINATES + ENDS):
             continue
         event = getattr(libvirt, f"VIR_DOMAIN_EVENT_{each.partition('_')[0]}")
         detail = getattr(libvirt, f"VIR_DOMAIN_EVENT_{each}")
-        incoming.hear(SimpleNamespace(kind="lifecycle", name="web", event=event, detail=detail))
+        incoming.on_libvirt_event(SimpleNamespace(kind="lifecycle", name="web", event=event, detail=detail))
     for work in later:
         asyncio.run(work)
     return [each.ran for each in found]

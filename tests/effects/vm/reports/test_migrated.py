@@ -9,7 +9,7 @@ from corolistener.core.model.reports import VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import MigratedAway, ObservedInstance
 from corolistener.effects.vm.inspection import Inspection
-from corolistener.effects.vm.meanings import meaning_of
+from corolistener.effects.vm.meanings import meaning_of_state
 from corolistener.effects.vm.reports.migrated import Migrated
 from corolistener.ids import VmName
 
@@ -25,9 +25,11 @@ def test_the_reason_of_libvirt_needs_no_log(reason, expected):
     events = []
     migrated = Migrated(events.append, lambda uuid: True)
     instance = ObservedInstance(Vm(NAME, 0, uuid="uuid"), VmState.RUNNING, 3)
-    migrated.read(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
-    sights = {NAME: Inspection(NAME, "uuid", -1, "", None, b"", False, meaning=meaning_of(libvirt.VIR_DOMAIN_SHUTOFF, reason))}
-    migrated.listed(sights, asyncio.run(migrated.logged(sights)))
+    migrated.on_vm_inspected(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
+    sights = {
+        NAME: Inspection(NAME, "uuid", -1, "", None, b"", False, meaning=meaning_of_state(libvirt.VIR_DOMAIN_SHUTOFF, reason))
+    }
+    migrated.on_all_vms_inspected(sights, asyncio.run(migrated.find_migrated_away(sights)))
     assert events == expected
 
 
@@ -35,6 +37,6 @@ def test_an_instance_without_a_label_counts() -> None:
     events: list[object] = []
     migrated = Migrated(events.append, lambda uuid: True)
     instance = ObservedInstance(Vm(NAME, 0, uuid="uuid"), VmState.RUNNING, 0)
-    migrated.read(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
-    migrated.listed({}, [NAME])
+    migrated.on_vm_inspected(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
+    migrated.on_all_vms_inspected({}, [NAME])
     assert events == [MigratedAway(NAME, "uuid", 0)]

@@ -46,10 +46,10 @@ def log_says_migrated(monkeypatch):
 )
 def test_libvirts_event_counts_for_the_last_instance(heard, expected):
     reports, events = watcher()
-    reports.read("web", RUNS)
+    reports.on_vm_inspected("web", RUNS)
     for words in heard.split():
-        reports.hear(news(words))
-    reports.read("web", OFF)
+        reports.on_libvirt_event(news(words))
+    reports.on_vm_inspected("web", OFF)
     assert events == expected
 
 
@@ -59,8 +59,8 @@ def test_libvirts_event_counts_for_the_last_instance(heard, expected):
 )
 def test_the_log_counts_for_a_vm_without_an_instance(sights, expected):
     reports, events = watcher()
-    reports.read("web", RUNS)
-    reports.listed(sights, asyncio.run(reports.logged(sights)))
+    reports.on_vm_inspected("web", RUNS)
+    reports.on_all_vms_inspected(sights, asyncio.run(reports.find_migrated_away(sights)))
     assert events == expected
 
 
@@ -82,12 +82,12 @@ def test_the_next_daemon_knows_the_generation_that_has_left(tmp_path, monkeypatc
     reports, events = watcher()
 
     async def story():
-        keeping = asyncio.create_task(former.keep(str(tmp_path)))
-        former.read("web", RUNS)
+        keeping = asyncio.create_task(former.save_generations_forever(str(tmp_path)))
+        former.on_vm_inspected("web", RUNS)
         await eventually((tmp_path / migrated.FILE).exists, "the file is written", limit_s=20)
         keeping.cancel()
-        await reports.load(str(tmp_path))
-        reports.listed({}, await reports.logged({}))
+        await reports.load_generations(str(tmp_path))
+        reports.on_all_vms_inspected({}, await reports.find_migrated_away({}))
 
     asyncio.run(story())
     assert events == AWAY
@@ -101,7 +101,7 @@ def test_the_effect_passes_libvirts_event_on(pretended):
             await pretended.see(vm, VmState.SUSPENDED, 1)
             effect = pretended.effect_
             effect.managed = {pretended.domain(vm).UUIDString(): Placed(vm, 1)}
-            effect._hear(effect._life, news("STOPPED_MIGRATED", vm.name))
+            effect._on_libvirt_event(effect._life, news("STOPPED_MIGRATED", vm.name))
             pretended.end_by_hand(vm)
             await pretended.see(vm, None)
 
@@ -114,15 +114,15 @@ def test_the_effect_reports_an_arrival_only_if_it_has_heard_all_of_it(pretended,
     async def story():
         async with opened(pretended):
             effect = pretended.effect_
-            effect._hear(effect._life, news("STARTED_MIGRATED"))
-            effect._hear(effect._life, news("RESUMED_MIGRATED"))
+            effect._on_libvirt_event(effect._life, news("STARTED_MIGRATED"))
+            effect._on_libvirt_event(effect._life, news("RESUMED_MIGRATED"))
             if gap == "reconnect":
                 life = effect._life
                 effect._lost.set()
                 await eventually(lambda: effect._life > life and effect._listed)
             elif gap == "next-arrival":
-                effect.hooked("web")
-            effect._hear(effect._life, news("STOPPED_FAILED"))
+                effect.on_start_hook("web")
+            effect._on_libvirt_event(effect._life, news("STOPPED_FAILED"))
 
     asyncio.run(story())
     assert (ArrivalEnded("web", ran=True) in pretended.told.events) is (gap == "none")

@@ -18,9 +18,9 @@ def test_a_look_from_before_the_end_does_not_lose_its_cause(pretended: Libvirt) 
             await pretended.see(vm, RUNNING, 1)
             effect = pretended.effect_
             before = effect._sights[vm.name]
-            effect._ends.stopped(vm.name, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
-            effect._tell(vm.name, before)
-            effect._tell(vm.name, None)
+            effect._ends.on_stopped_event(vm.name, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
+            effect._record_and_report_vm_state(vm.name, before)
+            effect._record_and_report_vm_state(vm.name, None)
             await eventually(lambda: vm.name in pretended.told.ended, "its disks are flushed")
             assert pretended.told.ended[vm.name] is True
 

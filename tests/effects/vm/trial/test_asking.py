@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from lab.hypervisor import domain_xml
 
-from corolistener.effects.vm.trial.asking import refusal
+from corolistener.effects.vm.trial.asking import why_start_would_fail
 from corolistener.host.threads import started
 
 EMULATOR = "<emulator>/usr/bin/qemu-system-x86_64</emulator>"
@@ -24,7 +24,7 @@ def having(devices: str) -> str:
 
 
 def tried(qemu, xml: str, shares=()) -> str:
-    return refusal(qemu.hand, xml.encode(), shares, {})
+    return why_start_would_fail(qemu.hand, xml.encode(), shares, {})
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -85,12 +85,12 @@ def devices():
         return {}
     lines = {line.split(":")[0].strip(): line for line in Path("/proc/drbd").read_text().splitlines()}
     found = {}
-    for record in run_files.records().values():
-        minor = names.minor(record.slot)
+    for record in run_files.read_records().values():
+        minor = names.drbd_minor(record.slot)
         if str(minor) in lines:
             size = 512 * int(Path(f"/sys/block/drbd{minor}/size").read_text())
-            permit = record.id in run_files.permits()
-            found[record.id] = (minor, lines[str(minor)], size, permit, run_files.is_published(record.name))
+            permit = record.id in run_files.read_permit_ids()
+            found[record.id] = (minor, lines[str(minor)], size, permit, run_files.has_device_link(record.name))
     return found
 
 

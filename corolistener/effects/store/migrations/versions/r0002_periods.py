@@ -13,18 +13,20 @@ TIME, NUMBER = sa.DateTime(timezone=True), sa.BigInteger()
 
 def upgrade() -> None:
     op.create_index("event_code", "event", ["code", "id"])
-    _table("mastership", (), quorate=sa.Boolean(), master=NUMBER, answer=sa.JSON())
-    _table("node", ("node",), node=NUMBER, member=sa.Boolean(), eligible=sa.Boolean(), priority=NUMBER, answer=sa.JSON())
-    _table("vm", ("vm",), vm=sa.Text(), state=sa.Text(), answer=sa.JSON())
-    _table("obligation", ("vm",), vm=sa.Text(), node=NUMBER, why=sa.Text())
-    _table("hook_run", (), hook=sa.Text(), verb=sa.Text(), status=sa.Text(), output=sa.Text())
-    placement = _table("placement", ("vm",), vm=sa.Text(), node=NUMBER, generation=NUMBER)
-    configuration = _table("configuration", (), version=NUMBER, sha256=sa.Text())
-    op.bulk_insert(placement, _periods("vm-placed", "vm-moved", "vm-forgotten"))
-    op.bulk_insert(configuration, _periods("config-committed"))
+    _create_period_table("mastership", (), quorate=sa.Boolean(), master=NUMBER, answer=sa.JSON())
+    _create_period_table(
+        "node", ("node",), node=NUMBER, member=sa.Boolean(), eligible=sa.Boolean(), priority=NUMBER, answer=sa.JSON()
+    )
+    _create_period_table("vm", ("vm",), vm=sa.Text(), state=sa.Text(), answer=sa.JSON())
+    _create_period_table("obligation", ("vm",), vm=sa.Text(), node=NUMBER, why=sa.Text())
+    _create_period_table("hook_run", (), hook=sa.Text(), verb=sa.Text(), status=sa.Text(), output=sa.Text())
+    placement = _create_period_table("placement", ("vm",), vm=sa.Text(), node=NUMBER, generation=NUMBER)
+    configuration = _create_period_table("configuration", (), version=NUMBER, sha256=sa.Text())
+    op.bulk_insert(placement, _periods_from_events("vm-placed", "vm-moved", "vm-forgotten"))
+    op.bulk_insert(configuration, _periods_from_events("config-committed"))
 
 
-def _table(name: str, key: tuple[str, ...], **columns: Any) -> sa.Table:
+def _create_period_table(name: str, key: tuple[str, ...], **columns: Any) -> sa.Table:
     table = op.create_table(
         name,
         sa.Column("id", NUMBER.with_variant(sa.Integer(), "sqlite"), primary_key=True),
@@ -37,7 +39,7 @@ def _table(name: str, key: tuple[str, ...], **columns: Any) -> sa.Table:
     return table
 
 
-def _periods(*codes: str) -> list[dict[str, Any]]:
+def _periods_from_events(*codes: str) -> list[dict[str, Any]]:
     """Return a period for each event with these codes. A period lasts until the node's next event about the same VM or file."""
     kinds: dict[str, Any] = {
         "id": NUMBER,
