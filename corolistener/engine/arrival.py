@@ -74,8 +74,8 @@ class Arrival:
         self._incoming = incoming
         self._reason = reason
 
-    def migrate(self) -> Steps:
-        """Answer the operation `migrate`. A migration of the cluster's looks like a user's until its row is here."""
+    def answer_migrate(self) -> Steps:
+        """Answer the operation `answer_migrate`. A migration of the cluster's looks like a user's until its row is here."""
         incoming = self._incoming
         why = ""
         for _ in range(ATTEMPTS):
@@ -84,30 +84,30 @@ class Arrival:
             if incoming.is_user_migration():
                 yield Wait(READY_MS, incoming.source_is_ready)
             if not incoming.is_user_migration():
-                return (yield from self._admit())
+                return (yield from self._admit_cluster_migration())
             job = incoming.job
-            why = yield from self._follow()
+            why = yield from self._admit_user_migration()
             if not why or job is None:
                 return why
-            yield Wait(FRESH_MS, partial(self._is_outdated, job))
-            if not self._is_outdated(job):
+            yield Wait(FRESH_MS, partial(self._is_job_outdated, job))
+            if not self._is_job_outdated(job):
                 break
         return why
 
-    def _is_outdated(self, job: OutgoingJob) -> bool:
+    def _is_job_outdated(self, job: OutgoingJob) -> bool:
         """Return whether the source had reported the job of an earlier attempt."""
         return not self._incoming.is_user_migration() or self._incoming.job not in (None, job)
 
-    def _admit(self) -> Steps:
+    def _admit_cluster_migration(self) -> Steps:
         incoming = self._incoming
         if why := (yield CheckStart()):
             return why
         if incoming.has_former_name():
-            return (yield from self._define(transient=False))
+            return (yield from self._define_vm(transient=False))
         return ""
 
-    def prepare(self) -> Steps:
-        """Answer the operation `prepare` of a user's move."""
+    def answer_prepare(self) -> Steps:
+        """Answer the operation `answer_prepare` of a user's move."""
         yield Wait(FRESH_MS, lambda: not self._reason())
         if why := self._reason():
             return why
@@ -115,7 +115,7 @@ class Arrival:
             return "its move has ended; try again"
         return (yield Announce(self._incoming.creation_event()))
 
-    def _follow(self) -> Steps:
+    def _admit_user_migration(self) -> Steps:
         incoming = self._incoming
         row = incoming.row
         job = incoming.job
@@ -131,9 +131,9 @@ class Arrival:
             return "the cluster has not recorded this migration; try again"
         if why := self._reason():
             return why
-        return (yield from self._define(job.transient))
+        return (yield from self._define_vm(job.transient))
 
-    def _define(self, transient: bool) -> Steps:
+    def _define_vm(self, transient: bool) -> Steps:
         row = self._incoming.row
         if row is None:
             return ""

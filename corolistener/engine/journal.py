@@ -44,27 +44,27 @@ class Segment:
     entries: list[Entry] = field(default_factory=list)
 
 
-def snapshot(state: State) -> State:
+def copy_state(state: State) -> State:
     """Return a copy of the core's state. Later steps do not affect the copy.
 
     Immutable objects are shared instead of copied. This saves time, because a state is large and mostly immutable.
     """
-    return cast(State, _copied(state))
+    return cast(State, _copy_mutable_parts(state))
 
 
-def _copied(value: Any) -> Any:
+def _copy_mutable_parts(value: Any) -> Any:
     kind = type(value)
     if kind is dict:
-        return {key: _copied(each) for key, each in value.items()}
+        return {key: _copy_mutable_parts(each) for key, each in value.items()}
     if kind is list:
-        return [_copied(each) for each in value]
+        return [_copy_mutable_parts(each) for each in value]
     if kind is set:
         return set(value)
     if not is_dataclass(kind) or kind.__dataclass_params__.frozen:  # type: ignore[attr-defined]
         return value
     observed = object.__new__(kind)
     for each in fields(kind):
-        setattr(observed, each.name, _copied(getattr(value, each.name)))
+        setattr(observed, each.name, _copy_mutable_parts(getattr(value, each.name)))
     return observed
 
 
@@ -74,11 +74,11 @@ class Journal:
     def __init__(self, core: Core, most: int = 500) -> None:
         self.most = most
         self.older: Segment | None = None
-        self.newer = Segment(snapshot(core.state))
+        self.newer = Segment(copy_state(core.state))
         self._follower: Callable[[Entry], None] | None = None
 
     @contextlib.contextmanager
-    def followed(self, follower: Callable[[Entry], None]) -> Iterator[None]:
+    def stream_steps_to(self, follower: Callable[[Entry], None]) -> Iterator[None]:
         """Pass the journal's steps to the callback `follower` while this context is active.
 
         The callback first gets the steps of the current segment, and then each new step. It must be fast and must not raise.
@@ -91,15 +91,15 @@ class Journal:
         finally:
             self._follower = None
 
-    def keep(self, core: Core, now: Instant, event: Event, actions: list[Action]) -> None:
+    def record_step(self, core: Core, now: Instant, event: Event, actions: list[Action]) -> None:
         """Record a step after the core has executed it."""
         self.newer.entries.append(Entry(now, event, tuple(actions)))
         if self._follower is not None:
             self._follower(self.newer.entries[-1])
         if len(self.newer.entries) >= self.most:
-            self.older, self.newer = self.newer, Segment(snapshot(core.state))
+            self.older, self.newer = self.newer, Segment(copy_state(core.state))
 
-    def lines(self, secrets: bool = False) -> Iterator[str]:
+    def dump_lines(self, secrets: bool = False) -> Iterator[str]:
         """Yield the journal as lines of text. Passwords in VM definitions are masked (wire.redact) unless `secrets` is True."""
         segments = [segment for segment in (self.older, self.newer) if segment is not None]
         yield HEADER
@@ -125,22 +125,22 @@ def parse(text: str, path: str) -> Saved:
     if len(lines) > LINES_MOST or sum(map(text.count, ",[{")) > VALUES_MOST:
         raise ConfigError(path, 0, f"more than {LINES_MOST} lines or {VALUES_MOST} values: too large for a journal")
     saved = Saved(lines[0].strip(), values.load_line(lines[1], path, 2), [])
-    if not _is_named(saved.state):
+    if not _has_type_name(saved.state):
         raise ConfigError(path, 2, "not a journal: no state of a core")
     for number, line in enumerate(lines[2:], 3):
         match step := values.load_line(line, path, number):
-            case [int(), event, list(actions)] if all(map(_is_named, (event, *actions))):
+            case [int(), event, list(actions)] if all(map(_has_type_name, (event, *actions))):
                 saved.steps.append(step)
             case _:
                 raise ConfigError(path, number, "not a journal: no step", redact.text(line[:60]))
     return saved
 
 
-def _is_named(data: object) -> bool:
+def _has_type_name(data: object) -> bool:
     return isinstance(data, dict) and isinstance(data.get("!"), str)
 
 
-def restore(saved: Saved) -> Segment | None:
+def restore_segment(saved: Saved) -> Segment | None:
     """Return the journal as values of the core, or None if its types and fields are not exactly those of this release."""
     try:
         segment = Segment(values.unpack(saved.state), [Entry(*values.unpack(step)) for step in saved.steps])
@@ -160,7 +160,7 @@ def replay(segment: Segment) -> Iterator[tuple[Entry, tuple[Action, ...]]]:
     exception.
     """
     core = Core(segment.state.config)
-    core.state = snapshot(segment.state)
+    core.state = copy_state(segment.state)
     for entry in segment.entries:
         try:
             decided = tuple(core.step(entry.event, entry.now))

@@ -77,32 +77,32 @@ GoesOn = Callable[[TicketedAction], bool]
 """Returns whether a running action makes progress. A releasing action still cancels it at once."""
 
 
-def until_of(action: TicketedAction) -> Until | None:
+def permit_of(action: TicketedAction) -> Until | None:
     """Return the permit (ring and deadline) of an action that acquires a resource; None for an action that may run at any
     time."""
     return getattr(action, "until", None)
 
 
-def preemptible(action: TicketedAction) -> bool:
+def is_preemptible(action: TicketedAction) -> bool:
     """Return whether `action` is cancelled when a later action releases the resource.
 
     That is true for actions that acquire a resource, and for actions that would otherwise delay the suspension of a VM.
     """
-    return until_of(action) is not None or isinstance(action, MarkVm | LatchVm | ShutDownVm | EditVm)
+    return permit_of(action) is not None or isinstance(action, MarkVm | LatchVm | ShutDownVm | EditVm)
 
 
-def releases(action: TicketedAction) -> bool:
-    """Return whether this action releases a resource. Such an action cancels the `preemptible` actions in its lane."""
+def is_releasing_action(action: TicketedAction) -> bool:
+    """Return whether this action releases a resource. Such an action cancels the `is_preemptible` actions in its lane."""
     return isinstance(
         action, KillService | DropAddress | ReleaseLock | StopService | SuspendVm | StopVm | DisarmWatchdog | CancelFence
     )
 
 
-def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
+def cancels_earlier(action: TicketedAction, earlier: TicketedAction) -> bool:
     """Return whether `action` cancels `earlier`, an unfinished action in the same lane."""
     if isinstance(action, KillService) or isinstance(earlier, BackgroundAction | FreeDisks):
         return True
-    return releases(action) and preemptible(earlier)
+    return is_releasing_action(action) and is_preemptible(earlier)
 
 
 @dataclass(slots=True)
@@ -120,40 +120,40 @@ class Lane:
 
     def submit(self, action: TicketedAction, ring: RingId, now: Instant) -> None:
         """Append an action to the lane, and start it if the lane is idle."""
-        self._supersede(action)
+        self._cancel_preempted(action)
         if len(self.waiting) >= MOST:
             self.ended(action.ticket, Outcome(Result.FAILED, f"more than {MOST} actions waiting in the lane"))
             return
         self.waiting.append(action)
-        self.advance(ring, now)
+        self.start_next_if_idle(ring, now)
 
-    def _supersede(self, action: TicketedAction) -> None:
+    def _cancel_preempted(self, action: TicketedAction) -> None:
         """Cancel the running and queued actions that `action` preempts."""
-        ended = [each for each in self.waiting if cancels(action, each)]
+        ended = [each for each in self.waiting if cancels_earlier(action, each)]
         self.waiting = deque(each for each in self.waiting if each not in ended)
-        if self.running is not None and cancels(action, self.running):
+        if self.running is not None and cancels_earlier(action, self.running):
             ended.insert(0, self.running)
-            self._stop()
+            self._cancel_running()
         for each in ended:
             self.ended(each.ticket, Outcome(Result.SUPERSEDED))
 
-    def _stop(self) -> None:
+    def _cancel_running(self) -> None:
         cancel, self.running, self.cancel, self.expires = self.cancel, None, None, None
         if cancel is not None:
             cancel()
 
-    def advance(self, ring: RingId, now: Instant) -> None:
+    def start_next_if_idle(self, ring: RingId, now: Instant) -> None:
         """Start the next action if none is running."""
         while self.running is None and self.waiting:
             action = self.waiting.popleft()
-            until = until_of(action)
+            until = permit_of(action)
             if until is not None and (until.ring != ring or now >= until.not_after):
                 self.ended(action.ticket, Outcome(Result.SUPERSEDED))
                 continue
-            self._start(action, now)
+            self._start_action(action, now)
 
-    def _start(self, action: TicketedAction, now: Instant) -> None:
-        self.running, self.expires = action, Instant(now + self._within_ms(action))
+    def _start_action(self, action: TicketedAction, now: Instant) -> None:
+        self.running, self.expires = action, Instant(now + self._timeout_ms(action))
         self.further_ms = 0
         finished = False
 
@@ -173,7 +173,7 @@ class Lane:
         if self.running is action:
             self.cancel = cancel
 
-    def _within_ms(self, action: TicketedAction) -> int:
+    def _timeout_ms(self, action: TicketedAction) -> int:
         if isinstance(action, KillService):
             return KILL_MS
         if isinstance(action, StopService):
@@ -190,7 +190,7 @@ class Lane:
             return WATCHED_MS if action.watched else MIGRATION_MS
         return self.deadline_ms
 
-    def expire(self, now: Instant, goes_on: GoesOn = lambda _: False) -> None:
+    def cancel_if_timed_out(self, now: Instant, goes_on: GoesOn = lambda _: False) -> None:
         """Cancel the running action if it has exceeded its timeout, and makes no progress."""
         action = self.running
         if action is None or self.expires is None or now < self.expires:
@@ -199,8 +199,8 @@ class Lane:
             self.expires = Instant(now + FURTHER_MS)
             self.further_ms += FURTHER_MS
             return
-        self._stop()
-        why = f"no end within {self._within_ms(action) + self.further_ms} ms"
+        self._cancel_running()
+        why = f"no end within {self._timeout_ms(action) + self.further_ms} ms"
         self.ended(action.ticket, Outcome(Result.TIMED_OUT, why))
 
     @property

@@ -1,7 +1,7 @@
 """The pump passes events to the core, one at a time, and queues the resulting actions in their lanes.
 
-The driver (the daemon's event loop, or the simulator) posts events and calls `run`. Nothing here waits or reads a clock: each
-call gets the time as `now`.
+The driver (the daemon's event loop, or the simulator) posts events and calls `process_events`. Nothing here waits or reads a
+clock: each call gets the time as `now`.
 """
 
 import traceback
@@ -31,7 +31,7 @@ MOST_SENDING = 256
 SEND_AGAIN_MS = 20
 
 
-def escaped(name: str, error: Exception) -> InvariantViolation:
+def violation_from_exception(name: str, error: Exception) -> InvariantViolation:
     """Convert an unexpected exception into an InvariantViolation, after which the core makes no more decisions."""
     where = traceback.extract_tb(error.__traceback__)[-1]
     return InvariantViolation(name, f"{type(error).__name__}: {error} ({where.name}, line {where.lineno})")
@@ -57,8 +57,8 @@ class Pump:
     - `errors`: the exceptions that occurred after the node broke, as (place, traceback). The driver logs and removes them.
     - `steps`: the number of events that the core has processed. The process watchdog uses this number to detect progress.
 
-    `run` and `post` never raise. Any error inside them calls `give_up`, which releases the duties. If the event loop died
-    instead, the node would keep those duties.
+    `process_events` and `post_event` never raise. Any error inside them calls `mark_broken`, which releases the duties. If the
+    event loop died instead, the node would keep those duties.
     """
 
     def __init__(
@@ -89,58 +89,59 @@ class Pump:
         self.goes_on = goes_on
         self.lanes: dict[str, Lane] = {}
 
-    def post(self, event: Heard) -> None:
+    def post_event(self, event: Heard) -> None:
         """Append an event to the queue.
 
-        A full queue (MOST_EVENTS) means that the driver has stopped calling `run`. The node is then marked as broken.
+        A full queue (MOST_EVENTS) means that the driver has stopped calling `process_events`. The node is then marked as
+        broken.
         """
         if len(self.events) < MOST_EVENTS:
             self.events.append(event)
         else:
-            self.give_up(InvariantViolation("events-bounded", f"{MOST_EVENTS} events waiting in the queue"))
+            self.mark_broken(InvariantViolation("events-bounded", f"{MOST_EVENTS} events waiting in the queue"))
 
-    def _ended(self, ticket: Ticket, outcome: Outcome) -> None:
-        self.post(Finished(ticket, replace(outcome, why=sendable(outcome.why)) if outcome.why else outcome))
+    def _post_outcome(self, ticket: Ticket, outcome: Outcome) -> None:
+        self.post_event(Finished(ticket, replace(outcome, why=sendable(outcome.why)) if outcome.why else outcome))
 
-    def run(self, now: Instant) -> None:
+    def process_events(self, now: Instant) -> None:
         """Process all posted events, including any new events that the processing generates."""
         try:
-            self._run(now)
+            self._process_queue(now)
         except Exception as error:  # noqa: BLE001 - after any exception in the pump, the node must release everything
             if self.broken is not None:
-                self._failed("pump-runs", error)
-            self.give_up(error if isinstance(error, InvariantViolation) else escaped("pump-runs", error))
-        self._let_go(now)
+                self._record_error("pump-runs", error)
+            self.mark_broken(error if isinstance(error, InvariantViolation) else violation_from_exception("pump-runs", error))
+        self._dispatch_broken_actions(now)
 
-    def _run(self, now: Instant) -> None:
+    def _process_queue(self, now: Instant) -> None:
         if (report := self.teller.hold_report()) != self._hold_report:
             self._hold_report = report
             self.events.appendleft(HoldSeen(report))
         self._holds = now < report.until
         if self.lanes:
             for lane in self.lanes.values():
-                lane.expire(now, self.goes_on)
+                lane.cancel_if_timed_out(now, self.goes_on)
             self.lanes = {name: lane for name, lane in self.lanes.items() if not lane.idle}
-        self._send(now)
+        self._send_waiting_frames(now)
         while self.events:
-            event = self.speech.taken(self.events.popleft(), now)
+            event = self.speech.receive(self.events.popleft(), now)
             if event is not None:
-                self._step(event, now)
+                self._step_core(event, now)
                 for lane in self.lanes.values():
-                    lane.advance(self.core.ring, now)
-            self._send(now)
+                    lane.start_next_if_idle(self.core.ring, now)
+            self._send_waiting_frames(now)
 
-    def pass_time(self, now: Instant) -> None:
-        """Process timeouts. Call this at the time that `deadline` returned."""
-        self.post(TimePassed())
-        self.run(now)
+    def process_timeouts(self, now: Instant) -> None:
+        """Process timeouts. Call this at the time that `next_deadline` returned."""
+        self.post_event(TimePassed())
+        self.process_events(now)
 
-    def deadline(self) -> Instant | None:
-        """Return the time of the next timeout, or None if there is no timeout. The caller must call `pass_time` by that
+    def next_deadline(self) -> Instant | None:
+        """Return the time of the next timeout, or None if there is no timeout. The caller must call `process_timeouts` by that
         time."""
         if not self.lanes and not self.speech:
             return self.core.next_deadline()
-        at = [self.core.next_deadline(), self.send_at, self.speech.looks_again]
+        at = [self.core.next_deadline(), self.send_at, self.speech.delayed_until]
         at += [lane.expires for lane in self.lanes.values()]
         return min((instant for instant in at if instant is not None), default=None)
 
@@ -149,9 +150,9 @@ class Pump:
         """True if no action is running, and nothing is waiting."""
         return not self.events and not self.speech and all(lane.idle for lane in self.lanes.values())
 
-    def _step(self, event: Event, now: Instant) -> None:
+    def _step_core(self, event: Event, now: Instant) -> None:
         if self.broken is not None:
-            self._step_broken(event, now)
+            self._step_broken_core(event, now)
             return
         before, actions = self.core.mode, list[Action]()
         try:
@@ -159,17 +160,19 @@ class Pump:
             check_invariants(self.core, actions, before, now)
             self.steps += 1
         except Exception as error:  # noqa: BLE001 - after a bug in the core, its next decisions cannot be trusted
-            self.journal.keep(self.core, now, event, actions)
-            self.give_up(error if isinstance(error, InvariantViolation) else escaped("step-returns", error))
+            self.journal.record_step(self.core, now, event, actions)
+            self.mark_broken(
+                error if isinstance(error, InvariantViolation) else violation_from_exception("step-returns", error)
+            )
         else:
             try:
                 for action in actions:
-                    self._dispatch(action, now)
+                    self._dispatch_action(action, now)
             finally:  # last, because the journal's snapshots and its follower take longer than a takeover
-                self.journal.keep(self.core, now, event, actions)
-        self._let_go(now)
+                self.journal.record_step(self.core, now, event, actions)
+        self._dispatch_broken_actions(now)
 
-    def _step_broken(self, event: Event, now: Instant) -> None:
+    def _step_broken_core(self, event: Event, now: Instant) -> None:
         """Run one step after a core failure: keep the VMs suspended, and feed the watchdog while their suspension is confirmed.
 
         If this step raises too, the watchdog is not fed.
@@ -177,81 +180,82 @@ class Pump:
         try:
             self.letting_go += self.core.step(event, now)
         except Exception as error:  # noqa: BLE001 - the next event may still suspend a VM
-            self._failed("broken-step", error)
-        self._let_go(now)
+            self._record_error("broken-step", error)
+        self._dispatch_broken_actions(now)
 
-    def _failed(self, place: str, error: Exception) -> None:
+    def _record_error(self, place: str, error: Exception) -> None:
         """Add an exception of a broken node to `errors`. Each line of code is reported once, because every step may fail."""
         where = traceback.extract_tb(error.__traceback__)[-1]
         if (line := f"{where.filename}:{where.lineno}") not in self._reported:
             self._reported.add(line)
             self.errors.append((place, "".join(traceback.format_exception(error))))
 
-    def give_up(self, violation: InvariantViolation) -> None:
-        """Mark the node as broken, so that it makes no more decisions. The next `run` releases all the node's resources.
+    def mark_broken(self, violation: InvariantViolation) -> None:
+        """Mark the node as broken, so that it makes no more decisions. The next `process_events` releases all the node's
+        resources.
 
         A node with a hold ends its process instead. Its VMs run on, and the next process may work.
         """
         if self.broken is not None:
             return
         if self._holds and not self._revoked:
-            self.teller.abort(violation)
+            self.teller.save_journal_and_abort(violation)
         self.broken = violation
-        self.speech.forget()
+        self.speech.drop_outgoing()
         self.letting_go = self.core.enter_broken_mode()
         fields = (("name", violation.name), ("evidence", violation.evidence))
         self.letting_go.insert(0, Note(NoteCode.BROKEN, fields))
 
-    def _let_go(self, now: Instant) -> None:
+    def _dispatch_broken_actions(self, now: Instant) -> None:
         """Dispatch the actions of a broken node one by one. If one fails, the others are still dispatched."""
         while self.letting_go:
             try:
-                self._dispatch(self.letting_go.pop(0), now)
+                self._dispatch_action(self.letting_go.pop(0), now)
             except Exception as error:  # noqa: BLE001 - the remaining actions must still release the duties
-                self._failed("broken-action", error)
+                self._record_error("broken-action", error)
 
-    def _dispatch(self, action: Action, now: Instant) -> None:
+    def _dispatch_action(self, action: Action, now: Instant) -> None:
         match action:
             case Note():
-                self.teller.note(action)
+                self.teller.log_note(action)
             case Multicast(message):
-                self._say(message, now)
+                self._queue_and_send(message, now)
             case Answer():
-                self.teller.answer(action)
+                self.teller.send_answer(action)
             case SetDeadline(at):
                 self.teller.set_deadline(at)
             case SetPermit(permit):
                 self.teller.set_permit(permit)
                 self._revoked = not permit.granted
             case Leave():
-                self.teller.leave()
+                self.teller.allow_exit()
             case _:
-                self._lane(action).submit(action, self.core.ring, now)
+                self._get_or_create_lane(action).submit(action, self.core.ring, now)
 
-    def _lane(self, action: TicketedAction) -> Lane:
+    def _get_or_create_lane(self, action: TicketedAction) -> Lane:
         """Return the lane of an action. Each VM and each fenced node has its own lane, which exists only while it is in use."""
         name = lane_of(action)
         if name not in self.lanes:
             kind = lane_kind(action)
-            self.lanes[name] = Lane(self.effects.get(kind, NO_EFFECT), self.deadlines_ms[kind], self._ended)
+            self.lanes[name] = Lane(self.effects.get(kind, NO_EFFECT), self.deadlines_ms[kind], self._post_outcome)
         return self.lanes[name]
 
-    def _say(self, message: Message, now: Instant) -> None:
+    def _queue_and_send(self, message: Message, now: Instant) -> None:
         """Queue a message for sending. If the queue is full (MOST_SENDING), first clear it and report `SendingLost` to the
         core."""
         if len(self.speech) >= MOST_SENDING:
-            self.speech.forget()
-            self.post(SendingLost())
+            self.speech.drop_outgoing()
+            self.post_event(SendingLost())
         self.speech.hides = self.core.hides_messages
         self.speech.hides_heartbeats = self.core.hides_heartbeats
-        self.speech.say(message)
-        self._send(now)
+        self.speech.queue_message(message)
+        self._send_waiting_frames(now)
 
-    def _send(self, now: Instant) -> None:
+    def _send_waiting_frames(self, now: Instant) -> None:
         """Send the waiting frames. If the ring cannot take a frame now, that frame is retried later, so nothing is lost."""
         self.send_at = None
-        while self.speech and (frame := self.speech.next(now)) is not None:
+        while self.speech and (frame := self.speech.next_frame(now)) is not None:
             if not self.ring.send(*frame):
                 self.send_at = Instant(now + SEND_AGAIN_MS)
                 return
-            self.speech.sent(frame)
+            self.speech.on_frame_sent(frame)

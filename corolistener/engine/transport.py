@@ -56,7 +56,7 @@ Heard = Event | Piece
 Decode = Callable[[bytes, NodeId], Message | Part]
 
 
-def heard(sender: NodeId, data: bytes, pid: int = 0, decode: Decode = wire.decode) -> Delivered | BadMessage | Piece:
+def decode_delivery(sender: NodeId, data: bytes, pid: int = 0, decode: Decode = wire.decode) -> Delivered | BadMessage | Piece:
     """Decode the bytes that the ring delivered from process `pid` of node `sender`."""
     try:
         found = decode(data, sender)
@@ -125,7 +125,7 @@ class Speech:
 
     # Sending
 
-    def say(self, message: Message) -> None:
+    def queue_message(self, message: Message) -> None:
         """Queue a message. Raises the errors of wire.encode if the message cannot be encoded."""
         data = self._encode(message)
         if isinstance(message, Heartbeat):
@@ -141,35 +141,35 @@ class Speech:
         """The number of waiting messages."""
         return len(self.waiting) + (self.long is not None) + (self.beat is not None)
 
-    def forget(self) -> None:
+    def drop_outgoing(self) -> None:
         """Drop all waiting messages. Stop tracking the frames in flight, because they may never be delivered back."""
         self.waiting.clear()
         self.on_their_way.clear()
         self.beat = self.long = None
 
-    def next(self, now: Instant) -> Frame | None:
-        """Return the frame to send now, or None. The same frame is returned until `sent` is called with it."""
-        if self.silent_joiners:  # drop expired entries first, or `looks_again` could return a time in the past
+    def next_frame(self, now: Instant) -> Frame | None:
+        """Return the frame to send now, or None. The same frame is returned until `on_frame_sent` is called with it."""
+        if self.silent_joiners:  # drop expired entries first, or `delayed_until` could return a time in the past
             joiners = self.silent_joiners.items()
             self.silent_joiners = {node: since for node, since in joiners if now < since + JOIN_WAIT_MS}
         if self.beat is not None:
             # The limit on bytes in flight leaves room for one heartbeat. So a heartbeat is delayed only if both an older
             # heartbeat and another frame are still in flight, which can happen after a ring change.
-            return self._if_room(self.beat, PACKET_MOST)
-        if self.long is None and self.waiting and not self._begin():
+            return self._frame_if_it_fits(self.beat, PACKET_MOST)
+        if self.long is None and self.waiting and not self._prepare_first_message():
             return None
         if self.long is not None:
             frames = self.long.frames
-            return self._if_room(Frame(frames[0], self.long.message if len(frames) == 1 else None)) if frames else None
-        return self._if_room(Frame(self.waiting[0][1], self.waiting[0][0])) if self.waiting else None
+            return self._frame_if_it_fits(Frame(frames[0], self.long.message if len(frames) == 1 else None)) if frames else None
+        return self._frame_if_it_fits(Frame(self.waiting[0][1], self.waiting[0][0])) if self.waiting else None
 
-    def _if_room(self, frame: Frame, most: int = BULK_MOST) -> Frame | None:
+    def _frame_if_it_fits(self, frame: Frame, most: int = BULK_MOST) -> Frame | None:
         costs = len(frame.data) + COST
         together = costs + sum(cost for cost, _ in self.on_their_way)
         bulk = costs + sum(cost for cost, beat in self.on_their_way if not beat)
         return frame if not self.on_their_way or (together <= PACKET_MOST and bulk <= most) else None
 
-    def _begin(self) -> bool:
+    def _prepare_first_message(self) -> bool:
         """Return whether the first waiting message can be sent now. A long message is split into parts."""
         message, data = self.waiting[0]
         if len(data) <= SHORT_MOST:
@@ -179,15 +179,15 @@ class Speech:
         if self.silent_joiners:
             return False
         self.waiting.popleft()
-        self._cut(message, data)
+        self._split_into_parts(message, data)
         return True
 
-    def _cut(self, message: Message, data: bytes) -> None:
+    def _split_into_parts(self, message: Message, data: bytes) -> None:
         self.number += 1
         frames = parts.cut(data, self.number, wire.PART_HEAD)
         self.long = Long(message, deque(frames), len(frames))
 
-    def sent(self, frame: Frame) -> None:
+    def on_frame_sent(self, frame: Frame) -> None:
         """Record that the ring has accepted this frame."""
         self.on_their_way.append((len(frame.data) + COST, frame is self.beat))
         if frame is self.beat:
@@ -199,7 +199,7 @@ class Speech:
             self.waiting.popleft()
 
     @property
-    def looks_again(self) -> Instant | None:
+    def delayed_until(self) -> Instant | None:
         """Return the time until which the next long message is delayed, or None if no message is delayed.
 
         A long message is delayed while a new daemon has sent nothing (JOIN_WAIT_MS).
@@ -210,35 +210,35 @@ class Speech:
 
     # Receiving
 
-    def taken(self, event: Heard, now: Instant) -> Event | None:
+    def receive(self, event: Heard, now: Instant) -> Event | None:
         """Process a received event or part. Return the event to pass to the core, or None if there is nothing to pass on."""
         match event:
             case Piece(sender, part, pid):
-                return self._part(sender, part, pid)
+                return self._on_part(sender, part, pid)
             case Delivered(sender, message, pid):
                 if isinstance(message, Heartbeat | Hello):
                     self.silent_joiners.pop(sender, None)
                     if message.protocol == FIRST and sender != self.me:
                         self.partless.add(sender)
-                if self._mine(sender, pid):
-                    self._back()
+                if self._is_own_process(sender, pid):
+                    self._on_own_frame_delivered()
             case GroupChanged():
-                self._group(event, now)
+                self._on_group_changed(event, now)
             case RingChanged():
-                self._begin_anew()
+                self._restart_long_messages()
             case CorosyncLost():
-                self.forget()
+                self.drop_outgoing()
                 self.partial.clear()
                 self.joined = False
             case _:
                 pass
         return event
 
-    def _mine(self, sender: NodeId, pid: int) -> bool:
+    def _is_own_process(self, sender: NodeId, pid: int) -> bool:
         """Return whether a message came from this process, not from another process of this node."""
         return sender == self.me and (not pid or not self.pid or pid == self.pid)
 
-    def _back(self) -> None:
+    def _on_own_frame_delivered(self) -> None:
         """Stop tracking the oldest frame in flight, because it has been delivered back to this node.
 
         This method is not called for undecodable messages, because those come from another program.
@@ -246,10 +246,10 @@ class Speech:
         if self.on_their_way:
             self.on_their_way.popleft()
 
-    def _part(self, sender: NodeId, part: Part, pid: int) -> Event | None:
+    def _on_part(self, sender: NodeId, part: Part, pid: int) -> Event | None:
         self.silent_joiners.pop(sender, None)
-        if self._mine(sender, pid):
-            self._back()
+        if self._is_own_process(sender, pid):
+            self._on_own_frame_delivered()
             if self.long is not None and part.number == self.number:
                 self.long.back += 1
                 if part.last:
@@ -263,9 +263,9 @@ class Speech:
         if not part.last:
             return Speaking(sender, pid) if part.at % TOLD_EVERY == TOLD_EVERY - 1 else None
         del self.partial[sender, pid]
-        return self._whole(sender, heard, pid)
+        return self._decode_reassembled(sender, heard, pid)
 
-    def _whole(self, sender: NodeId, heard: Parts, pid: int) -> Event:
+    def _decode_reassembled(self, sender: NodeId, heard: Parts, pid: int) -> Event:
         try:
             message = self.decode(parts.joined(heard.chunks, sender), sender)
         except PeerError as error:
@@ -274,20 +274,20 @@ class Speech:
             return BadMessage(sender, "a reassembled message is itself a message part", pid)
         return Delivered(sender, message, pid)
 
-    def _group(self, event: GroupChanged, now: Instant) -> None:
+    def _on_group_changed(self, event: GroupChanged, now: Instant) -> None:
         self._forget_departed(event)
         known = bool(self.pid and event.processes)
         # If this process is already in the group, the join comes from another process on this node.
         joins = self.me in event.joined and not (known and self.joined)
         self.joined = (self.me, self.pid) in event.processes if known else self.me in event.members
         if joins:  # this process was not in the group before, so its earlier messages reach no member
-            self.forget()
+            self.drop_outgoing()
         for node in event.members if joins else event.joined:
             self.partless.discard(node)
             if node != self.me:
                 self.silent_joiners[node] = now
         if event.joined:
-            self._begin_anew()
+            self._restart_long_messages()
 
     def _forget_departed(self, event: GroupChanged) -> None:
         """Drop the incomplete messages of processes that left the group, and stop waiting for nodes that left."""
@@ -298,7 +298,7 @@ class Speech:
                 self.partless.discard(node)
                 self.silent_joiners.pop(node, None)
 
-    def _begin_anew(self) -> None:
+    def _restart_long_messages(self) -> None:
         """Discard partly received messages and restart the long message being sent: a new daemon may have missed some parts.
 
         A single-part message in flight is not restarted, because all members will receive the whole message.

@@ -91,7 +91,7 @@ def lose(made: World, victim: NodeId, meter: Meter) -> None:
         daemon.pump.journal.newer.entries.clear()
     with ExitStack() as stack:
         stack.enter_context(mock.patch.object(made.totem, "_taken", taken))
-        for name in ("run", "deadline"):
+        for name in ("process_events", "next_deadline"):
             charged = meter.charging(getattr(Watched, name), lambda pump, *_: pump.core.me)
             stack.enter_context(mock.patch.object(Watched, name, charged))
         for kind, name in ((Port, "start"), (Daemon, "send")):

@@ -65,7 +65,7 @@ class Scribe:
         self.findings = memory.Findings(self.memory)
         self.chronicle = Chronicle(self.core, self.status, daemon.now, self.write, self.memory, self.findings, self.waiting)
         self.write("started", daemon.now(), self.core.state.group.ring)
-        self.following = daemon.pump.journal.followed(self.stepped)
+        self.following = daemon.pump.journal.stream_steps_to(self.stepped)
         self.following.__enter__()
         self.survey()
 

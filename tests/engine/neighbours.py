@@ -73,10 +73,10 @@ class Listener:
     answers: list[Answer] = field(default_factory=list)
     left: bool = False
 
-    def note(self, note: Note) -> None:
+    def log_note(self, note: Note) -> None:
         self.notes.append(note)
 
-    def answer(self, answer: Answer) -> None:
+    def send_answer(self, answer: Answer) -> None:
         self.answers.append(answer)
 
     def set_deadline(self, at: int) -> None:
@@ -88,5 +88,5 @@ class Listener:
     def hold_report(self):
         return NO_REPORT
 
-    def leave(self) -> None:
+    def allow_exit(self) -> None:
         self.left = True

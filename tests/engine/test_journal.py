@@ -38,13 +38,13 @@ def lived() -> World:
 
 
 def _load(path: str) -> journal.Segment:
-    segment = journal.restore(journal.parse(Path(path).read_text(errors="replace"), path))
+    segment = journal.restore_segment(journal.parse(Path(path).read_text(errors="replace"), path))
     assert segment is not None
     return segment
 
 
 def _save(path: Path, kept: Journal) -> str:
-    path.write_text("".join(line + "\n" for line in kept.lines()), encoding="utf-8")
+    path.write_text("".join(line + "\n" for line in kept.dump_lines()), encoding="utf-8")
     return str(path)
 
 
@@ -150,9 +150,9 @@ def test_what_is_saved_has_no_definition_in_it_and_replays_all_the_same(tmp_path
     w = _lived(100_000)
     kept, pump = w.daemons[NodeId(2)].pump.journal, w.daemons[NodeId(2)].pump
     text = b"<domain><graphics type='vnc' passwd='hunter2x'/></domain>"
-    pump.post(Defined(VmName("web"), "0" * 64, text))
-    pump.run(Instant(w.heap.now))
-    whole, saved = ["\n".join(kept.lines(secrets)) for secrets in (True, False)]
+    pump.post_event(Defined(VmName("web"), "0" * 64, text))
+    pump.process_events(Instant(w.heap.now))
+    whole, saved = ["\n".join(kept.dump_lines(secrets)) for secrets in (True, False)]
     assert base64.b64encode(text).decode() in whole
     assert base64.b64encode(text).decode() not in saved
     assert base64.b64encode(b"*" * len(text)).decode() in saved

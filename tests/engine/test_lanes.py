@@ -63,10 +63,10 @@ def test_one_at_a_time_in_order() -> None:
     run.submit(stop(1), stop(2), stop(3))
     assert run.begun == [1]
     run.effect.finishes[0](DONE)
-    run.lane.advance(RING, NOW)
+    run.lane.start_next_if_idle(RING, NOW)
     assert run.begun == [1, 2]
     run.effect.finishes[1](Outcome(Result.FAILED, "no"))
-    run.lane.advance(RING, NOW)
+    run.lane.start_next_if_idle(RING, NOW)
     run.effect.finishes[2](DONE)
     assert run.ended == [(1, Result.DONE), (2, Result.FAILED), (3, Result.DONE)]
     assert run.lane.idle
@@ -84,7 +84,7 @@ def test_what_takes_is_looked_at_again_before_it_starts(ring: RingId, now: Insta
     run = Run()
     run.submit(stop(1), start(2))
     run.effect.finishes[0](DONE)
-    run.lane.advance(ring, now)
+    run.lane.start_next_if_idle(ring, now)
     assert run.begun == [1]
     assert run.ended == [(1, Result.DONE), (2, Result.SUPERSEDED)]
 
@@ -100,7 +100,7 @@ def test_letting_go_ends_what_takes_and_waits_for_what_lets_go() -> None:
     run.submit(stop(1), start(2), start(3), stop(4))
     assert run.ended == [(2, Result.SUPERSEDED), (3, Result.SUPERSEDED)]
     run.effect.finishes[0](DONE)
-    run.lane.advance(RING, NOW)
+    run.lane.start_next_if_idle(RING, NOW)
     assert run.begun == [1, 4]
 
 
@@ -140,9 +140,9 @@ def test_deadline() -> None:
     run.submit(start(1), stop(2), now=1000)
     run = Run(deadline_ms=500)
     run.submit(start(1), now=1000)
-    run.lane.expire(Instant(1499))
+    run.lane.cancel_if_timed_out(Instant(1499))
     assert run.ended == []
-    run.lane.expire(Instant(1500))
+    run.lane.cancel_if_timed_out(Instant(1500))
     assert run.ended == [(1, Result.TIMED_OUT)]
     assert run.effect.cancelled == run.effect.begun
     run.effect.finishes[0](DONE)
@@ -152,17 +152,17 @@ def test_deadline() -> None:
 def test_an_action_outlasts_its_deadline_only_while_it_makes_progress() -> None:
     run = Run(deadline_ms=500)
     run.submit(start(1), now=1000)
-    run.lane.expire(Instant(1500), lambda _: True)
-    run.lane.expire(Instant(1500 + FURTHER_MS - 1), lambda _: False)
+    run.lane.cancel_if_timed_out(Instant(1500), lambda _: True)
+    run.lane.cancel_if_timed_out(Instant(1500 + FURTHER_MS - 1), lambda _: False)
     assert run.ended == []
-    run.lane.expire(Instant(1500 + FURTHER_MS), lambda _: False)
+    run.lane.cancel_if_timed_out(Instant(1500 + FURTHER_MS), lambda _: False)
     assert run.ended == [(1, Result.TIMED_OUT)]
 
 
 def test_progress_does_not_delay_a_stop() -> None:
     run = Run(deadline_ms=500)
     run.submit(start(1), now=1000)
-    run.lane.expire(Instant(1500), lambda _: True)
+    run.lane.cancel_if_timed_out(Instant(1500), lambda _: True)
     run.submit(stop(2), now=1501)
     assert (run.ended, run.begun) == ([(1, Result.SUPERSEDED)], [1, 2])
 
@@ -171,19 +171,19 @@ def test_the_deadline_is_that_of_the_running_action() -> None:
     run = Run(deadline_ms=500)
     run.submit(start(1), start(2), now=1000)
     run.effect.finishes[0](DONE)
-    run.lane.advance(RING, Instant(1400))
-    run.lane.expire(Instant(1500))
+    run.lane.start_next_if_idle(RING, Instant(1400))
+    run.lane.cancel_if_timed_out(Instant(1500))
     assert run.ended == [(1, Result.DONE)]
-    run.lane.expire(Instant(1900))
+    run.lane.cancel_if_timed_out(Instant(1900))
     assert run.ended == [(1, Result.DONE), (2, Result.TIMED_OUT)]
 
 
 def test_a_stop_has_longer_because_the_core_ends_it_with_a_kill() -> None:
     run = Run(deadline_ms=500)
     run.submit(stop(1), now=1000)
-    run.lane.expire(Instant(1000 + 500 + KILL_MS - 1))
+    run.lane.cancel_if_timed_out(Instant(1000 + 500 + KILL_MS - 1))
     assert run.ended == []
-    run.lane.expire(Instant(1000 + 500 + KILL_MS))
+    run.lane.cancel_if_timed_out(Instant(1000 + 500 + KILL_MS))
     assert run.ended == [(1, Result.TIMED_OUT)]
 
 
@@ -200,7 +200,7 @@ def test_finishing_twice_counts_once() -> None:
     run = Run()
     run.submit(stop(1), stop(2))
     run.effect.finishes[0](DONE)
-    run.lane.advance(RING, NOW)
+    run.lane.start_next_if_idle(RING, NOW)
     run.effect.finishes[0](Outcome(Result.FAILED))
     assert run.ended == [(1, Result.DONE)]
     assert run.begun == [1, 2]
@@ -230,11 +230,11 @@ def test_every_ticket_ends_once() -> None:
         if ticket % 3 == 0:
             for finish in list(run.effect.finishes):
                 finish(DONE)
-        run.lane.expire(Instant(1000 + 40 * ticket))
-        run.lane.advance(RING, Instant(1000 + 40 * ticket))
+        run.lane.cancel_if_timed_out(Instant(1000 + 40 * ticket))
+        run.lane.start_next_if_idle(RING, Instant(1000 + 40 * ticket))
     while not run.lane.idle:
-        run.lane.expire(Instant(99_999))
-        run.lane.advance(RING, Instant(90_000))
+        run.lane.cancel_if_timed_out(Instant(99_999))
+        run.lane.start_next_if_idle(RING, Instant(90_000))
     assert sorted(ticket for ticket, _ in run.ended) == list(tickets)
 
 
@@ -242,9 +242,9 @@ def test_a_migration_takes_as_long_as_it_takes() -> None:
     run = Run()
     until = Until(RING, Instant(5000))
     run.submit(MigrateVm(Ticket(1), VmName("a"), NodeId(2), "192.0.2.2", until, Reason.ORDERED))
-    run.lane.expire(Instant(NOW + MIGRATION_MS - 1))
+    run.lane.cancel_if_timed_out(Instant(NOW + MIGRATION_MS - 1))
     assert run.ended == []
-    run.lane.expire(Instant(NOW + MIGRATION_MS))
+    run.lane.cancel_if_timed_out(Instant(NOW + MIGRATION_MS))
     assert run.ended == [(1, Result.TIMED_OUT)]
 
 

@@ -38,7 +38,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.engine.journal import Entry
 from corolistener.engine.lanes import DEADLINES_MS
 from corolistener.engine.pump import MOST_EVENTS, MOST_SENDING, SEND_AGAIN_MS, Pump
-from corolistener.engine.transport import heard
+from corolistener.engine.transport import decode_delivery
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 from .neighbours import Listener, Prompt, Radio, Slow
@@ -60,17 +60,17 @@ class Node:
         self.pump = Pump(CONFIG, self.effects, self.radio, self.listener)
 
     def join(self, now: int) -> None:
-        self.pump.post(GroupChanged((ME,), (ME,)))
-        self.pump.post(RingChanged(RING, (ME,)))
-        self.pump.post(QuorumChanged(RING, True))
-        self.pump.post(VotesCounted(1, ((ME, 1),), 1))
-        self.pump.run(Instant(now))
+        self.pump.post_event(GroupChanged((ME,), (ME,)))
+        self.pump.post_event(RingChanged(RING, (ME,)))
+        self.pump.post_event(QuorumChanged(RING, True))
+        self.pump.post_event(VotesCounted(1, ((ME, 1),), 1))
+        self.pump.process_events(Instant(now))
 
     def echo(self, now: int) -> None:
         """Let the ring deliver all messages that were sent."""
         while self.radio.said:
-            self.pump.post(heard(ME, self.radio.said.pop(0)))
-            self.pump.run(Instant(now))
+            self.pump.post_event(decode_delivery(ME, self.radio.said.pop(0)))
+            self.pump.process_events(Instant(now))
 
     @property
     def begun(self) -> list[TicketedAction]:
@@ -102,11 +102,11 @@ def test_what_the_ring_does_not_take_is_offered_again() -> None:
     node.radio.takes = False
     node.join(1000)
     assert len(node.pump.speech) == 2
-    assert node.pump.deadline() == 1000 + SEND_AGAIN_MS
-    node.pump.run(Instant(1000 + SEND_AGAIN_MS))
+    assert node.pump.next_deadline() == 1000 + SEND_AGAIN_MS
+    node.pump.process_events(Instant(1000 + SEND_AGAIN_MS))
     assert node.radio.said == []
     node.radio.takes = True
-    node.pump.pass_time(Instant(1000 + 2 * SEND_AGAIN_MS))
+    node.pump.process_timeouts(Instant(1000 + 2 * SEND_AGAIN_MS))
     node.echo(1050)
     assert [type(message) for message in node.radio.heard[:2]] == [Heartbeat, Hello]
     assert not node.pump.speech
@@ -117,28 +117,28 @@ def test_too_much_unsent_is_told_to_the_core_which_begins_anew() -> None:
     node.join(1000)
     node.echo(1001)
     node.radio.takes = False
-    node.pump.run(Instant(1002))
+    node.pump.process_events(Instant(1002))
     for _ in range(MOST_SENDING + 1):
-        node.pump._say(ConfigRequest(FILE, ME), Instant(1003))
+        node.pump._queue_and_send(ConfigRequest(FILE, ME), Instant(1003))
     assert isinstance(node.pump.events[-1], SendingLost)
     node.radio.heard.clear()
-    node.pump.run(Instant(1004))
+    node.pump.process_events(Instant(1004))
     assert len(node.pump.speech) < 5
     node.radio.takes = True
-    node.pump.run(Instant(1030))
+    node.pump.process_events(Instant(1030))
     node.echo(1031)
     assert any(isinstance(message, Hello) for message in node.radio.heard)
     assert node.pump.core.state.role.acting
     node.radio.heard.clear()
-    node.pump.pass_time(Instant(1600))
+    node.pump.process_timeouts(Instant(1600))
     assert any(isinstance(message, Heartbeat) for message in node.radio.heard), "a lost heartbeat must not be waited for"
 
 
 def test_events_that_nobody_handles_end_in_surrender() -> None:
     node = Node()
     for _ in range(MOST_EVENTS + 1):
-        node.pump.post(BadMessage(NodeId(2), "x"))
-    node.pump.run(Instant(1000))
+        node.pump.post_event(BadMessage(NodeId(2), "x"))
+    node.pump.process_events(Instant(1000))
     assert node.pump.broken is not None
     assert node.pump.broken.name == "events-bounded"
     assert {type(action) for action in node.begun} == {DropAddress, ReleaseLock, KillService}
@@ -155,7 +155,7 @@ def surrendered(node: Node) -> None:
     assert node.pump.broken is not None
     assert {type(action) for action in node.begun} == {DropAddress, ReleaseLock, KillService}
     assert node.pump.core.state.mode is Mode.BROKEN
-    node.pump.pass_time(Instant(9000))
+    node.pump.process_timeouts(Instant(9000))
     assert node.pump.idle
 
 
@@ -172,25 +172,25 @@ def test_a_message_that_cannot_be_encoded_ends_in_surrender() -> None:
     node.echo(1001)
     for effect in node.effects.values():
         effect.begun.clear()
-    node.pump.post(ChangeAsked(1, RevertTo(2**64)))
-    node.pump.run(Instant(1002))
+    node.pump.post_event(ChangeAsked(1, RevertTo(2**64)))
+    node.pump.process_events(Instant(1002))
     surrendered(node)
 
 
 def test_what_escapes_from_a_lane_or_a_teller_ends_in_surrender(monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node()
-    monkeypatch.setattr(node.listener, "note", lambda note: 1 / 0)
+    monkeypatch.setattr(node.listener, "log_note", lambda note: 1 / 0)
     node.join(1000)
     surrendered(node)
 
 
 def test_what_fails_on_a_broken_node_is_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node()
-    monkeypatch.setattr(node.listener, "note", lambda note: 1 / 0)
+    monkeypatch.setattr(node.listener, "log_note", lambda note: 1 / 0)
     node.join(1000)
     monkeypatch.setattr(node.pump.core, "step", lambda event, now: [][0])
-    node.pump.pass_time(Instant(1001))
-    node.pump.pass_time(Instant(1002))
+    node.pump.process_timeouts(Instant(1001))
+    node.pump.process_timeouts(Instant(1002))
     assert [(place, trace.splitlines()[-1].split(":")[0]) for place, trace in node.pump.errors] == [
         ("broken-action", "ZeroDivisionError"),
         ("broken-step", "IndexError"),
@@ -199,12 +199,12 @@ def test_what_fails_on_a_broken_node_is_reported_once(monkeypatch: pytest.Monkey
 
 def test_only_a_step_that_was_taken_counts() -> None:
     node = Node()
-    node.pump.run(Instant(1000))
+    node.pump.process_events(Instant(1000))
     assert node.pump.steps == 0
-    node.pump.pass_time(Instant(1001))
+    node.pump.process_timeouts(Instant(1001))
     assert node.pump.steps == 1
-    node.pump.post(Delivered(ME, None))  # type: ignore[arg-type]
-    node.pump.run(Instant(1002))
+    node.pump.post_event(Delivered(ME, None))  # type: ignore[arg-type]
+    node.pump.process_events(Instant(1002))
     assert node.pump.steps == 1
 
 
@@ -214,7 +214,7 @@ def test_an_outcome_whose_reason_is_no_unicode_can_be_told() -> None:
     node.echo(1001)
     effect = node.effects["address"]
     effect.finishes[0](Outcome(Result.FAILED, "no device n\udce4me"))
-    node.pump.run(Instant(1002))
+    node.pump.process_events(Instant(1002))
     failed = [note for note in node.listener.notes if "no device" in str(note.fields)]
     assert {dict(note.fields)["why"] for note in failed} == {"no device n?me"}
 
@@ -226,17 +226,17 @@ def test_a_broken_invariant_lets_go_of_everything_and_decides_nothing_more(monke
     for effect in node.effects.values():
         effect.begun.clear()
     monkeypatch.setitem(invariants.STANDING, "never", lambda s, actions, now: "the world is flat")
-    node.pump.post(TimePassed())
-    node.pump.run(Instant(1002))
+    node.pump.post_event(TimePassed())
+    node.pump.process_events(Instant(1002))
     assert node.pump.broken is not None
     assert node.pump.broken.name == "never"
     assert node.listener.notes[-1].code is NoteCode.BROKEN
     assert {type(action) for action in node.begun} == {DropAddress, ReleaseLock, KillService}
     assert node.pump.core.state.mode is Mode.BROKEN
     said, begun = len(node.radio.heard), len(node.begun)
-    node.pump.post(RingChanged(RingId(12, ME), (ME,)))
-    node.pump.post(LeaveAsked())
-    node.pump.run(Instant(9000))
+    node.pump.post_event(RingChanged(RingId(12, ME), (ME,)))
+    node.pump.post_event(LeaveAsked())
+    node.pump.process_events(Instant(9000))
     assert (len(node.radio.heard), len(node.begun)) == (said, begun)
     assert node.pump.core.next_deadline() is None
 
@@ -247,8 +247,8 @@ def test_a_bug_in_the_decision_is_a_broken_invariant() -> None:
     node.echo(1001)
     for effect in node.effects.values():
         effect.begun.clear()
-    node.pump.post(Delivered(ME, None))  # type: ignore[arg-type]
-    node.pump.run(Instant(1002))
+    node.pump.post_event(Delivered(ME, None))  # type: ignore[arg-type]
+    node.pump.process_events(Instant(1002))
     assert node.pump.broken is not None
     assert node.pump.broken.name == "step-returns"
     assert {type(action) for action in node.begun} == {DropAddress, ReleaseLock, KillService}
@@ -262,9 +262,9 @@ def test_a_hanging_effect_ends_at_the_lanes_deadline() -> None:
     assert [type(action).__name__ for action in node.begun] == ["HoldAddress"]
     deadline = 1001 + DEADLINES_MS["address"]
     now = 1001
-    while (due := node.pump.deadline()) is not None and due <= deadline:
+    while (due := node.pump.next_deadline()) is not None and due <= deadline:
         now = max(due, now)
-        node.pump.pass_time(Instant(now))
+        node.pump.process_timeouts(Instant(now))
         node.echo(now)
     failed = [note for note in node.listener.notes if note.code is NoteCode.EFFECT_FAILED]
     assert dict(failed[0].fields)["result"] == "timed-out"
@@ -272,11 +272,11 @@ def test_a_hanging_effect_ends_at_the_lanes_deadline() -> None:
 
 def test_leaving_alone() -> None:
     node = Node()
-    node.pump.post(HoldingsFound())
+    node.pump.post_event(HoldingsFound())
     node.join(1000)
     node.echo(1001)
-    node.pump.post(LeaveAsked())
-    node.pump.run(Instant(1002))
+    node.pump.post_event(LeaveAsked())
+    node.pump.process_events(Instant(1002))
     assert not node.listener.left
     node.echo(1003)
     assert node.listener.left
@@ -298,21 +298,21 @@ def test_a_neighbour_that_this_node_does_not_have_fails_and_is_asked_again() -> 
     assert node.pump.broken is None
     refused = [note for note in node.listener.notes if note.code is NoteCode.NOT_RECORDED]
     assert dict(refused[0].fields)["why"] == "this node cannot perform the action Record"
-    node.pump.pass_time(Instant(5000))
+    node.pump.process_timeouts(Instant(5000))
     assert len([note for note in node.listener.notes if note.code is NoteCode.NOT_RECORDED]) == 2
-    node.pump._dispatch(SuspendVm(Ticket(99), VmName("web"), Reason.LEAVING), Instant(5001))
-    node.pump.run(Instant(5001))
+    node.pump._dispatch_action(SuspendVm(Ticket(99), VmName("web"), Reason.LEAVING), Instant(5001))
+    node.pump.process_events(Instant(5001))
     assert node.pump.lanes == {} or all(lane.idle for lane in node.pump.lanes.values())
 
 
 def test_actions_begin_before_their_step_is_recorded() -> None:
     node, late = Node(), list[object]()
-    node.pump.post(HoldingsFound())
+    node.pump.post_event(HoldingsFound())
 
     def follow(entry: Entry) -> None:
         late.extend(each for each in entry.actions if isinstance(each, HoldAddress) and each not in node.begun)
 
-    with node.pump.journal.followed(follow):
+    with node.pump.journal.stream_steps_to(follow):
         node.join(0)
         node.echo(1)
     assert any(isinstance(each, HoldAddress) for each in node.begun)

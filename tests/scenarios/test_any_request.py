@@ -27,7 +27,7 @@ from corolistener.core.protocol.requests import (
 )
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, build_vms_answer
-from corolistener.engine.journal import snapshot
+from corolistener.engine.journal import copy_state
 from corolistener.ids import NodeId
 from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
 from corolistener.sim.world.world import World
@@ -57,7 +57,7 @@ def requests(s: State) -> Iterator[tuple[object, list[OperatorRequest]]]:
 
 def copy_of(core: Core) -> Core:
     made = Core(core.state.config)
-    made.state = snapshot(core.state)
+    made.state = copy_state(core.state)
     return made
 
 

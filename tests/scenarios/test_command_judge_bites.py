@@ -14,7 +14,7 @@ from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.vms import VmWorld
 
 _request = VmWorld.request
-_answer = Daemon.answer
+_answer = Daemon.send_answer
 
 
 def followed_by(kind, secret, after_ms=0):
@@ -39,7 +39,7 @@ SABOTAGES = [
     (AT_ONCE, "running/member: restart", judge.TRUE, "has not booted"),
     (AT_ONCE, "running/member: migrate", judge.TRUE, "on another host"),
     (AT_ONCE, "running/member: drain", judge.TRUE, "still there"),
-    ((Daemon, "answer", _hides_the_cut), "deaf/member: stop", judge.TRUE, "does not say"),
+    ((Daemon, "send_answer", _hides_the_cut), "deaf/member: stop", judge.TRUE, "does not say"),
     (followed_by(CancelRequest, MoveRequest("v2"), 3000), "running/member: cancel", judge.REFUSAL, "otherwise"),
     (followed_by(StopRequest, StartRequest("web"), 6000), "running/member: stop", judge.LAST, "running, not off"),
     (followed_by(MoveRequest, MoveRequest("web"), 6000), "running/member: migrate", judge.LAST, "wrong host"),

@@ -71,7 +71,7 @@ def test_an_empty_host_has_stopped_its_watchdog_again_before_its_daemon_restarts
     hosts.play("order n1 move v3 n2", "advance 20s")
     pump = hosts.world.daemons[3].pump
     seen = []
-    with pump.journal.followed(lambda step: seen.append((pump.core.retimes, pump.core.armed_ms))):
+    with pump.journal.stream_steps_to(lambda step: seen.append((pump.core.retimes, pump.core.armed_ms))):
         prepare_restart(hosts, 3)
         hosts.play("advance 5s")
     assert (True, 10_000) in seen

@@ -41,7 +41,7 @@ def add_arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Return 1 if a decision differs from the journal, else 0. Raises ConfigError if the file is not a journal."""
     saved = journal.parse(text_files.decode(text_files.read(args.file, BYTES_MOST, "a journal"), args.file), args.file)
-    segment = journal.restore(saved)
+    segment = journal.restore_segment(saved)
     replayed = list(_replay_steps(segment, brief=not args.json)) if segment is not None else []
     _print_steps(chain(replayed, (Step(*each) for each in islice(saved.steps, len(replayed), None))), args)
     differing = sum(step.decided is not None for step in replayed)

@@ -76,7 +76,7 @@ class History:
                 self._log.say("bug", action="chronicle", why=repr(error))
 
         try:
-            with pump.journal.followed(on_step):
+            with pump.journal.stream_steps_to(on_step):
                 while True:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(ALIVE_S):

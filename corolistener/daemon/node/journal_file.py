@@ -21,7 +21,7 @@ def save(journal: Journal, state: str, why: str, secrets: bool) -> str:
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
-            for line in journal.lines(secrets):
+            for line in journal.dump_lines(secrets):
                 file.write(line + "\n")
     except OSError as error:
         return json.dumps(f"not written: {error.strerror}")

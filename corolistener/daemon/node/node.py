@@ -50,7 +50,7 @@ from corolistener.effects.service.service import Service
 from corolistener.effects.store.record import Moment
 from corolistener.engine.lanes import DEADLINES_MS
 from corolistener.engine.ports import Effect
-from corolistener.engine.pump import Pump, escaped
+from corolistener.engine.pump import Pump, violation_from_exception
 from corolistener.engine.transport import Heard
 from corolistener.errors import ConfigError, EffectError, InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
@@ -318,13 +318,13 @@ class Node:
         """Handle new events in the given order."""
         self.log.stamp = self._current_moment()
         for event in happened:
-            self.pump.post(event)
+            self.pump.post_event(event)
         self._run_pump()
         self.log.stamp = None
 
     def post_event(self, event: events.Event) -> None:
         """Post an event from an effect. The event is processed later, because the effect may be in the middle of an action."""
-        self.pump.post(event)
+        self.pump.post_event(event)
         asyncio.get_running_loop().call_soon(self._run_pump)
 
     def _run_pump(self) -> None:
@@ -339,14 +339,14 @@ class Node:
         stamped, turned = self.log.stamp, False
         self.log.stamp = stamped or self._current_moment()
         try:
-            self.pump.run(now())
+            self.pump.process_events(now())
             self._arm_deadline_timer()
             if turned := self.turned.check_for_new_turn(self.pump.core.turns):
                 self.vms.update_managed_vms(*self.core.version_and_placements())
         except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
             self.log.say("bug", action="kick", trace=traceback.format_exc())
-            self.pump.give_up(escaped("node-runs", error))
-            self.pump.run(now())
+            self.pump.mark_broken(violation_from_exception("node-runs", error))
+            self.pump.process_events(now())
         finally:
             self._running = False
             self.log.stamp = stamped
@@ -389,15 +389,15 @@ class Node:
             self.log.say("bug", action=name, why=repr(task.exception()))
 
     def _arm_deadline_timer(self) -> None:
-        if (deadline := self.pump.deadline()) != self._armed:
+        if (deadline := self.pump.next_deadline()) != self._armed:
             self._armed = deadline
             self.alarm.set(None if deadline is None else deadline - now())
 
     def _on_deadline_timer(self) -> None:
         self._armed = None
-        deadline, instant = self.pump.deadline(), now()
+        deadline, instant = self.pump.next_deadline(), now()
         if deadline is not None and instant >= deadline:
-            self.pump.post(events.TimePassed())
+            self.pump.post_event(events.TimePassed())
             self._run_pump()
         else:
             self._arm_deadline_timer()  # the timer fired early, because asyncio's clock and now() round differently: wait again
@@ -410,7 +410,7 @@ class Node:
 
     # Callbacks that the pump calls (the `Teller` interface in engine/ports)
 
-    def note(self, note: Note) -> None:
+    def log_note(self, note: Note) -> None:
         """Log the entry with a delay of NOTES_S seconds, so that the logging thread does not take the GIL during a takeover."""
         if not self._notes:
             asyncio.get_running_loop().call_later(NOTES_S, self._flush_log_notes)
@@ -423,7 +423,7 @@ class Node:
             self.log.write_note(note)
         self.log.stamp = stamp
 
-    def answer(self, answer: Answer) -> None:
+    def send_answer(self, answer: Answer) -> None:
         self.answered(answer)
 
     def set_deadline(self, at: Instant) -> None:
@@ -435,7 +435,7 @@ class Node:
     def hold_report(self) -> HoldReport:
         return self.keeper.read_hold_report()
 
-    def abort(self, violation: InvariantViolation) -> None:
+    def save_journal_and_abort(self, violation: InvariantViolation) -> None:
         """Exit without closing anything, even if the evidence cannot be saved."""
         try:
             self._flush_log_notes()
@@ -445,7 +445,7 @@ class Node:
         finally:
             os._exit(os.EX_SOFTWARE)
 
-    def leave(self) -> None:
+    def allow_exit(self) -> None:
         self.left.set()
 
     # Settings and corosync's timers

@@ -208,7 +208,7 @@ class Operators:
         alive = partial(request.progress, {"code": "waiting"})
         may_start = partial(self._starts.answer_start, request, incoming.name, uuid, sharing)
         arrival = Arrival(self.node.config.me, incoming, why_not_to_start)
-        steps = arrival.migrate() if request.args["operation"] == "migrate" else arrival.prepare()
+        steps = arrival.answer_migrate() if request.args["operation"] == "migrate" else arrival.answer_prepare()
         return await WaitingHook(self.node, request_move, may_start).run_with_keepalive(steps, alive)
 
     @verb("xapi")

@@ -28,7 +28,7 @@ from corolistener.daemon.ring.sender import Sender
 from corolistener.daemon.ring.synchronisation import Synchronisation
 from corolistener.daemon.ring.voter import Voter
 from corolistener.effects.keeper import groups
-from corolistener.engine.transport import Heard, heard
+from corolistener.engine.transport import Heard, decode_delivery
 from corolistener.errors import CorolistenerError, EffectError
 from corolistener.host import systemd
 from corolistener.host.threads import detached
@@ -309,7 +309,7 @@ class Membership:
         for value in values:
             match value:
                 case cpg.Delivered(_, node, pid, data):
-                    found.append(heard(NodeId(node), data, pid))
+                    found.append(decode_delivery(NodeId(node), data, pid))
                 case cpg.GroupChanged(_, members, left, joined):
                     gone = tuple((NodeId(p.node), _DEPARTURES.get(p.reason, events.Departure.PROCDOWN)) for p in left)
                     there = tuple(sorted((NodeId(p.node), p.pid) for p in members))

@@ -7,7 +7,7 @@ from functools import lru_cache
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.events import BadMessage, Delivered, Departure, GroupChanged
 from corolistener.core.protocol.messages import Message
-from corolistener.engine.transport import Piece, heard
+from corolistener.engine.transport import Piece, decode_delivery
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.votequorum import Counting
 from corolistener.wire import ring as wire
@@ -48,13 +48,13 @@ class Item:
         """Decode the message, once for all receivers. They can share the result, because it is immutable."""
         assert self.data is not None
         if self.decoded is None:
-            self.decoded = heard(self.node, self.data, self.pid)
+            self.decoded = decode_delivery(self.node, self.data, self.pid)
         return self.decoded
 
     def read_as_older_daemon(self) -> Delivered | BadMessage | Piece:
         """Decode the message as a release does that cannot read hidden messages."""
         assert self.data is not None
-        return heard(self.node, self.data, self.pid, wire.decode_unhidden)
+        return decode_delivery(self.node, self.data, self.pid, wire.decode_unhidden)
 
 
 @dataclass(slots=True, eq=False)

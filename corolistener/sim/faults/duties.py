@@ -92,7 +92,7 @@ def restore(world: World, node: NodeId) -> None:
         world.observe(node, machine.ailments.uplinks())
     if daemon is not None and (daemon.pump.core.state.ability.gave_up or daemon.config.serving.hook):
         world.configure(node)  # `daemon.config` may have a corosync.conf that has been replaced since
-        daemon.do(lambda: daemon.pump.post(Configured(daemon.config, reloaded=True)))
+        daemon.do(lambda: daemon.pump.post_event(Configured(daemon.config, reloaded=True)))
 
 
 def _interval(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:

@@ -85,24 +85,24 @@ class Watched(Pump):
         super().__init__(daemon.config, ports, daemon, daemon)
         self.daemon = daemon
 
-    def pass_time(self, now: Instant) -> None:
+    def process_timeouts(self, now: Instant) -> None:
         """Handle expired timers, and check that the next deadline is in the future. Otherwise the daemon would busy-loop."""
-        super().pass_time(now)
-        deadline = self.deadline()
+        super().process_timeouts(now)
+        deadline = self.next_deadline()
         assert deadline is None or deadline > now, f"the daemon's next deadline ({deadline} ms) is not after now ({now} ms)"
 
-    def _failed(self, place: str, error: Exception) -> None:
+    def _record_error(self, place: str, error: Exception) -> None:
         """End the run. A real daemon only logs an exception that occurs after its core has failed."""
         self.daemon.world.heap.fail(error)
 
-    def _dispatch(self, action: Action, now: Instant) -> None:
+    def _dispatch_action(self, action: Action, now: Instant) -> None:
         if self.daemon.world.witness is not None:
             self.daemon.world.witness(self.daemon.machine.id, action)
-        super()._dispatch(action, now)
+        super()._dispatch_action(action, now)
 
-    def _say(self, message: Message, now: Instant) -> None:
+    def _queue_and_send(self, message: Message, now: Instant) -> None:
         self.daemon.world.checker.decided(self.daemon.machine.id, message)
-        super()._say(message, now)
+        super()._queue_and_send(message, now)
 
 
 class Daemon:
@@ -149,7 +149,7 @@ class Daemon:
 
     def _post(self, events: tuple[Heard, ...]) -> None:
         for event in events:
-            self.pump.post(event)
+            self.pump.post_event(event)
 
     def do(self, call: Callable[[], None]) -> None:
         if not self.alive:
@@ -161,7 +161,7 @@ class Daemon:
         committed = self.pump.core.state.replica.committed
         try:
             call()
-            self.pump.run(self.now())
+            self.pump.process_events(self.now())
         except Crash:
             self.world.daemon_ends(self.machine.id, Departure.PROCDOWN)
         if self.alive:
@@ -176,7 +176,7 @@ class Daemon:
         return self.world.clock(self.machine.id)
 
     def _arm(self) -> None:
-        deadline = self.pump.deadline()
+        deadline = self.pump.next_deadline()
         if deadline == self.armed and self.wake_at is not None:
             return
         self.armed = deadline
@@ -189,14 +189,14 @@ class Daemon:
     def _wake(self, when: int) -> None:
         if self.wake_at == when and self.responsive:
             self.wake_at = None
-            self.do(lambda: self.pump.pass_time(self.now()))
+            self.do(lambda: self.pump.process_timeouts(self.now()))
 
     def resume(self) -> None:
         """Resume the paused daemon: run the queued calls first, then handle the expired timers."""
         self.paused, self.wake_at = False, None
         while self.queue:
             self.do(self.queue.popleft())
-        self.do(lambda: self.pump.pass_time(self.now()))
+        self.do(lambda: self.pump.process_timeouts(self.now()))
 
     # Interfaces that the engine calls: sending messages, reporting, and executing actions
 
@@ -219,10 +219,10 @@ class Daemon:
             self.world.sent[type(message)] = (self.world.heap.now, self.machine.id)
         return taken
 
-    def note(self, note: Note) -> None:
+    def log_note(self, note: Note) -> None:
         self.world.tell(self.machine.id, note)
 
-    def answer(self, answer: Answer) -> None:
+    def send_answer(self, answer: Answer) -> None:
         self.world.tell(self.machine.id, answer)
 
     def set_deadline(self, at: Instant) -> None:
@@ -237,7 +237,7 @@ class Daemon:
     def hold_report(self) -> HoldReport:
         return self.machine.hold
 
-    def abort(self, violation: InvariantViolation) -> None:
+    def save_journal_and_abort(self, violation: InvariantViolation) -> None:
         """Exit, and let systemd start the next daemon. If no fault explains the violation, the checkers end the run."""
         if self.poisoned and violation.name == "poison":
             self.world.tell(self.machine.id, "the daemon exits after an internal error")
@@ -245,7 +245,7 @@ class Daemon:
             self.world.heap.after(RESTART_MS, partial(self.world.start_daemon, self.machine.id))
             raise Crash
 
-    def leave(self) -> None:
+    def allow_exit(self) -> None:
         self.left = True
         self.world.tell(self.machine.id, "leaves")
         self.world.heap.after(0, lambda: self.world.daemon_ends(self.machine.id, Departure.PROCDOWN, self))
@@ -513,6 +513,6 @@ class Nodes(ABC):
 
         def read() -> None:
             daemon.config = replace(daemon.config, cluster=daemon.machine.disk.load()[0], **changes)  # type: ignore[arg-type]
-            daemon.pump.post(Configured(daemon.config))
+            daemon.pump.post_event(Configured(daemon.config))
 
         daemon.do(read)

@@ -74,7 +74,7 @@ class SharedSettings:
             assert first == config or self.world.named, f"version {config.version} of the settings has two texts"
             files.installed = config
             daemon.config = self.configured(replace(daemon.config, cluster=daemon.pump.core.config_file_states().own))
-            daemon.pump.post(Configured(daemon.config))
+            daemon.pump.post_event(Configured(daemon.config))
         finish(Outcome(Result.DONE))
 
     def _serves(self, source: NodeId, node: NodeId, config: ConfigId) -> bool:

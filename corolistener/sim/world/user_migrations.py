@@ -78,10 +78,10 @@ class UserMigration:
     def _hook(self) -> Iterator[int]:
         """Yield the times that pass."""
         arrival = Arrival(self.to, self.incoming, self._reason)
-        if (yield from self._run(arrival.migrate())):
+        if (yield from self._run(arrival.answer_migrate())):
             return
         yield self.world.chance.vary(*vm_jobs.PREPARE_MS)
-        if not (yield from self._run(arrival.prepare())):
+        if not (yield from self._run(arrival.answer_prepare())):
             self._admit()
 
     def _run(self, steps: Steps) -> Delays:

@@ -144,7 +144,7 @@ def journal(root: Path) -> Path:
         w.power_on(node)
     w.pass_time(3000)
     path = root / "journal"
-    text = "".join(line + "\n" for line in w.daemons[NodeId(1)].pump.journal.lines())
+    text = "".join(line + "\n" for line in w.daemons[NodeId(1)].pump.journal.dump_lines())
     path.write_text(re.sub(r'"elected"(?!:)', '"retried"', text, count=1))
     return path
 

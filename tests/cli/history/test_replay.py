@@ -20,7 +20,7 @@ def journal(tmp_path: Path) -> Path:
     w.power_off(NodeId(1))
     w.pass_time(12_000)
     path = tmp_path / "journal"
-    path.write_text("".join(line + "\n" for line in w.daemons[NodeId(2)].pump.journal.lines()))
+    path.write_text("".join(line + "\n" for line in w.daemons[NodeId(2)].pump.journal.dump_lines()))
     return path
 
 

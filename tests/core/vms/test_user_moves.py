@@ -174,7 +174,7 @@ def test_the_source_gives_up_a_target_that_is_proven_off(move):
 
 def test_a_retry_waits_until_the_source_has_forgotten_the_last_failure(move):
     move.source_reports(job=OutgoingJob("second"), stuck="it was interrupted")
-    steps = arrival.Arrival(3, move.incoming(), move.refusal).migrate()
+    steps = arrival.Arrival(3, move.incoming(), move.refusal).answer_migrate()
     next(steps)  # the wait for the end of the last move
     wait = next(steps)
     assert not wait.until()

@@ -13,7 +13,7 @@ from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, M
 from corolistener.core.protocol.events import TimePassed
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.state import State
-from corolistener.engine.journal import snapshot
+from corolistener.engine.journal import copy_state
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, Rule
 
@@ -45,7 +45,7 @@ def _follows_a_write(s: State) -> bool:
 
 def _work(s: State) -> list[Action]:
     core = Core(s.config)
-    core.state = snapshot(s)
+    core.state = copy_state(s)
     _empty_caches(core.state)
     core.state.pace.last_pass_was_idle = False
     return [each for each in core.step(TimePassed(), s.pace.last_step) if not _is_periodic(each)]
