@@ -29,9 +29,11 @@ def with_fallback_text(job: Job, lasting: Lasting, incidents: Findings, names: d
 def _incident_headlines(job: Job, incidents: Findings, names: dict[int, str]) -> Iterator[str]:
     end = "over" if job.topic == OVER else "ongoing"
     for name in job.subjects:
-        incident = incidents.find(name)
+        incident = incidents.find_incident(name)
         if incident is not None and incident.failures:
-            yield f"incident {name}: {incident_text.summed_up(incident.described(), names, incident.quorum_kept)}; {end}"
+            yield (
+                f"incident {name}: {incident_text.summed_up(incident.describe_failures(), names, incident.quorum_kept)}; {end}"
+            )
 
 
 def subject_line(found: list[Problem], keys: Sequence[str]) -> str:

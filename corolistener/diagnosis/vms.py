@@ -9,7 +9,7 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import mirrors
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
-from corolistener.history.overview import waits
+from corolistener.history.overview import is_waiting_to_run
 from corolistener.text import hold_text, render, vm_text
 
 LIST = "see `corolistener vm list`"
@@ -44,7 +44,7 @@ def level_of_vm(vm: Vm) -> str:
     if vm.get("writes_frozen"):
         return RULES["mirror-frozen"].level
     kind = vm["kind"] or vm["why"]
-    if not kind and waits(vm) and vm["pause"] != "busy":  # an older daemon sends no kind
+    if not kind and is_waiting_to_run(vm) and vm["pause"] != "busy":  # an older daemon sends no kind
         kind = vm["state"]
     if code := _problem_code(kind, [vm]):
         return RULES[code].level

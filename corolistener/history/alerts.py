@@ -39,9 +39,9 @@ class Alerts:
         self.ended = dict.fromkeys(ended, now)
         """The incidents that are over, each with the time of its end."""
 
-    def look(self, now: int, delay_ms: int) -> Due:
+    def update_due_subjects(self, now: int, delay_ms: int) -> Due:
         """Return what is due. A problem is due when it has lasted for `delay_ms`. Nothing is due while this node leaves."""
-        self._collect(now)
+        self._collect_ended_incidents(now)
         if self._core.leaving:
             return {}
         situation = self._core.incident_facts(Instant(now))
@@ -55,7 +55,7 @@ class Alerts:
         problems: dict[str, tuple[Iterable[str], int]] = {NO_QUORUM: (() if leased else (NO_QUORUM,), first)}
         if leased:
             problems |= {
-                OPEN: (self._findings.open(), 0),
+                OPEN: (self._findings.open_incident_ids(), 0),
                 VMS_WAIT: (self._findings.stuck, patient),
                 REPLICATION: (map(str, self._core.unhealthy_database_nodes()), patient),
             }
@@ -65,7 +65,7 @@ class Alerts:
             due[topic] = {each: max(earliest, at + delay_ms) for each, at in since.items()}
         return due
 
-    def _collect(self, now: int) -> None:
+    def _collect_ended_incidents(self, now: int) -> None:
         while self._findings.ended:
             self.ended.setdefault(self._findings.ended.popleft(), now)
         self.ended = {name: at for name, at in list(self.ended.items())[-ENDED_MOST:] if now < at + ENDED_MS}

@@ -30,11 +30,11 @@ from corolistener.core.status.vms import Selection
 from corolistener.engine.journal import Entry
 from corolistener.history.incident_tracker import Tracker, Write
 from corolistener.history.memory import Findings, Memory
-from corolistener.history.overview import overview, waits
+from corolistener.history.overview import cluster_and_node_facts, is_waiting_to_run
 from corolistener.ids import NodeId, VmName
 
 PAGE = 50
-"""The number of VMs that `Chronicle.survey` checks for changes before it yields to other work."""
+"""The number of VMs that `Chronicle.record_state_changes` checks for changes before it yields to other work."""
 FACTS = ("node", "to", "former", "lock", "generation", "version", "reason")
 """The action fields that are saved in the event store. Other fields are omitted because they can contain secrets or files."""
 ROUTINE = Multicast | FeedWatchdog | BeatDisk | SetPermit | Answer | SweepDefinitions
@@ -62,7 +62,7 @@ class Chronicle:
         waiting: dict[str, int] | None = None,
     ) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
-        self._tracker = Tracker(core, now, write, memory, findings.over)
+        self._tracker = Tracker(core, now, write, memory, findings.on_incident_ended)
         self._findings = findings
         self._waiting = {} if waiting is None else waiting
         self._heard: dict[NodeId, int] = {}
@@ -73,10 +73,11 @@ class Chronicle:
         self._reports: dict[str, int] = {}
         """The hash of the hypervisor's last report about each VM."""
 
-    def stepped(self, step: Entry) -> bool:
-        """Collect data from a step of the core. Return True if `flush` and `survey` may have something new to write."""
+    def on_core_step(self, step: Entry) -> bool:
+        """Collect data from a step of the core. Return True if `flush` and `record_state_changes` may have something new to
+        write."""
         event = step.event
-        news = not isinstance(event, TimePassed | Finished | HoldSeen) and not self._repeated(event)
+        news = not isinstance(event, TimePassed | Finished | HoldSeen) and not self._check_repeated_report(event)
         if isinstance(event, Delivered):
             self._heard[event.sender] = step.now
             if isinstance(event.message, Heartbeat):
@@ -85,7 +86,7 @@ class Chronicle:
         for action in step.actions:
             if isinstance(action, Note):
                 if action.loss is not None:
-                    self._tracker.lost(action.loss, step.now, lambda node: self._heard.get(node, step.now))
+                    self._tracker.on_loss(action.loss, step.now, lambda node: self._heard.get(node, step.now))
                 if isinstance(action.loss, NodeLost):
                     self._findings.lost.add(action.loss.node)
                 news = True
@@ -95,11 +96,12 @@ class Chronicle:
                 self._actions.append((step.now, self._core.ring, action))
                 news = True
         if news:
-            self._tracker.observe(step.now)
-        return news or self._tracker.due(step.now)
+            self._tracker.observe_situation(step.now)
+        return news or self._tracker.has_due_failure(step.now)
 
-    def _repeated(self, event: Event) -> bool:
-        """Return whether the hypervisor only repeats its report, as it does every minute, while no VM waits."""
+    def _check_repeated_report(self, event: Event) -> bool:
+        """Remember the hypervisor's report about a VM. Return whether the hypervisor only repeats its report, as it does every
+        minute, while no VM waits."""
         if not isinstance(event, InstanceChanged):
             return False
         before, self._reports[event.name] = self._reports.get(event.name), hash(event)
@@ -110,27 +112,27 @@ class Chronicle:
         actions, self._actions = self._actions, []
         self._tracker.flush()
         for instant, ring, action in actions:
-            self._write("action", instant, ring, **_facts(action))
+            self._write("action", instant, ring, **_action_fields(action))
 
-    def survey(self) -> Iterator[None]:
+    def record_state_changes(self) -> Iterator[None]:
         """Read the state of the cluster, the nodes and the VMs from the core, and write the changes. Yields after each short
         piece of work, so that the core can take steps in between."""
-        self._tracker.observe(self._now())
+        self._tracker.observe_situation(self._now())
         self.flush()
         status, page = self._status(), self._core.list_vms(Selection(most=PAGE))
-        cluster, nodes = overview(status, page["nodes"])
+        cluster, nodes = cluster_and_node_facts(status, page["nodes"])
         self._findings.lost -= {node["id"] for node in nodes if node["member"]}
-        self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
+        self._write_state_if_changed("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
         for node in nodes:
-            self._answer("node-state", node["id"], node, node=node["id"])
+            self._write_state_if_changed("node-state", node["id"], node, node=node["id"])
         seen: set[object] = {None, *(node["id"] for node in nodes)}
         stuck: list[str] = []
         while True:
-            stuck += (vm["name"] for vm in page["vms"] if _stuck(vm))
+            stuck += (vm["name"] for vm in page["vms"] if _is_stuck(vm))
             for vm in page["vms"]:
                 seen.add(vm["name"])
-                self._answer("vm-state", vm["name"], vm, vm=vm["name"])
-                self._follow(vm)
+                self._write_state_if_changed("vm-state", vm["name"], vm, vm=vm["name"])
+                self._track_waiting_vm(vm)
             if page["more"] is None:
                 break
             yield
@@ -141,35 +143,35 @@ class Chronicle:
             del self._answers[key]
             if isinstance(key, str):
                 self._waiting.pop(key, None)
-                self._say("vm-state", vm=key, answer="null")
+                self._write_entry("vm-state", vm=key, answer="null")
             else:
-                self._say("node-state", node=key, answer="null")
+                self._write_entry("node-state", node=key, answer="null")
         self._reports = {name: each for name, each in self._reports.items() if name in seen}
-        self._tracker.end(seen)
+        self._tracker.close_finished_incidents(seen)
 
-    def _follow(self, vm: Vm) -> None:
-        if waits(vm):
+    def _track_waiting_vm(self, vm: Vm) -> None:
+        if is_waiting_to_run(vm):
             self._waiting.setdefault(vm["name"], self._now())
         else:
             self._waiting.pop(vm["name"], None)
-            self._tracker.back(vm["name"], NodeId(vm["node"]), vm["state"] if vm["on"] else "off")
+            self._tracker.on_vm_recovered(vm["name"], NodeId(vm["node"]), vm["state"] if vm["on"] else "off")
 
-    def _answer(self, code: str, key: object, answer: Mapping[str, object], **fields: object) -> None:
+    def _write_state_if_changed(self, code: str, key: object, answer: Mapping[str, object], **fields: object) -> None:
         text = json.dumps(answer, separators=(",", ":"))
         if self._answers.get(key) != hash(text):
             self._answers[key] = hash(text)
-            self._say(code, **fields, answer=text)
+            self._write_entry(code, **fields, answer=text)
 
-    def _say(self, code: str, **fields: object) -> None:
+    def _write_entry(self, code: str, **fields: object) -> None:
         self._write(code, self._now(), self._core.ring, **fields)
 
 
-def _stuck(vm: Vm) -> bool:
+def _is_stuck(vm: Vm) -> bool:
     """Return whether a VM should run, and waits for more than its turn."""
     return vm["owed"] or (vm["state"] == "starting" and bool(vm["advice"]))
 
 
-def _facts(action: Action) -> dict[str, object]:
+def _action_fields(action: Action) -> dict[str, object]:
     found: dict[str, object] = {"action": type(action).__name__}
     if name := getattr(getattr(action, "vm", action), "name", None):
         found["vm"] = name

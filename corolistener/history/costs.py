@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from corolistener.effects.store.reader import Row
 from corolistener.effects.store.record import INCIDENT_VM, MANAGER, parse_epoch
-from corolistener.history.incidents import Incident, Step, key_of
+from corolistener.history.incidents import Incident, Step, event_key
 
 DISCARDED, FOLLOWS = "database-discarded", "database-follows"
 STOPPED = ("vm-suspended", "vm-started", "vm-resumed")
@@ -51,30 +51,32 @@ class Transactions(NamedTuple):
     uncounted: list[int]
 
 
-def outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
+def vm_outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
     """Return the outage of each VM, sorted by name. An outage lasts from the VM's first loss to its last start."""
-    ran_on, alive = _never_stopped(steps), unattended(steps)
-    found = _outages(incident, (step for step in steps if step.row["fields"].get("vm"))) if not incident.of_links else {}
+    ran_on, alive = _vms_never_stopped(steps), unattended_nodes(steps)
+    found = (
+        _collect_outages(incident, (step for step in steps if step.row["fields"].get("vm"))) if not incident.of_links else {}
+    )
     stopped = (each for name, each in sorted(found.items()) if name not in ran_on)
     return [each for each in stopped if each.exact or each.node is not None or each.was not in alive]
 
 
-def _outages(incident: Incident, steps: Iterable[Step]) -> dict[str, Outage]:
+def _collect_outages(incident: Incident, steps: Iterable[Step]) -> dict[str, Outage]:
     found, unlogged = dict[str, Outage](), [] if incident.quorum_kept else incident.lost
     for ms, row in steps:
         code, fields, name = row["code"], row["fields"], row["fields"]["vm"]
         outage, node = found.get(name), int(fields.get("node") or row["node"])
         if outage is not None:
-            _advance(outage, ms, row, node)
+            _update_outage(outage, ms, row, node)
         elif code == "vm-suspended" or (code == INCIDENT_VM and fields["state"] == "lost"):
             found[name] = Outage(name, node, max(0, ms), exact=code == "vm-suspended")
         elif code in ("vm-placed", "vm-resumed") and (was := int(fields.get("was", node))) in unlogged and ms > 0:
             found[name] = Outage(name, was, 0)  # the loss of the VM was not logged, because the cluster had no quorum
-            _advance(found[name], ms, row, node)
+            _update_outage(found[name], ms, row, node)
     return found
 
 
-def unattended(steps: Sequence[Step]) -> set[int]:
+def unattended_nodes(steps: Sequence[Step]) -> set[int]:
     """Return the nodes that have lost only their daemon: they are still in the ring, and their VMs may well run."""
     found = set[int]()
     for _, row in steps:
@@ -87,7 +89,7 @@ def unattended(steps: Sequence[Step]) -> set[int]:
     return found
 
 
-def _never_stopped(steps: Sequence[Step]) -> set[str]:
+def _vms_never_stopped(steps: Sequence[Step]) -> set[str]:
     """Return the VMs that were found as before when their node returned in the same boot, and that no node has touched."""
     rows = [row for _, row in steps]
     present = {str(row["node"]) for row in rows}
@@ -97,7 +99,7 @@ def _never_stopped(steps: Sequence[Step]) -> set[str]:
     return same - moved - {row["fields"]["vm"] for row in rows if row["code"] in STOPPED}
 
 
-def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
+def _update_outage(outage: Outage, ms: int, row: Row, node: int) -> None:
     code, state = row["code"], row["fields"].get("state", "")
     if code == "vm-owed":
         outage.why = row["fields"]["why"]
@@ -111,10 +113,10 @@ def _advance(outage: Outage, ms: int, row: Row, node: int) -> None:
         outage.exact = outage.exact and code == "vm-resumed"
 
 
-def downtimes(incident: Incident, steps: Sequence[Step]) -> list[Downtime]:
+def manager_downtimes(incident: Incident, steps: Sequence[Step]) -> list[Downtime]:
     """Return the periods in which the manager did not serve, oldest first."""
     found = list[Downtime]()
-    for ms, node, serves, exact in sorted(_changes(incident, steps)) if not incident.of_links else ():
+    for ms, node, serves, exact in sorted(_manager_state_changes(incident, steps)) if not incident.of_links else ():
         if found and found[-1].up_ms is None:
             if serves:
                 found[-1].node, found[-1].up_ms = node, ms
@@ -123,30 +125,30 @@ def downtimes(incident: Incident, steps: Sequence[Step]) -> list[Downtime]:
     return found
 
 
-def _own_records(steps: Sequence[Step]) -> set[int]:
+def _self_recording_masters(steps: Sequence[Step]) -> set[int]:
     """Return the masters that have recorded the state of their own manager."""
     return {row["node"] for _, row in steps if row["code"] == MANAGER and row["fields"]["node"] == str(row["node"])}
 
 
-def _changes(incident: Incident, steps: Sequence[Step]) -> Iterator[tuple[int, int, bool, bool]]:
+def _manager_state_changes(incident: Incident, steps: Sequence[Step]) -> Iterator[tuple[int, int, bool, bool]]:
     """Yield (ms, node, serves, exact) for each change of the manager's state.
 
     A master's own record is preferred, because the other nodes learn of a change with its next heartbeat. Releases without such
     a record have only logged the start of the service.
     """
-    exact = _own_records(steps)
+    exact = _self_recording_masters(steps)
     recording = exact | {each.by for each in incident.marks if each.duties is not None}
-    marks = {key_of(each.row): each for each in incident.witnesses if each.duties != ()}
+    marks = {event_key(each.row): each for each in incident.witnesses if each.duties != ()}
     for ms, row in steps:
         if row["code"] == MANAGER and ((node := int(row["fields"]["node"])) == row["node"] or node not in exact):
             yield ms, node, row["fields"]["serves"] == "True", True
         elif row["code"] == "service-started" and row["node"] not in recording:
             yield ms, row["node"], True, True
-        elif (mark := marks.get(key_of(row))) is not None and mark.node is not None:
+        elif (mark := marks.get(event_key(row))) is not None and mark.node is not None:
             yield ms - mark.silent_ms, mark.node, False, not mark.nodes
 
 
-def transactions(incident: Incident, incidents: Sequence[Incident], rows: Iterable[Row]) -> Transactions:
+def lost_transactions(incident: Incident, incidents: Sequence[Incident], rows: Iterable[Row]) -> Transactions:
     """Return the transactions that were lost when the primary moved. `rows` has the events DISCARDED and FOLLOWS.
 
     A server counts them when it first follows the new primary, which can be long after the incident. So the count belongs to
@@ -155,10 +157,12 @@ def transactions(incident: Incident, incidents: Sequence[Incident], rows: Iterab
     counted, followed, unknown = 0, set[int](), set[int]()
     for row in rows:
         node = row["node"]
-        if not _follows(row, incident):
+        if not _is_later_event_of_participant(row, incident):
             continue
         followed.add(node)
-        if row["code"] == DISCARDED and [each for each in incidents if each.formers and _follows(row, each)][-1:] == [incident]:
+        if row["code"] == DISCARDED and [
+            each for each in incidents if each.formers and _is_later_event_of_participant(row, each)
+        ][-1:] == [incident]:
             if (count := row["fields"]["transactions"]).isdecimal():
                 counted += int(count)
             else:
@@ -166,7 +170,7 @@ def transactions(incident: Incident, incidents: Sequence[Incident], rows: Iterab
     return Transactions(counted, sorted(unknown | (incident.formers - followed - {incident.master})))
 
 
-def _follows(row: Row, incident: Incident) -> bool:
+def _is_later_event_of_participant(row: Row, incident: Incident) -> bool:
     """Return whether the event's node took part in the incident, and wrote the event after the incident began."""
     own = [each for each in incident.marks if each.by == row["node"]]
     if not own and row["node"] not in incident.lost:

@@ -55,7 +55,7 @@ class Serving:
 
 
 class Tracker:
-    """Tracks the incidents of one daemon. `lost` and `observe` run in a step of the core, and only collect facts.
+    """Tracks the incidents of one daemon. `on_loss` and `observe_situation` run in a step of the core, and only collect facts.
 
     `memory` is the state that the previous daemon process has left. The tracker keeps it up to date. `over` is
     called with each incident that ends.
@@ -74,7 +74,7 @@ class Tracker:
         self._handled: set[Failure] = set()
         """The lost uplinks of the cloud IP that are the cause of an outage."""
 
-    def lost(self, fact: NodeLost | LeaseLost, now: int, heard: Callable[[NodeId], int]) -> None:
+    def on_loss(self, fact: NodeLost | LeaseLost, now: int, heard: Callable[[NodeId], int]) -> None:
         """Collect a loss. `heard` returns the time of a node's last message."""
         if not self._seen.epoch.seq:
             return
@@ -91,7 +91,7 @@ class Tracker:
         else:
             loss.leased = False
 
-    def observe(self, now: int) -> None:
+    def observe_situation(self, now: int) -> None:
         """Compare the core's situation with the previous one, and collect the changes."""
         old, new = self._seen, self._core.incident_facts(Instant(now))
         self._seen, memory = new, self.memory
@@ -99,29 +99,29 @@ class Tracker:
         if not new.epoch.seq:
             return
         if not old.epoch.seq:
-            self._joined(new, now)
+            self._on_first_primary_view(new, now)
         else:
-            self._reported(old, new, now)
-            self._follow_links(new)
+            self._collect_new_failures(old, new, now)
+            self._update_failed_links(new)
             if new.left_behind != old.left_behind:
-                self._missed()
+                self._mark_open_incidents_missed()
         self._settle_blackout(new, now)
-        self._served(new, now)
+        self._collect_serving_changes(new, now)
         memory.left = self._core.mode is Mode.LEFT
         if new.leased or memory.epoch != astuple(new.epoch):
             memory.epoch, memory.members, memory.master = astuple(new.epoch), new.members, new.master
             memory.boots = tuple((node, self._core.boot_id_of(node)) for node in new.members)
 
-    def _missed(self) -> None:
+    def _mark_open_incidents_missed(self) -> None:
         for incident in filter(None, (self.memory.outage, self.memory.network)):
             incident.missed = True
 
-    def _joined(self, new: Situation, now: int) -> None:
+    def _on_first_primary_view(self, new: Situation, now: int) -> None:
         """Handle this daemon's first primary view. If the machine went down and no node has continued, all may have."""
         memory = self.memory
         down_at, memory.down_at = memory.down_at, None
         if new.left_behind or self._newest_ring > memory.epoch[0]:
-            self._missed()
+            self._mark_open_incidents_missed()
             memory.blackout = None
         elif down_at is not None:
             vms = {str(name): (node, "") for node in memory.members for name in self._core.vms_lost_with(node)}
@@ -143,7 +143,7 @@ class Tracker:
         self._news.insert(0, loss)
         self.memory.blackout = None
 
-    def _reported(self, old: Situation, new: Situation, now: int) -> None:
+    def _collect_new_failures(self, old: Situation, new: Situation, now: int) -> None:
         """Collect the failures that are new. A daemon that joins cannot count earlier reports, so each epoch counts anew."""
         found, same = _new_failures(old, new), new.epoch == old.epoch
         self._serial = self._serial if same else 0
@@ -153,7 +153,7 @@ class Tracker:
                 if new.leased and old.leased:
                     kept.extend(Reported(f"{new.epoch}.{self._serial}", now, each) for each in some)
 
-    def _follow_links(self, new: Situation) -> None:
+    def _update_failed_links(self, new: Situation) -> None:
         """Forget the links that are back. Note the uplinks whose loss has made the master's cloud IP fail."""
         self._links = [each for each in self._links if new.leased and each.failure in new.failures]
         cut_off = {each.node for each in new.failures if (each.kind, each.what) == (Failing.DUTY, "address")}
@@ -161,7 +161,7 @@ class Tracker:
             each for each in new.failures if each in self._handled or (each.kind is Failing.UPLINK and each.node in cut_off)
         }
 
-    def _served(self, new: Situation, now: int) -> None:
+    def _collect_serving_changes(self, new: Situation, now: int) -> None:
         """Collect when the manager begins to serve, and when it ceases on this node. Only the master knows the exact times."""
         serving = new.master if new.serves and new.duties else None
         if serving == self._serving:
@@ -172,7 +172,7 @@ class Tracker:
             self._news.append(Serving(new.unchecked_since or now, serving, True))
         self._serving = serving
 
-    def due(self, now: int) -> bool:
+    def has_due_failure(self, now: int) -> bool:
         """Return True if a failure has waited for long enough to be recorded."""
         blackout = self.memory.blackout
         return self._is_link_due(now) or (blackout is not None and now >= blackout.at + BOOTING_MS)
@@ -190,12 +190,12 @@ class Tracker:
                 self.memory.outage = self._write_failure(self.memory.outage, each)
             else:
                 self._write("incident-manager", each.at, ring, node=each.node, serves=each.serves)
-        harmful = self._harmful() if self._is_link_due(self._now()) else ()
+        harmful = self._harmful_link_failures() if self._is_link_due(self._now()) else ()
         while self._is_link_due(self._now()):
             if (link := self._links.pop(0)).failure in harmful:
                 self.memory.network = self._write_failure(self.memory.network, link)
 
-    def _harmful(self) -> set[Failure]:
+    def _harmful_link_failures(self) -> set[Failure]:
         """Return the failed links that make an incident of their own."""
         return {
             each
@@ -205,10 +205,10 @@ class Tracker:
 
     def _write_loss(self, loss: Loss) -> None:
         leased, ring = loss.leased and self._core.incident_facts(Instant(self._now())).leased, self._core.ring
-        incident = self.memory.outage = _extended(self.memory.outage, loss.id, loss.heard)
+        incident = self.memory.outage = _extend_or_open_incident(self.memory.outage, loss.id, loss.heard)
         incident.vms |= loss.vms
         incident.quorum_kept &= leased
-        incident.add(POWER if loss.power else NODES, sorted(loss.nodes))
+        incident.add_failure(POWER if loss.power else NODES, sorted(loss.nodes))
         facts = {"lost": ",".join(map(str, sorted(loss.nodes))), "former": loss.master or "", "silent_ms": loss.at - loss.heard}
         more = {"ms": loss.at - incident.began, "duties": ",".join(self._seen.duties), "power": loss.power}
         self._write("incident-loss", loss.at, ring, incident=loss.id, first=incident.first, leased=leased, **facts, **more)
@@ -216,8 +216,8 @@ class Tracker:
             self._write("incident-vm", loss.heard, ring, vm=name, node=node, state="lost")
 
     def _write_failure(self, known: Open | None, reported: Reported) -> Open:
-        incident, it = _extended(known, reported.id, reported.at), reported.failure
-        incident.add(it.kind.value, [node for node in (it.node, it.other) if node], it.what)
+        incident, it = _extend_or_open_incident(known, reported.id, reported.at), reported.failure
+        incident.add_failure(it.kind.value, [node for node in (it.node, it.other) if node], it.what)
         facts = {"kind": it.kind.value, "node": it.node, "what": it.what, "other": it.other or "", "why": it.why}
         more = {"ms": reported.at - incident.began, "duties": ",".join(self._seen.duties)}
         self._write(
@@ -225,36 +225,36 @@ class Tracker:
         )
         return incident
 
-    def back(self, name: str, node: NodeId | None, state: str) -> None:
+    def on_vm_recovered(self, name: str, node: NodeId | None, state: str) -> None:
         """Record that a VM runs, or no longer needs to run. If this node was left behind, the time of that is unknown."""
         incident = self.memory.outage
         if incident is not None and name in incident.vms and self._seen.leased:
             before = incident.vms.pop(name)
             if not incident.missed:
                 same_boot = node is not None and before == (node, self._core.boot_id_of(node))
-                self._say("incident-vm", vm=name, node=node or "", state=state, same_boot=same_boot)
+                self._write_entry("incident-vm", vm=name, node=node or "", state=state, same_boot=same_boot)
 
-    def end(self, vms: Collection[object]) -> None:
+    def close_finished_incidents(self, vms: Collection[object]) -> None:
         """End the incidents that are over. `vms` contains the names of all managed VMs."""
         seen, memory = self._seen, self.memory
         if not seen.leased or self._news or memory.blackout is not None:
             return
         if (outage := memory.outage) is not None:
             for name in sorted(name for name in outage.vms if name not in vms):
-                self.back(name, None, "forgotten")
+                self.on_vm_recovered(name, None, "forgotten")
             if seen.serves and not outage.vms:
-                self._over(outage)
+                self._record_incident_end(outage)
                 memory.outage = None
-        if memory.network is not None and seen.complete and not self._harmful():
-            self._over(memory.network)
+        if memory.network is not None and seen.complete and not self._harmful_link_failures():
+            self._record_incident_end(memory.network)
             memory.network = None
 
-    def _over(self, incident: Open) -> None:
+    def _record_incident_end(self, incident: Open) -> None:
         facts = {"epoch": self._seen.epoch, "master": self._seen.master or 0, "ms": self._now() - incident.began}
-        self._say("incident-over", incident=incident.last, certain=True, **facts)
+        self._write_entry("incident-over", incident=incident.last, certain=True, **facts)
         self._ended(incident)
 
-    def _say(self, code: str, **fields: object) -> None:
+    def _write_entry(self, code: str, **fields: object) -> None:
         self._write(code, self._now(), self._core.ring, **fields)
 
 
@@ -265,7 +265,7 @@ def _new_failures(old: Situation, new: Situation) -> list[Failure]:
     return found
 
 
-def _extended(incident: Open | None, failure: str, began: int) -> Open:
+def _extend_or_open_incident(incident: Open | None, failure: str, began: int) -> Open:
     """Return the open incident with one more failure. Begin a new incident if the other nodes may have ended the open one."""
     if incident is None or (incident.missed and incident.last != failure):
         return Open(failure, failure, began)

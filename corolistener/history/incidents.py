@@ -29,7 +29,7 @@ from corolistener.effects.store.record import (
 ID = r"[0-9]+(\.[0-9]+){1,2}"
 """The pattern of an incident's id."""
 MARKS = (LOSS, FAILURE, OVER, LAST_WORDS)
-"""The event codes from which `incidents` builds the list of incidents."""
+"""The event codes from which `group_incidents` builds the list of incidents."""
 MILESTONES = (
     *(LOSS, FAILURE, OVER, INCIDENT_VM, MANAGER),
     *(
@@ -90,7 +90,7 @@ class Mark:
     duties: tuple[str, ...] | None
 
     @classmethod
-    def of(cls, row: Row) -> "Mark":
+    def from_row(cls, row: Row) -> "Mark":
         fields = row["fields"]
         return cls(
             row=row,
@@ -99,10 +99,10 @@ class Mark:
             kind=fields.get("kind") or (POWER if fields.get("power") == "True" else NODES),
             leased=fields.get("leased") != "False",
             silent_ms=int(fields.get("silent_ms", 0)),
-            ms=_number(fields.get("ms")),
+            ms=_parse_optional_int(fields.get("ms")),
             nodes=tuple(int(node) for node in fields.get("lost", "").split(",") if node),
-            node=_number(fields.get("node") or fields.get("former")),
-            other=_number(fields.get("other")),
+            node=_parse_optional_int(fields.get("node") or fields.get("former")),
+            other=_parse_optional_int(fields.get("other")),
             what=fields.get("what", ""),
             why=fields.get("why", ""),
             duties=tuple(filter(None, fields["duties"].split(","))) if "duties" in fields else None,
@@ -122,12 +122,12 @@ class Mark:
         return self.kind in (UPLINK, RING_LINK, STORAGE)
 
 
-def key_of(row: Row) -> tuple[str, int]:
+def event_key(row: Row) -> tuple[str, int]:
     """Return what identifies an event in all stores."""
     return row["process"], row["number"]
 
 
-def _number(text: str | None) -> int | None:
+def _parse_optional_int(text: str | None) -> int | None:
     return int(text) if text else None
 
 
@@ -191,17 +191,17 @@ class Step(NamedTuple):
     row: Row
 
 
-def incidents(rows: Sequence[Row]) -> list[Incident]:
+def group_incidents(rows: Sequence[Row]) -> list[Incident]:
     """Return the incidents, oldest first. `rows` contains the events whose codes are in MARKS."""
     about, marks = defaultdict[tuple[str, str], list[Row]](list), defaultdict[str, list[Mark]](list)
     for row in sorted(rows, key=lambda each: (each["node"], each["boot_ms"])):
         if row["code"] in (LOSS, FAILURE):
-            marks[row["fields"]["incident"]].append(Mark.of(row))
+            marks[row["fields"]["incident"]].append(Mark.from_row(row))
         else:
             about[row["code"], row["fields"]["incident"]].append(row)
     found, owners = list[Incident](), dict[str, Incident]()
     for part in sorted(marks, key=incident_sort_key):
-        own = sorted(marks[part], key=_preference)
+        own = sorted(marks[part], key=_mark_sort_key)
         incident = next((owners[each.first] for each in own if each.first in owners), None)
         if incident is None:
             found.append(incident := Incident(part))
@@ -210,16 +210,16 @@ def incidents(rows: Sequence[Row]) -> list[Incident]:
         incident.words += about[LAST_WORDS, part]
         # A node that joined during the incident knows neither its beginning nor all affected VMs.
         joined = {each.by for each in own if each.first == part != incident.id}
-        incident.ends = _ends([each for each in about[OVER, part] if each["node"] not in joined], own)
+        incident.ends = _select_end_events([each for each in about[OVER, part] if each["node"] not in joined], own)
     return found
 
 
-def _preference(mark: Mark) -> tuple[bool, bool, int]:
+def _mark_sort_key(mark: Mark) -> tuple[bool, bool, int]:
     """Sort the marks of one failure: the largest partition first, and the earliest sign of life before a loss of power."""
     return not mark.leased, mark.kind == POWER, -mark.silent_ms if mark.kind == POWER else len(mark.nodes)
 
 
-def _ends(ends: list[Row], marks: list[Mark]) -> list[Row]:
+def _select_end_events(ends: list[Row], marks: list[Mark]) -> list[Row]:
     """Select the OVER events that mark the end of an incident. `marks` are those of its last failure.
 
     The events of the earliest view are selected, because a node that was offline reports the end much later. An event is not
@@ -238,48 +238,50 @@ def _ends(ends: list[Row], marks: list[Mark]) -> list[Row]:
     return [each for each in ends if each["node"] == master or each["fields"]["epoch"] == first["epoch"]]
 
 
-def timeline(incident: Incident, events: Iterable[Row], until: Incident | None = None) -> list[Step]:
+def build_timeline(incident: Incident, events: Iterable[Row], until: Incident | None = None) -> list[Step]:
     """Return the events of an incident, ordered so that each cause comes before its effects.
 
     If the incident has no end, the list stops at the start of `until`, which is the next incident. Each boot of a node has its
     own clock. Events are omitted if their clock cannot be aligned with the other clocks.
     """
     limits = incident.ends or ([until.marks[0].row] if until is not None else [])
-    rows = {key_of(each): each for each in (*events, *(mark.row for mark in incident.marks), *limits)}
-    boots = _by_boot(rows.values())
-    zeros = _zeros(incident, boots)
-    steps = _merged([deque(Step(each["boot_ms"] - zero, each) for each in boots[boot]) for boot, zero in sorted(zeros.items())])
+    rows = {event_key(each): each for each in (*events, *(mark.row for mark in incident.marks), *limits)}
+    boots = _group_by_boot(rows.values())
+    zeros = _aligned_start_times(incident, boots)
+    steps = _merge_in_causal_order(
+        [deque(Step(each["boot_ms"] - zero, each) for each in boots[boot]) for boot, zero in sorted(zeros.items())]
+    )
     end = max((step.ms for step in steps if step.row in limits), default=inf)
     if until is not None and not incident.ends:
         end -= until.marks[0].silent_ms + LEAD_MS
     return [step for step in steps if -LEAD_MS <= step.ms <= end]
 
 
-def _by_boot(rows: Iterable[Row]) -> dict[Boot, list[Row]]:
+def _group_by_boot(rows: Iterable[Row]) -> dict[Boot, list[Row]]:
     boots = defaultdict[Boot, list[Row]](list)
     for each in sorted(rows, key=lambda each: (each["node"], each["boot_ms"], each["number"])):
-        boots[_boot(each)].append(each)
+        boots[_boot_key(each)].append(each)
     return boots
 
 
-def _boot(row: Row) -> Boot:
+def _boot_key(row: Row) -> Boot:
     return row["node"], row["boot"]
 
 
-def _beginnings(incident: Incident) -> dict[Boot, int]:
+def _recorded_start_times(incident: Incident) -> dict[Boot, int]:
     """Return the incident's start time on the clock of each boot that has recorded it."""
     found = dict[Boot, int]()
     for mark in incident.marks:
         ms = mark.ms if mark.first == incident.id else None
         if ms is not None or mark.id == incident.id:
-            found.setdefault(_boot(mark.row), mark.row["boot_ms"] - (mark.silent_ms if ms is None else ms))
+            found.setdefault(_boot_key(mark.row), mark.row["boot_ms"] - (mark.silent_ms if ms is None else ms))
     return found
 
 
-def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
+def _aligned_start_times(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
     """Return the incident's start time on each monotonic clock. There is one such clock for each node and boot."""
-    heard = _beginnings(incident)
-    shared = {boot: _shared(rows, heard.get(boot, 0)) for boot, rows in boots.items()}
+    heard = _recorded_start_times(incident)
+    shared = {boot: _simultaneous_event_times(rows, heard.get(boot, 0)) for boot, rows in boots.items()}
     zeros, times = dict[Boot, int](), dict[tuple[str | None, str], int]()
     for witness, began in heard.items():
         joined = {witness: began} if witness not in zeros else {}
@@ -291,7 +293,7 @@ def _zeros(incident: Incident, boots: dict[Boot, list[Row]]) -> dict[Boot, int]:
     return zeros
 
 
-def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int]:
+def _simultaneous_event_times(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int]:
     """Return the times of the events that all nodes receive simultaneously (a new ring or ledger term), for aligning clocks.
 
     Events before `since` are ignored, because they can be weeks old and the clocks have drifted since then.
@@ -306,21 +308,21 @@ def _shared(rows: Sequence[Row], since: int) -> dict[tuple[str | None, str], int
     return found
 
 
-def _merged(queues: list[deque[Step]]) -> list[Step]:
+def _merge_in_causal_order(queues: list[deque[Step]]) -> list[Step]:
     """Merge the timelines of all nodes and boots by time. A step that would precede its cause is delayed until that cause."""
     causes = {cause[0]: cause for cause in CAUSES.values()}
 
-    def key(step: Step, table: dict[str, tuple[str, ...]]) -> tuple[str | None, ...] | None:
+    def cause_key(step: Step, table: dict[str, tuple[str, ...]]) -> tuple[str | None, ...] | None:
         cause = table.get(step.row["code"])
         return (cause[0], *map(step.row["fields"].get, cause[1:])) if cause is not None else None
 
-    def waits(step: Step) -> bool:
-        return coming.get(key(step, CAUSES), step.row["node"]) != step.row["node"]
+    def awaits_remote_cause(step: Step) -> bool:
+        return coming.get(cause_key(step, CAUSES), step.row["node"]) != step.row["node"]
 
-    coming = {key(step, causes): step.row["node"] for queue in queues for step in queue if step.row["code"] in causes}
+    coming = {cause_key(step, causes): step.row["node"] for queue in queues for step in queue if step.row["code"] in causes}
     found: list[Step] = []
     while queues := [queue for queue in queues if queue]:
-        step = min(queues, key=lambda queue: (waits(queue[0]), queue[0].ms)).popleft()
-        coming.pop(key(step, causes), None)
+        step = min(queues, key=lambda queue: (awaits_remote_cause(queue[0]), queue[0].ms)).popleft()
+        coming.pop(cause_key(step, causes), None)
         found.append(Step(max(step.ms, found[-1].ms), step.row) if found else step)
     return found

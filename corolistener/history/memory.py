@@ -57,12 +57,12 @@ class Open(msgspec.Struct):
     failures: list[Failed] = []
     quorum_kept: bool = True
 
-    def add(self, kind: str, nodes: list[int], what: str = "") -> None:
+    def add_failure(self, kind: str, nodes: list[int], what: str = "") -> None:
         failure = Failed(kind, nodes, what)
         if failure not in self.failures and len(self.failures) < FAILURES_MOST:
             self.failures.append(failure)
 
-    def described(self) -> list[Failure]:
+    def describe_failures(self) -> list[Failure]:
         return [{"kind": each.kind, "nodes": each.nodes, "what": each.what, "why": ""} for each in self.failures]
 
 
@@ -110,28 +110,30 @@ class Findings:
 
     @property
     def has_outage(self) -> bool:
-        return self._memory.outage is not None and self._ours(self._memory.outage)
+        return self._memory.outage is not None and self._should_report(self._memory.outage)
 
     @property
     def has_failed_links(self) -> bool:
-        return self._memory.network is not None and self._ours(self._memory.network)
+        return self._memory.network is not None and self._should_report(self._memory.network)
 
-    def open(self) -> list[str]:
+    def open_incident_ids(self) -> list[str]:
         """Return the id of the latest failure of each open incident."""
-        return [each.last for each in (self._memory.outage, self._memory.network) if each is not None and self._ours(each)]
+        return [
+            each.last for each in (self._memory.outage, self._memory.network) if each is not None and self._should_report(each)
+        ]
 
-    def over(self, incident: Open) -> None:
+    def on_incident_ended(self, incident: Open) -> None:
         """Note the end of an incident."""
-        if self._ours(incident):
+        if self._should_report(incident):
             self.ended.append(incident.first)
             self._past.append(incident)
 
-    def find(self, name: str) -> Open | None:
+    def find_incident(self, name: str) -> Open | None:
         """Return the incident with this id; None if it has ended before this process began."""
         known = filter(None, (self._memory.outage, self._memory.network, *self._past))
         return next((each for each in known if name in (each.first, each.last)), None)
 
-    def _ours(self, incident: Open) -> bool:
+    def _should_report(self, incident: Open) -> bool:
         return not incident.missed and incident.last not in self._excused
 
 
@@ -141,12 +143,12 @@ class _Stored(msgspec.Struct):
     memory: Memory
 
 
-def dumped(memory: Memory, boot: str, booted: float) -> dict[str, object]:
+def dump_memory(memory: Memory, boot: str, booted: float) -> dict[str, object]:
     """Return the memory as JSON data. `booted` is the Unix time at which the boot with the id `boot` began."""
     return dict(msgspec.to_builtins(_Stored(boot, booted, memory)))
 
 
-def recalled(data: object, alive: float, boot: str, booted: float, now: int) -> Memory:
+def load_memory(data: object, alive: float, boot: str, booted: float, now: int) -> Memory:
     """Return the memory in `data`, with its times on the clock of this boot. Invalid data gives an empty memory.
 
     `alive` is the Unix time at which the daemon that wrote the data was last known to run. `now` is in ms since boot.

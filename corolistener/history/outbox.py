@@ -70,7 +70,7 @@ class Kept(msgspec.Struct):
     lapsed: dict[str, list[str]] = {}
 
 
-def recalled(data: object, age_s: float) -> Kept:
+def load_kept_state(data: object, age_s: float) -> Kept:
     """Return the content of the file MEMORY. Invalid data counts as empty. Old incidents are not worth a notification."""
     try:
         kept = msgspec.convert(data, Kept)
@@ -104,21 +104,22 @@ class Slot:
     witnessed: set[str] = field(default_factory=set)
     lapsed: set[str] = field(default_factory=set)
 
-    def untold(self, current: Mapping[str, int]) -> dict[str, int]:
+    def unsent_subjects(self, current: Mapping[str, int]) -> dict[str, int]:
         """Return the subjects that need a notification, with their times."""
         told = self.told - self.lapsed
         return {name: at for name, at in current.items() if name not in told and at < NEVER}
 
-    def rests(self, now: int) -> bool:
+    def is_backing_off(self, now: int) -> bool:
+        """Return whether the rate limit or the pause before a retry forbids a notification now."""
         limited = len(self.sent) == BURST and now < min(self.sent[0] + BURST_MS, self.sent[-1] + GAP_MS)
         return limited or now < self.retry_at
 
-    def reset(self) -> None:
+    def reset_attempts(self) -> None:
         self.salt, self.failures, self.own_failures, self.retry_at = "", 0, 0, 0
 
 
 class Outbox:
-    """One node's part. A returned `Notice` must go to the group, and each returned `Job` must end in `finished`.
+    """One node's part. A returned `Notice` must go to the group, and each returned `Job` must end in `on_job_finished`.
 
     `seed` differs for each daemon process.
     """
@@ -134,7 +135,7 @@ class Outbox:
         self._lapsed = kept.lapsed
         self.failures = dict(kept.failures)
 
-    def configure(self, channels: Collection[str], ended: Collection[str]) -> None:
+    def configure_channels(self, channels: Collection[str], ended: Collection[str]) -> None:
         """Use these channels. A new channel does not get the incidents that have already `ended`."""
         self._slots = {
             (channel, topic): self._slots.get((channel, topic))
@@ -150,19 +151,19 @@ class Outbox:
         self._kept = {}
         self.failures = {channel: each for channel, each in self.failures.items() if channel in channels}
 
-    def _told(self) -> dict[str, dict[str, list[str]]]:
+    def _sent_subjects_by_channel(self) -> dict[str, dict[str, list[str]]]:
         found: dict[str, dict[str, list[str]]] = {}
         for (channel, topic), slot in self._slots.items():
             found.setdefault(channel, {})[topic] = sorted(slot.told)
         return found
 
-    def kept(self, ended: Collection[str]) -> Kept:
+    def state_to_keep(self, ended: Collection[str]) -> Kept:
         """Return what the next process needs."""
         witnessed = {each for slot in self._slots.values() for each in slot.witnessed}
         lapsed = {channel: sorted(slot.lapsed) for (channel, _), slot in self._slots.items() if slot.lapsed}
-        return Kept(list(ended), self._told(), dict(self.failures), sorted(witnessed), lapsed)
+        return Kept(list(ended), self._sent_subjects_by_channel(), dict(self.failures), sorted(witnessed), lapsed)
 
-    def tick(
+    def claim_due_topics(
         self, due: Due, now: int, delay_ms: int = FORGET_OTHERS_MS, explained: Explained | None = None
     ) -> Iterator[Notice | Job]:
         """Claim what is due. Call this about once a second. A problem is over when it has been gone for `delay_ms`."""
@@ -174,27 +175,27 @@ class Outbox:
                 slot.witnessed = slot.told & {*slot.witnessed, *due.get(PROBLEM, ())}
                 unseen = {name for name, at in due.get(PROBLEM, {}).items() if at == UNSEEN}
                 slot.lapsed = slot.told & (slot.lapsed | unseen)
-            if (current := self._current(channel, topic)) is not None:
-                _forget(slot, current, now, FORGET_MS.get(topic, FORGET_OTHERS_MS))
+            if (current := self._current_subjects(channel, topic)) is not None:
+                _forget_ended_subjects(slot, current, now, FORGET_MS.get(topic, FORGET_OTHERS_MS))
             if slot.holder is not None and now >= slot.until:
                 slot.holder = None
             claim = Claim(channel, topic, slot.salt or f"{self._seed}.{now}")
-            if slot.holder is not None or now < self._quiet_until or not self._subjects(slot, claim, now):
+            if slot.holder is not None or now < self._quiet_until or not self._subjects_to_send(slot, claim, now):
                 slot.asked = None
             elif slot.asked is None:
                 slot.asked = now
                 yield claim
             elif now >= slot.asked + UNHEARD_MS:
-                yield from self._claimed(slot, self._me, claim, now)
+                yield from self._on_claim(slot, self._me, claim, now)
 
-    def _current(self, channel: str, topic: str) -> Mapping[str, int] | None:
+    def _current_subjects(self, channel: str, topic: str) -> Mapping[str, int] | None:
         """Return the subjects of a topic with their times; None while they are unknown."""
         if topic != PROBLEM_OVER or PROBLEM not in self._due:
             return self._due.get(topic)
         problems = self._slots[channel, PROBLEM]
         return {each: at + self._delay_ms for each, at in problems.gone.items() if each in problems.witnessed}
 
-    def _mark(self, channel: str, topic: str, subjects: Collection[str]) -> None:
+    def _mark_as_sent(self, channel: str, topic: str, subjects: Collection[str]) -> None:
         """Record that subjects need no notification. The beginning and the end of a problem make each other due again."""
         self._slots[channel, topic].told.update(subjects)
         if topic == PROBLEM:
@@ -204,42 +205,43 @@ class Outbox:
             self._slots[channel, PROBLEM].told.difference_update(subjects)
             self._slots[channel, PROBLEM].witnessed.difference_update(subjects)
         elif topic in ANNOUNCES:
-            self._mark(channel, PROBLEM, [ANNOUNCES[topic]])
+            self._mark_as_sent(channel, PROBLEM, [ANNOUNCES[topic]])
 
-    def _subjects(self, slot: Slot, claim: Claim, now: int) -> tuple[str, ...]:
+    def _subjects_to_send(self, slot: Slot, claim: Claim, now: int) -> tuple[str, ...]:
         """Return the subjects to send now. If one is due, all others go with it, so a mass failure is one message."""
-        current = self._current(claim.channel, claim.topic) or {}
-        untold = slot.untold(current)
-        if slot.rests(now) or all(at > now or self._is_explained(claim, name, now) for name, at in untold.items()):
+        current = self._current_subjects(claim.channel, claim.topic) or {}
+        untold = slot.unsent_subjects(current)
+        if slot.is_backing_off(now) or all(at > now or self._is_explained(claim, name, now) for name, at in untold.items()):
             return ()
         return tuple(untold)
 
     def _is_explained(self, claim: Claim, subject: str, now: int) -> bool:
-        """A webhook gets consequences too, because a program may wait for their topic."""
+        """Return whether the mail about a cause covers this subject. A webhook gets consequences too, because a program may
+        wait for their topic."""
         return claim.channel == MAIL and any(now < self._explained.get((claim.topic, each), now) for each in (subject, EVERY))
 
-    def heard(self, node: int, notice: Notice, now: int) -> Iterator[Notice | Job]:
+    def on_notice(self, node: int, notice: Notice, now: int) -> Iterator[Notice | Job]:
         """Handle a message of the group, including this node's own."""
         if isinstance(notice, Tested):
             self.failures.pop(notice.channel, None)
         elif (slot := self._slots.get((notice.channel, notice.topic))) is None:
             return
         elif isinstance(notice, Claim):
-            yield from self._claimed(slot, node, notice, now)
+            yield from self._on_claim(slot, node, notice, now)
         elif isinstance(notice, Told):
             # A node that was cut off may know only the end of an earlier episode of a current problem.
             lasting = self._due.get(PROBLEM, {}) if notice.topic == PROBLEM_OVER else {}
-            self._mark(notice.channel, notice.topic, [each for each in notice.subjects if each not in lasting])
-        elif node != self._me:  # `finished` has applied this node's result
-            self._ended(slot, node, notice, now)
+            self._mark_as_sent(notice.channel, notice.topic, [each for each in notice.subjects if each not in lasting])
+        elif node != self._me:  # `on_job_finished` has applied this node's result
+            self._apply_result(slot, node, notice, now)
 
-    def _claimed(self, slot: Slot, node: int, claim: Claim, now: int) -> Iterator[Notice | Job]:
+    def _on_claim(self, slot: Slot, node: int, claim: Claim, now: int) -> Iterator[Notice | Job]:
         if slot.holder is not None:
             return
         slot.holder, slot.until, slot.salt, slot.asked = node, now + CLAIM_MS, claim.salt, None
         if node != self._me:
             return
-        if subjects := self._subjects(slot, claim, now):
+        if subjects := self._subjects_to_send(slot, claim, now):
             salt = "" if claim.topic in (OVER, OPEN) else claim.salt  # the id of an incident does not recur
             digest = hashlib.sha256(repr((self._cluster, salt, sorted(subjects))).encode()).hexdigest()
             yield Job(claim.channel, claim.topic, subjects, f"{claim.topic}.{digest[:20]}")
@@ -247,18 +249,18 @@ class Outbox:
             slot.holder = None
             yield Result(claim.channel, claim.topic)
 
-    def finished(self, job: Job, outcome: Outcome, now: int) -> Result:
+    def on_job_finished(self, job: Job, outcome: Outcome, now: int) -> Result:
         """Handle the end of this node's attempt. Return the message for the group. It has subjects if no attempt follows."""
         slot = self._slots.get((job.channel, job.topic))
         final = outcome.delivered or slot is None or slot.failures >= len(RETRIES_MS)
         result = Result(job.channel, job.topic, job.subjects if final else (), outcome.why)
         if slot is not None:
-            self._ended(slot, self._me, result, now)
+            self._apply_result(slot, self._me, result, now)
             if job.topic == PROBLEM:  # it may have ended during the attempt
                 slot.witnessed.update(result.subjects)
         return result
 
-    def _ended(self, slot: Slot, node: int, result: Result, now: int) -> None:
+    def _apply_result(self, slot: Slot, node: int, result: Result, now: int) -> None:
         if node == self._me or slot.holder != self._me:
             slot.holder = None
         if result.why:
@@ -266,15 +268,15 @@ class Outbox:
         elif result.subjects:
             self.failures.pop(result.channel, None)
         if result.subjects:
-            self._mark(result.channel, result.topic, result.subjects)
+            self._mark_as_sent(result.channel, result.topic, result.subjects)
             slot.sent.append(now)
-            slot.reset()
+            slot.reset_attempts()
         elif result.why:
             slot.own_failures += node == self._me
             slot.retry_at = now + RETRIES_MS[min(slot.failures, len(RETRIES_MS) - 1)] + slot.own_failures * TURN_MS
             slot.failures += 1
 
-    def regrouped(self, members: Collection[int], joined: Collection[int], now: int) -> Iterator[Notice]:
+    def on_group_changed(self, members: Collection[int], joined: Collection[int], now: int) -> Iterator[Notice]:
         """Handle a change of the group. The claims of nodes that have left end, and nodes that have joined are informed."""
         speaks = self._me == min((node for node in members if node not in joined), default=None)
         self._quiet_until = now + SETTLE_MS if joined else self._quiet_until
@@ -288,9 +290,9 @@ class Outbox:
                 yield Told(channel, topic, tuple(sorted(current)))
 
 
-def _forget(slot: Slot, current: Mapping[str, int], now: int, after_ms: int) -> None:
+def _forget_ended_subjects(slot: Slot, current: Mapping[str, int], now: int, after_ms: int) -> None:
     """Forget the subjects that are over, and the attempts if nothing is left to send."""
     slot.gone = {each: slot.gone.get(each, now) for each in slot.told - current.keys()}
     slot.told -= {each for each, since in slot.gone.items() if now >= since + after_ms} - slot.witnessed
-    if slot.holder is None and not slot.untold(current):
-        slot.reset()
+    if slot.holder is None and not slot.unsent_subjects(current):
+        slot.reset_attempts()

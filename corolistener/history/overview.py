@@ -34,12 +34,12 @@ class NodeFacts(Node):
     owed: Owed | None
 
 
-def waits(vm: Vm) -> bool:
+def is_waiting_to_run(vm: Vm) -> bool:
     """Return whether a VM should run and is not known to. A VM that its user has suspended does not wait."""
     return vm["on"] and vm["state"] != "running" and vm["pause"] != "user"
 
 
-def overview(status: Status, carriers: list[Carrier]) -> tuple[ClusterFacts, list[NodeFacts]]:
+def cluster_and_node_facts(status: Status, carriers: list[Carrier]) -> tuple[ClusterFacts, list[NodeFacts]]:
     """Return facts about the cluster and about each node. Values that change constantly, such as elapsed times, are omitted.
 
     - `status`: the answer to the `status` request.

@@ -11,7 +11,7 @@ from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.answers.vms import Vm
 from corolistener.diagnosis.problems import node_problem_level
 from corolistener.diagnosis.vms import level_of_vm
-from corolistener.history.overview import NodeFacts, overview
+from corolistener.history.overview import NodeFacts, cluster_and_node_facts
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import node_text, vm_text
 
@@ -70,7 +70,7 @@ class NodeRow(NamedTuple):
 def nodes(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     """Return the rows of all nodes. A node has the tone of its most urgent problem."""
     names, found = vm_text.names_of(status["nodes"]), []
-    for node in overview(status, list(snapshot.carriers.values()))[1]:
+    for node in cluster_and_node_facts(status, list(snapshot.carriers.values()))[1]:
         level, carrier, used = node_problem_level(status["problems"], node["id"]), node["carrier"], None
         if carrier and node["member"] and (memory := carrier["memory_mib"]):
             used = max(0, 100 - 100 * (carrier["free_mib"] or 0) // memory)

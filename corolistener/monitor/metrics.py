@@ -22,7 +22,7 @@ from corolistener.client import ClientError
 from corolistener.diagnosis.rule import RULES
 from corolistener.errors import RequestRefused
 from corolistener.history.incidents import RING_LINK, STORAGE, UPLINK
-from corolistener.history.overview import waits
+from corolistener.history.overview import is_waiting_to_run
 from corolistener.monitor.snapshot import POLL_S, Snapshot, Watcher
 from corolistener.text import health_text, hold_text, mirror_text, render, vm_text
 
@@ -322,7 +322,7 @@ def _vms(snapshot: Snapshot) -> Iterator[Sample]:
     yield from (("vms", [state], snapshot.states.get(state, 0)) for state in dict.fromkeys((*STATES, *snapshot.states)))
     ages = snapshot.statistics["waiting_ms"] if snapshot.statistics is not None else {}
     waiting = defaultdict[str, list[int]](list, {reason: [] for reason in REASONS})
-    for vm in filter(waits, snapshot.vms.values()):
+    for vm in filter(is_waiting_to_run, snapshot.vms.values()):
         if vm["state"] != "held":
             waiting[vm["why"] or vm_text.state(vm)].append(ages.get(vm["name"], 0))
     for reason, waited_ms in waiting.items():

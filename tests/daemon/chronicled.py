@@ -60,7 +60,7 @@ class Scribe:
         self.ended = False
         config = daemon.config
         self.open()
-        self.memory = memory.recalled(*cluster.files.get(config.me, ({}, 0)), config.boot, self.wall(0), daemon.now())
+        self.memory = memory.load_memory(*cluster.files.get(config.me, ({}, 0)), config.boot, self.wall(0), daemon.now())
         self.waiting: dict[str, int] = {}
         self.findings = memory.Findings(self.memory)
         self.chronicle = Chronicle(self.core, self.status, daemon.now, self.write, self.memory, self.findings, self.waiting)
@@ -90,18 +90,18 @@ class Scribe:
         for note in step.actions:
             if isinstance(note, Note):
                 self.write(note.code.value, step.now, self.core.state.group.ring, **dict(note.fields))
-        if self.chronicle.stepped(step) and not self.due:
+        if self.chronicle.on_core_step(step) and not self.due:
             self.due = True
             self.cluster.teller.w.heap.after(AFTER_MS, self.survey)
 
     def survey(self) -> None:
         self.due = False
         if self.daemon.alive:
-            list(self.chronicle.survey())
+            list(self.chronicle.record_state_changes())
 
     def remember(self) -> None:
         config = self.daemon.config
         if (self.daemon.alive or self.memory.left) and not self.ended and self.memory.down_at is None and self.memory.epoch[0]:
-            data = json.loads(json.dumps(memory.dumped(self.memory, config.boot, self.wall(0))))
+            data = json.loads(json.dumps(memory.dump_memory(self.memory, config.boot, self.wall(0))))
             self.cluster.files[config.me] = data, self.wall(self.daemon.now())
         self.ended = not self.daemon.alive

@@ -43,7 +43,9 @@ class Member:
         if now >= self.looked_at + poll_interval_ms(DELAY_MS):
             self.looked_at = now
             self.lasting.on_diagnosis(diagnosis_of(self.daemon), now, DELAY_MS)
-        return self.outbox.tick(self.alerts.look(now, DELAY_MS) | self.lasting.due, now, DELAY_MS, self.lasting.explained)
+        return self.outbox.claim_due_topics(
+            self.alerts.update_due_subjects(now, DELAY_MS) | self.lasting.due, now, DELAY_MS, self.lasting.explained
+        )
 
 
 class Notified(Chronicled):
@@ -73,30 +75,32 @@ class Notified(Chronicled):
         for scribe in self.scribes:
             me = scribe.daemon.config.me
             if scribe not in self.members and scribe.daemon.alive and me not in self.without:
-                self.members[scribe] = Member(scribe, outbox.recalled(self.kept.get(me, {}), 0))
+                self.members[scribe] = Member(scribe, outbox.load_kept_state(self.kept.get(me, {}), 0))
         alive, queue = [each for each in self.members.values() if each.daemon.alive], deque()
         for each in alive:
-            each.outbox.configure([self.channel], each.alerts.ended)
+            each.outbox.configure_channels([self.channel], each.alerts.ended)
             old, each.group = each.group, {it for it in alive if it.daemon.pump.core.ring == each.daemon.pump.core.ring}
             if old != each.group:
                 joined = {it.me for it in each.group - old} if old else {each.me}
-                queue += ((each, it) for it in each.outbox.regrouped({it.me for it in each.group}, joined, each.daemon.now()))
+                queue += (
+                    (each, it) for it in each.outbox.on_group_changed({it.me for it in each.group}, joined, each.daemon.now())
+                )
             queue += ((each, it) for it in each.tick())
         while queue:
             queue += self._do(*queue.popleft())
         for each in alive:
-            self.kept[each.me] = msgspec.to_builtins(each.outbox.kept(each.alerts.ended))
+            self.kept[each.me] = msgspec.to_builtins(each.outbox.state_to_keep(each.alerts.ended))
         self.teller.w.heap.after(1000, self._tick)
 
     def _do(self, member, it):
         if not isinstance(it, Job):
             it = notices.decode(notices.encode(it))
-            return [(each, new) for each in member.group for new in each.outbox.heard(member.me, it, each.daemon.now())]
+            return [(each, new) for each in member.group for new in each.outbox.on_notice(member.me, it, each.daemon.now())]
         self.attempts.append(attempt := (self.teller.w.heap.now, member.me, it))
         if (outcome := self.answer(member.me)) is None:
             return []
         self.sent += [attempt] * outcome.delivered
-        return [(member, member.outbox.finished(it, outcome, member.daemon.now()))]
+        return [(member, member.outbox.on_job_finished(it, outcome, member.daemon.now()))]
 
 
 @pytest.fixture
@@ -354,15 +358,15 @@ def test_a_broken_daemon_without_a_hold_is_reported(cluster):
 def alone(due_at, seconds, why="", hears=True, explained=dict):
     """Run one outbox. Return the second and the job of each attempt, and the outbox."""
     box, attempts = outbox.Outbox(1, "c", "seed", outbox.Kept()), []
-    box.configure(["mail"], ())
+    box.configure_channels(["mail"], ())
     for now in range(0, seconds * 1000, 1000):
-        decided = list(box.tick(due_at(now), now, explained=explained()))
+        decided = list(box.claim_due_topics(due_at(now), now, explained=explained()))
         for each in decided:
             if isinstance(each, Job):
                 attempts.append((now // 1000, each))
-                box.finished(each, Outcome(not why, why), now)
+                box.on_job_finished(each, Outcome(not why, why), now)
             elif hears:
-                decided += box.heard(1, each, now)
+                decided += box.on_notice(1, each, now)
     return attempts, box
 
 
@@ -390,11 +394,11 @@ def test_a_node_whose_corosync_delivers_nothing_acts_alone():
 
 
 def test_old_incidents_are_sent_neither_after_a_long_stop_nor_to_a_new_receiver():
-    assert outbox.recalled({"ended": ["1.0"]}, 2 * 86_400).ended == [] == outbox.recalled({"ended": 5}, 0).ended
+    assert outbox.load_kept_state({"ended": ["1.0"]}, 2 * 86_400).ended == [] == outbox.load_kept_state({"ended": 5}, 0).ended
     due = {"incident": {"1.0": 0}}
     _, box = alone(lambda now: due, 5)
-    box.configure(["mail", "webhook"], ["1.0"])
-    assert list(box.tick(due, 9000)) == []
+    box.configure_channels(["mail", "webhook"], ["1.0"])
+    assert list(box.claim_due_topics(due, 9000)) == []
 
 
 def test_a_held_node_is_sent_as_a_problem_and_its_vms_do_not_wait(cluster):

@@ -13,11 +13,11 @@ from corolistener.ids import NodeId, VmName
 def test_only_a_change_causes_a_survey_of_all_vms(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Regression: the master recorded each renewal of the keeper's deadline, and then read all VMs."""
     cluster = Chronicled(tmp_path / "events", "nodes 3", "vms", "boot", "settle", "vm create a on n1", "settle")
-    hypervisor, surveys, survey = cluster.teller.w.vm_world.nodes[NodeId(1)].hypervisor, [], Chronicle.survey
+    hypervisor, surveys, survey = cluster.teller.w.vm_world.nodes[NodeId(1)].hypervisor, [], Chronicle.record_state_changes
     report = InstanceChanged(VmName("a"), hypervisor.observed(hypervisor.instances["a"]))
     hypervisor.listener(report)
     cluster.play("advance 1s")
-    monkeypatch.setattr(Chronicle, "survey", lambda self: surveys.append(self) or survey(self))
+    monkeypatch.setattr(Chronicle, "record_state_changes", lambda self: surveys.append(self) or survey(self))
     hypervisor.listener(report)
     cluster.play("advance 1500ms")
     assert not surveys

@@ -14,7 +14,9 @@ TOPIC = "notify"
 def check_channels(found: Found) -> Iterator[Finding]:
     """Report on each channel that has a receiver."""
     settings, notify = found.settings, found.settings.notify
-    failures = outbox.recalled(read_words_file(settings.paths.state, outbox.MEMORY)[0], 0).failures if notify.channels() else {}
+    failures = (
+        outbox.load_kept_state(read_words_file(settings.paths.state, outbox.MEMORY)[0], 0).failures if notify.channels() else {}
+    )
     for channel in notify.channels():
         if (failure := failures.get(channel)) is None:
             yield Finding(OK, TOPIC, f"{channel} is set, and no failure is recorded: `corolistener notify test` tries it")

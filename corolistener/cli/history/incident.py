@@ -28,9 +28,9 @@ from corolistener.history.incidents import (
     Incident,
     Mark,
     Step,
-    incidents,
-    key_of,
-    timeline,
+    build_timeline,
+    event_key,
+    group_incidents,
 )
 from corolistener.text import hold_text, incident_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
@@ -129,7 +129,7 @@ def _fetch_incidents(stores: Stores) -> tuple[list[Incident], list[str]]:
     if not marks.answers:
         raise EffectError("store", marks.missing[-1].removeprefix("here: "))
     missing = _missing_store_notes(marks) + [f"{who}: its oldest incidents are left out" for who in marks.shortened]
-    return incidents(list(marks.events.values())), missing
+    return group_incidents(list(marks.events.values())), missing
 
 
 def _trim_timeline(report: answers.Report, most: int | None) -> None:
@@ -185,7 +185,7 @@ def _build_report(stores: Stores, every: list[Incident], at: int) -> answers.Rep
     incident = every[at]
     following = next((each for each in every[at + 1 :] if each.of_links == incident.of_links), None)
     found = stores.query_all_nodes(During(incident.id, None if incident.ms is None else incident.ms + SPARE_MS, MILESTONES))
-    steps = timeline(incident, found.events.values(), following)
+    steps = build_timeline(incident, found.events.values(), following)
     missing = _missing_store_notes(found) + [
         f"{who}: some events are left out; `corolistener events` shows all of them" for who in found.shortened
     ]
@@ -207,11 +207,11 @@ def _build_report(stores: Stores, every: list[Incident], at: int) -> answers.Rep
                 "state": it.state,
                 "why": it.why,
             }
-            for it in costs.outages(incident, steps)
+            for it in costs.vm_outages(incident, steps)
         ],
         "manager": [
             {"was": it.was, "node": it.node, "down_ms": it.down_ms, "up_ms": it.up_ms, "exact": it.exact}
-            for it in costs.downtimes(incident, steps)
+            for it in costs.manager_downtimes(incident, steps)
         ],
         "lost_transactions": None if lost is None or lost.uncounted else lost.counted,
         "last_words": [{"node": each["node"], "fields": each["fields"]} for each in incident.words],
@@ -232,7 +232,9 @@ def _unknown_fact_notes(
     silent = {node for each in incident.witnesses if each.kind == NODES for node in each.nodes}
     for node in sorted(silent - {each.by for each in incident.marks} - {each["node"] for each in incident.words}):
         yield f"{vm_text.called(names, node)} has no record of its own failure, so the cause is not known"
-    for node in sorted((costs.unattended(steps) & silent) - _first_held_times(steps).keys()) if incident.ms is None else ():
+    for node in (
+        sorted((costs.unattended_nodes(steps) & silent) - _first_held_times(steps).keys()) if incident.ms is None else ()
+    ):
         yield f"{vm_text.called(names, node)} is up without a daemon, so it is not known whether its VMs run"
     if lost is not None:
         least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)
@@ -246,7 +248,7 @@ def _fetch_lost_transactions(stores: Stores, incident: Incident, every: list[Inc
     if not incident.formers or not (database or any(each.duties is None for each in incident.marks)):
         return costs.Transactions(0, []) if database else None
     rows = stores.query_all_nodes(Newest(Wanted(codes=(costs.DISCARDED, costs.FOLLOWS))), QUICK_S).events.values()
-    return costs.transactions(incident, every, rows) if database or rows else None
+    return costs.lost_transactions(incident, every, rows) if database or rows else None
 
 
 def _timeline_entry(step: Step) -> answers.TimelineEntry:
@@ -263,10 +265,10 @@ def _timeline_entry(step: Step) -> answers.TimelineEntry:
 
 def _main_events(incident: Incident, steps: list[Step], names: dict[int, str]) -> Iterator[tuple[int, str]]:
     """Yield (time in ms, description) for each main event of the incident."""
-    witnesses = {key_of(each.row): each for each in incident.witnesses}
+    witnesses = {event_key(each.row): each for each in incident.witnesses}
     for ms, row in steps:
         code, fields, who = row["code"], row["fields"], vm_text.called(names, row["node"])
-        if (mark := witnesses.get(key_of(row))) is not None:
+        if (mark := witnesses.get(event_key(row))) is not None:
             yield from ((ms, text) for text in _describe_mark(mark, names))
         elif code == MANAGER and fields == {"node": str(row["node"]), "serves": "True"}:
             yield ms, f"the manager serves on {who}"

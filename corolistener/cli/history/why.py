@@ -17,7 +17,7 @@ from corolistener.cli.history import times, why_past
 from corolistener.cli.history.stores import Stores
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
-from corolistener.history.overview import ClusterFacts, NodeFacts, overview
+from corolistener.history.overview import ClusterFacts, NodeFacts, cluster_and_node_facts
 from corolistener.text import database_text, health_text, hold_text, render, vm_text, why_text
 from corolistener.text.history_text import when
 from corolistener.wire.control import older
@@ -69,7 +69,7 @@ def run(args: argparse.Namespace) -> int:
         facts = Facts(older.filled(ClusterFacts, past.cluster), [older.filled(NodeFacts, each) for each in past.nodes], then)
     else:
         with session.open_reader(args.config) as daemon:
-            cluster, nodes = overview(status := daemon.status(), session.fetch_vm_summary(daemon)["nodes"])
+            cluster, nodes = cluster_and_node_facts(status := daemon.status(), session.fetch_vm_summary(daemon)["nodes"])
         session.warn_of_panic(status)
         found = session.require_vm(args.config, vm) if vm is not None else None
         waits = render.alone(status) if args.about == "master" else render.waiting(status)

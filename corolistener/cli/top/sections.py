@@ -12,7 +12,7 @@ from corolistener.cli.top.screen import ROWS_MOST, Row, Section
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import describe_problem, healthy_duties, node_problem_level
 from corolistener.diagnosis.vms import level_of_vm
-from corolistener.history.overview import waits
+from corolistener.history.overview import is_waiting_to_run
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import database_text, event_text, health_text, history_text, incident_text, node_text, render, vm_text
 
@@ -154,10 +154,10 @@ def _vm_section(snapshot: Snapshot, status: Status, names: Names) -> Section:
     ages: Mapping[str, int] = snapshot.statistics["waiting_ms"] if snapshot.statistics else {}
     debts = {each["node"]: each for each in status["owed"]}
     found = [vm for vm in snapshot.vms.values() if level_of_vm(vm) or next(vm_text.reasons(vm, names), "")]
-    found.sort(key=lambda vm: (not vm["owed"], not waits(vm), vm["to"] is None, -ages.get(vm["name"], 0) // 10_000))
+    found.sort(key=lambda vm: (not vm["owed"], not is_waiting_to_run(vm), vm["to"] is None, -ages.get(vm["name"], 0) // 10_000))
     rows = []
     for vm in found[:ROWS_MOST]:
-        age = render.duration(ages[vm["name"]]) if waits(vm) and vm["name"] in ages else ""
+        age = render.duration(ages[vm["name"]]) if is_waiting_to_run(vm) and vm["name"] in ages else ""
         why = "; ".join([*_proof_countdown(vm, debts.get(vm["node"])), *vm_text.reasons(vm, names)])
         cells = (vm["name"], vm_text.called(names, vm["node"]), vm_text.state(vm), age)
         rows.append(Row(cells, why, level_of_vm(vm)))

@@ -52,7 +52,7 @@ class History:
         log.keep = self._on_log_record
         self._words.log_stored_reason()  # log the stored reason for the last node reset before a new reason overwrites it
         self._boot, self._booted = boot, time.time() - now() / 1000
-        self._memory = memory.recalled(*read_words_file(settings.paths.state, MEMORY), boot, self._booted, now())
+        self._memory = memory.load_memory(*read_words_file(settings.paths.state, MEMORY), boot, self._booted, now())
         self.findings = memory.Findings(self._memory)
         self._file = WordsFile(settings.paths.state, lambda why: log.say("last-words-not-written", why=why), MEMORY)
 
@@ -70,7 +70,7 @@ class History:
                 self._words.clear_stored_reason()
             try:
                 self.resets.on_step(pump.core, step.now)
-                if self._has_consumer() and chronicle.stepped(step):
+                if self._has_consumer() and chronicle.on_core_step(step):
                     news.set()
             except Exception as error:  # noqa: BLE001 - an exception here would reach the pump and stop the core
                 self._log.say("bug", action="chronicle", why=repr(error))
@@ -84,7 +84,7 @@ class History:
                     if news.is_set():
                         await asyncio.sleep(AFTER_S)
                         news.clear()
-                        await _exhaust_with_pauses(chronicle.survey())
+                        await _exhaust_with_pauses(chronicle.record_state_changes())
                     self._save_incident_memory()
         finally:
             chronicle.flush()
@@ -99,7 +99,7 @@ class History:
         if abs((booted := time.time() - now() / 1000) - self._booted) > 1:  # the wall clock was set
             self._booted = booted
         if self._has_consumer() and self._memory.down_at is None and self._memory.epoch[0]:
-            self._file.write_in_background(memory.dumped(self._memory, self._boot, self._booted))
+            self._file.write_in_background(memory.dump_memory(self._memory, self._boot, self._booted))
 
     def close(self) -> None:
         """Write the queued events. Blocks for at most CLOSE_S."""

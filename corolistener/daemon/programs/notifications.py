@@ -48,7 +48,7 @@ class Notifications:
     async def _handle_notify_tested(self, request: Request) -> None:
         """Forget the last failure of `channel` (mail or webhook) on all nodes, because a test message has arrived."""
         tested = notices.Tested(choice_in(request.args, "channel", list(notices.CHANNELS)))
-        self._dispatch_notices_and_jobs([tested, *self._outbox.heard(self._node.config.me, tested, now())])
+        self._dispatch_notices_and_jobs([tested, *self._outbox.on_notice(self._node.config.me, tested, now())])
 
     async def run(self) -> None:
         """Wait until the settings have a receiver, and then send notifications until cancelled."""
@@ -58,7 +58,7 @@ class Notifications:
             self._findings.ended.clear()
         self._findings.wanted = True
         data, written = await detached(lambda: read_words_file(node.settings.paths.state, outbox.MEMORY))
-        kept = outbox.recalled(data, time.time() - written)
+        kept = outbox.load_kept_state(data, time.time() - written)
         self._outbox = outbox.Outbox(node.config.me, node.config.cluster.name, node.incarnation, kept)
         file = WordsFile(node.settings.paths.state, lambda why: node.log.say("notifications-not-kept", why=why), outbox.MEMORY)
         lasting = Lasting(self._findings, now(), kept.witnessed)
@@ -101,21 +101,23 @@ class Notifications:
         saved = None
         while True:
             settings = self._node.settings.notify
-            self._outbox.configure(settings.channels(), alerts.ended)
+            self._outbox.configure_channels(settings.channels(), alerts.ended)
             delay_ms = int(settings.delay_s * 1000)
             self._dispatch_notices_and_jobs(
-                self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms, lasting.explained)
+                self._outbox.claim_due_topics(
+                    alerts.update_due_subjects(now(), delay_ms) | lasting.due, now(), delay_ms, lasting.explained
+                )
             )
-            if (kept := self._outbox.kept(alerts.ended)) != saved:
+            if (kept := self._outbox.state_to_keep(alerts.ended)) != saved:
                 file.write_in_background(msgspec.to_builtins(saved := kept))
             await tick(TICK_S)
 
     def _on_group_event(self, value: cpg.Value) -> None:
         if isinstance(value, cpg.GroupChanged):
             members, joined = ({each.node for each in some} for some in (value.members, value.joined))
-            self._dispatch_notices_and_jobs(self._outbox.regrouped(members, joined, now()))
+            self._dispatch_notices_and_jobs(self._outbox.on_group_changed(members, joined, now()))
         elif isinstance(value, cpg.Delivered) and (notice := notices.decode(value.message)) is not None:
-            self._dispatch_notices_and_jobs(self._outbox.heard(value.node, notice, now()))
+            self._dispatch_notices_and_jobs(self._outbox.on_notice(value.node, notice, now()))
 
     def _dispatch_notices_and_jobs(self, decided: Iterable[Notice | Job]) -> None:
         for each in decided:
@@ -126,7 +128,7 @@ class Notifications:
 
     async def _deliver_and_log(self, job: Job) -> None:
         outcome, say = await self._attempt_delivery(job), self._node.log.say
-        result = self._outbox.finished(job, outcome, now())
+        result = self._outbox.on_job_finished(job, outcome, now())
         self._dispatch_notices_and_jobs([result])
         if outcome.delivered:
             say("notification-sent", channel=job.channel, id=job.id)

@@ -16,7 +16,7 @@ from corolistener.effects.store.reader import Wanted
 from corolistener.effects.store.record import escape_for_database
 from corolistener.effects.store.sharing import Newest, run_query
 from corolistener.errors import CorolistenerError, RequestRefused
-from corolistener.history.incidents import ID, key_of
+from corolistener.history.incidents import ID, event_key
 from corolistener.host.programs import Programs, own_command
 from corolistener.host.threads import shielded, started
 from corolistener.ids import VmName
@@ -141,7 +141,7 @@ def _read_newest_events(places: list[str], question: Newest) -> list[Event] | No
     rows, failures = {}, []
     for place in places:
         try:
-            rows.update({key_of(each): each for each in run_query(place, question).events})
+            rows.update({event_key(each): each for each in run_query(place, question).events})
         except CorolistenerError:  # its text can contain the URL of the database
             failures.append(place)
     if failures == places:
