@@ -27,5 +27,5 @@ from corolistener.cli import main  # noqa: E402
 
 status = main()
 if detached := sys.modules.get("corolistener.host.threads"):
-    detached.abandon(status)
+    detached.skip_thread_cleanup_at_exit(status)
 sys.exit(status)

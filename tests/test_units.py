@@ -18,7 +18,7 @@ from lab.systemd_guest import AFTER_219
 from corolistener.cli.setup import qdevice
 from corolistener.core.model.config import VmConfig
 from corolistener.core.vms.departure import EMPTYING_MS
-from corolistener.host.systemd import LEAVE_S, stop_s
+from corolistener.host.systemd import LEAVE_S, stop_timeout_s
 
 ROOT = Path(__file__).parents[1]
 UNIT = ROOT / "conf/corolistener.service"
@@ -149,9 +149,9 @@ def test_a_daemon_that_ends_again_and_again_is_started_ever_more_seldom(tmp_path
 
 def test_systemd_waits_for_the_last_guest():
     (timeout_s,) = options(UNIT)["TimeoutStopSec"]
-    assert int(timeout_s) == stop_s(VmConfig().shutdown_ms // 1000)
+    assert int(timeout_s) == stop_timeout_s(VmConfig().shutdown_ms // 1000)
     for shutdown_s in (10, 600):
-        assert EMPTYING_MS / 1000 + 2 * shutdown_s < stop_s(shutdown_s) < LEAVE_S
+        assert EMPTYING_MS / 1000 + 2 * shutdown_s < stop_timeout_s(shutdown_s) < LEAVE_S
 
 
 def test_needrestart_spares_the_units_on_which_running_vms_depend():

@@ -45,6 +45,6 @@ def boost_if_restarting(words: list[str]) -> None:
         from corolistener.host import realtime
 
         try:
-            realtime.enter()
+            realtime.raise_thread_priority()
         except OSError:
             pass  # the daemon tries again later, and logs the failure

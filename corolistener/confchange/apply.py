@@ -77,7 +77,7 @@ class Store(Protocol):
         """Replace corosync.conf with `text`, and save a copy of the old file."""
         ...
 
-    def withdraw(self, config: ConfigId, previous: ConfigId) -> Remarks:
+    def restore_previous(self, config: ConfigId, previous: ConfigId) -> Remarks:
         """Roll corosync.conf back from the version `config` to the saved version `previous`."""
         ...
 
@@ -113,7 +113,7 @@ def perform_config_action(store: Store, me: NodeId, action: ConfigAction) -> Out
             facts = store.install(action.config, action.text, me)
             return Outcome(Result.DONE, facts=facts, cluster=parse_cluster(action.text))
         case WithdrawConfig():
-            facts = store.withdraw(action.config, action.previous)
+            facts = store.restore_previous(action.config, action.previous)
             return Outcome(Result.DONE, facts=facts, cluster=store.load()[0])
         case _:
             assert_never(action)

@@ -56,8 +56,8 @@ from corolistener.effects.store import sharing
 from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.host import realtime
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.systemd import LONGEST_STOP_S, stop_s
-from corolistener.host.threads import detached
+from corolistener.host.systemd import LONGEST_STOP_S, stop_timeout_s
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
@@ -295,7 +295,7 @@ def _enter_real_time_mode(log: Log) -> None:
     gc.freeze()
     sys.setswitchinterval(SWITCH_S)
     try:
-        realtime.enter()
+        realtime.raise_thread_priority()
     except OSError as error:
         log.say("no-real-time-priority", why=error.strerror or error)
 
@@ -335,7 +335,7 @@ def _create_pull_server(settings: Settings, node: Node) -> PullServer | None:
     except ConfigError as error:
         node.log.say("config-pull-unavailable", why=error)
         return None
-    read = Versions(settings.cluster.corosync_conf).read
+    read = Versions(settings.cluster.corosync_conf).read_bytes
     own: Callable[[], bytes] = Path(settings.path).read_bytes if settings.path else bytes
     place = settings.events()
     events = partial(sharing.answer_remote_query, place.local) if place is not None else lambda wanted: b""
@@ -356,7 +356,7 @@ async def _start_pull_server(server: PullServer, settings: Settings, node: Node)
     told = ""
     while True:
         try:
-            facts = read_facts(parse(await detached(Versions(settings.cluster.corosync_conf).read)))
+            facts = read_facts(parse(await run_in_thread(Versions(settings.cluster.corosync_conf).read_bytes)))
             addresses = next((each.addresses for each in facts.nodes if each.nodeid == node.config.me), ())
             await server.start(addresses, settings.cluster.pull_port)
         except CorolistenerError as error:
@@ -402,7 +402,9 @@ class _Shell:
         jobs = {} if prepared else await asyncio.to_thread(query_stop_jobs)
         if jobs and not is_unit_restarting(jobs):
             vms = self._node.settings.vms
-            self._node.notifier.extend_stop_timeout(LONGEST_STOP_S if vms.mirror_group else stop_s(vms.shutdown_timeout_s))
+            self._node.notifier.extend_stop_timeout(
+                LONGEST_STOP_S if vms.mirror_group else stop_timeout_s(vms.shutdown_timeout_s)
+            )
         if prepared or is_unit_restarting(jobs):
             await self._node.extend_deadline_for_restart()
             await self._node.membership.announce_restart()
@@ -445,7 +447,7 @@ class _Shell:
         """
         node, log = self._node, self._node.log
         try:
-            fresh = await detached(lambda: settings_module.load_to_run(self._path))
+            fresh = await run_in_thread(lambda: settings_module.load_to_run(self._path))
         except (CorolistenerError, OSError) as error:
             log.say("settings-kept", why=error)
             return
@@ -457,4 +459,4 @@ class _Shell:
         node.apply_settings(fresh, cluster or node.core.config_file_states().own)
         if tables := dict.fromkeys(key.partition(".")[0] for key in node.config.shared.restart):
             node.log.say("settings-need-restart", tables=" ".join(tables))
-        await detached(partial(_save_last_good_settings, fresh, self._path, node.log))
+        await run_in_thread(partial(_save_last_good_settings, fresh, self._path, node.log))

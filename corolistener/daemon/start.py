@@ -20,8 +20,8 @@ from corolistener.daemon.process.sdnotify import Notifier
 from corolistener.effects.state import directories, state_format
 from corolistener.errors import MissingError
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import node_here
-from corolistener.host.threads import started
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
@@ -86,7 +86,7 @@ def find_local_node(settings: Settings) -> tuple[NodeId, Cluster]:
     path = settings.cluster.corosync_conf
     cluster, text = Versions(path).load()
     facts = read_facts(parse(text, path))
-    me = _ask_corosync_for_node_id(facts) or node_here(facts.nodes)
+    me = _ask_corosync_for_node_id(facts) or find_own_node_id(facts.nodes)
     if me is None:
         listed = ", ".join(node.addresses[0] for node in facts.nodes if node.addresses) or "none"
         raise MissingError(path, 0, f"no address of this machine is a ring address of the nodelist ({listed})")
@@ -99,7 +99,7 @@ def _ask_corosync_for_node_id(facts: Facts) -> NodeId | None:
     Returns None if corosync does not answer, or if its cluster name, node id or address differs from `facts`.
     """
     try:
-        name, nodeid, address = started(_read_corosync_identity).result(ANSWER_S)
+        name, nodeid, address = start_thread(_read_corosync_identity).result(ANSWER_S)
     except (CsError, TimeoutError):
         return None
     node = next((node for node in facts.nodes if node.nodeid == nodeid), None)

@@ -90,44 +90,45 @@ class Versions:
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
         self.in_force = b""
-        """The content that corosync.conf had before any manual edits; empty if unknown. `install` and `withdraw` update it."""
+        """The content that corosync.conf had before any manual edits; empty if unknown. `install` and `restore_previous` update
+        it."""
 
     def load(self) -> tuple[Cluster, bytes]:
         """Return the parsed configuration and the file's bytes. Raises ConfigError if the file is missing or unreadable."""
-        text = self.read()
+        text = self.read_bytes()
         return parse_cluster(text, str(self.path)), text
 
-    def read(self) -> bytes:
+    def read_bytes(self) -> bytes:
         """The file's bytes. Raises ConfigError if the file cannot be read or is too long."""
-        return _readable(self.path)[0]
+        return _read_with_mtime(self.path)[0]
 
     def read_saved_version(self, version: int) -> bytes:
         """Return the saved copy of `version`. If the copy is missing, raises a ConfigError that lists the saved versions."""
-        return _kept(self._target(), version)
+        return _read_saved_copy(self._real_path(), version)
 
-    def log(self) -> list[Version]:
+    def list_all(self) -> list[Version]:
         """Return the saved versions, oldest first, followed by the current file. Raises ConfigError if a file is unreadable."""
-        here = self.present()
-        return [version for version in self.earlier() if version.id != here.id] + [here]
+        here = self.read_current_version()
+        return [version for version in self.list_saved() if version.id != here.id] + [here]
 
-    def present(self) -> Version:
+    def read_current_version(self) -> Version:
         """Return the version of the current file. Raises ConfigError if the file is unreadable, invalid or empty."""
-        text, modified = _readable(self.path)
+        text, modified = _read_with_mtime(self.path)
         if not text.strip():
             raise ConfigError(str(self.path), 0, "empty")
         return Version(config_id(text, str(self.path)), self.path, modified, True)
 
-    def earlier(self) -> list[Version]:
+    def list_saved(self) -> list[Version]:
         """Return the saved versions, oldest first. Raises ConfigError if a file is unreadable."""
-        target = self._target()
-        return [_version(target, version) for version in _kept_versions(target)]
+        target = self._real_path()
+        return [_describe_saved_copy(target, version) for version in _list_saved_versions(target)]
 
-    def undone(self) -> list[Undone]:
+    def read_rollbacks(self) -> list[Undone]:
         """Return the rollback records of the saved versions, oldest first. Skips damaged records. Raises ConfigError."""
-        target, found = self._target(), []
-        for version in _kept_versions(target):
+        target, found = self._real_path(), []
+        for version in _list_saved_versions(target):
             with contextlib.suppress(ConfigError, ValueError):
-                found.append(_UNDONE.decode(_readable(_kept_path(target, f"{version}.{UNDONE}"))[0]))
+                found.append(_UNDONE.decode(_read_with_mtime(_saved_copy_path(target, f"{version}.{UNDONE}"))[0]))
         return found
 
     def record(self, undone: Undone) -> None:
@@ -135,27 +136,29 @@ class Versions:
 
         Raises EffectError if the record cannot be written.
         """
-        with self._writing("record") as target:
-            if _kept_path(target, undone.version).exists():
-                path = _kept_path(target, f"{undone.version}.{UNDONE}")
-                _put(target, path, _UNDONE.encode(undone) + b"\n", files.Owner(FILE_MODE))
+        with self._lock_for_writing("record") as target:
+            if _saved_copy_path(target, undone.version).exists():
+                path = _saved_copy_path(target, f"{undone.version}.{UNDONE}")
+                _write_atomically(target, path, _UNDONE.encode(undone) + b"\n", files.Owner(FILE_MODE))
 
-    def keep_in_force(self) -> None:
+    def save_unedited_copy(self) -> None:
         """If the file was edited manually, save the unedited content (`in_force`) under its version number.
 
         The copy is needed by `config diff` and for a rollback. Raises EffectError if the copy cannot be written.
         """
-        with self._writing("keep") as target:
-            self._keep_in_force(target, _present(target))
+        with self._lock_for_writing("keep") as target:
+            self._save_unedited_copy(target, _read_if_exists(target))
 
-    def _keep_in_force(self, target: Path, current: bytes | None) -> int | None:
+    def _save_unedited_copy(self, target: Path, current: bytes | None) -> int | None:
         """If the file's content `current` was edited by hand, save the unedited content and return its version, else None."""
         if not self.in_force or current == self.in_force:
             return None
         version = config_id(self.in_force).version
-        if _present(path := _kept_path(target, version)) != self.in_force:
+        if _read_if_exists(path := _saved_copy_path(target, version)) != self.in_force:
             # If the file is missing, its mode is unknown. Use 0600, because the text may contain the ring's key.
-            _put(target, path, self.in_force, files.Owner(0o600) if current is None else files.owner_of(target.stat()))
+            _write_atomically(
+                target, path, self.in_force, files.Owner(0o600) if current is None else files.owner_of(target.stat())
+            )
         return version
 
     def install(self, config: ConfigId, text: bytes, me: NodeId, force: bool = False) -> tuple[tuple[str, str], ...]:
@@ -168,23 +171,25 @@ class Versions:
         """
         if hashlib.sha256(text).hexdigest() != config.sha256:
             raise ConfigError(str(self.path), 0, f"the text received is not that of version {config}")
-        with self._writing("install") as target:
-            current = _present(target)
-            edited = self._keep_in_force(target, current)
+        with self._lock_for_writing("install") as target:
+            current = _read_if_exists(target)
+            edited = self._save_unedited_copy(target, current)
             if current == text:
                 if edited is not None:  # save the manual edit, because withdrawing this version would overwrite it
-                    _put(target, _kept_path(target, f"{edited}.{EDITED}"), text, files.owner_of(target.stat()))
+                    _write_atomically(
+                        target, _saved_copy_path(target, f"{edited}.{EDITED}"), text, files.owner_of(target.stat())
+                    )
                 self.in_force = text
-                files.sync(target)  # an earlier process may have died between renaming and syncing the file
+                files.sync_file_and_entry(target)  # an earlier process may have died between renaming and syncing the file
                 return (("version", str(config.version)), ("present", "already"))
-            parsed = _parsed(current)
+            parsed = _try_parse_config_id(current)
             facts = validate_successor(None if force or parsed is None else current, text, me, str(self.path))
             if facts.config_version != config.version:
                 raise ConfigError(str(self.path), 0, f"the text received has version {facts.config_version}")
             name = UNREADABLE if parsed is None else str(parsed.version)
             if parsed is not None and edited is not None and parsed.version <= edited:
                 name = f"{edited}.{EDITED}"  # avoid a name clash with the saved copy of an unedited version
-            kept, self.in_force = _replace(target, current, name, text), text
+            kept, self.in_force = _back_up_and_replace(target, current, name, text), text
         told = {
             "version": str(config.version),
             "kept": kept,
@@ -192,44 +197,44 @@ class Versions:
         }
         return tuple((key, value) for key, value in told.items() if value)
 
-    def withdraw(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
+    def restore_previous(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
         """Restore the saved version `previous` if the current file still has the id `config`; otherwise change nothing.
 
         Returns the fields for the log entry. Raises ConfigError if there is no saved copy of `previous`, and EffectError if the
         file cannot be written.
         """
-        with self._writing("withdraw") as target:
-            found = _parsed(_present(target))
+        with self._lock_for_writing("withdraw") as target:
+            found = _try_parse_config_id(_read_if_exists(target))
             if found != config:
                 return (("found", str(found or UNREADABLE)),)
-            text = _kept(target, previous.version)
+            text = _read_saved_copy(target, previous.version)
             if hashlib.sha256(text).hexdigest() != previous.sha256:
-                path = str(_kept_path(target, previous.version))
+                path = str(_saved_copy_path(target, previous.version))
                 raise ConfigError(path, 0, f"the kept file does not match the previous version, {previous}")
-            _put(target, target, text, files.owner_of(target.stat()))
+            _write_atomically(target, target, text, files.owner_of(target.stat()))
             self.in_force = text
         return (("restored", str(previous)),)
 
-    def _target(self) -> Path:
+    def _real_path(self) -> Path:
         return Path(os.path.realpath(self.path))
 
     @contextlib.contextmanager
-    def _writing(self, action: str) -> Iterator[Path]:
+    def _lock_for_writing(self, action: str) -> Iterator[Path]:
         """Lock the file's directory and yield the file's path. An OSError becomes an EffectError with the system's message."""
-        target = self._target()
+        target = self._real_path()
         try:
-            with files.opened(target.parent, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
-                _lock(descriptor, target.parent)
+            with files.open_descriptor(target.parent, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
+                _lock_directory(descriptor, target.parent)
                 yield target
         except OSError as error:
-            raise EffectError(action, files.words(error, target)) from None
+            raise EffectError(action, files.describe_error(error, target)) from None
 
 
-def _kept_path(target: Path, version: int | str) -> Path:
+def _saved_copy_path(target: Path, version: int | str) -> Path:
     return target.with_name(f"{target.name}.{version}")
 
 
-def _kept_versions(target: Path) -> list[int]:
+def _list_saved_versions(target: Path) -> list[int]:
     """Return the numbers of the saved versions in ascending order. Raises ConfigError if the directory cannot be read."""
     prefix = f"{target.name}."
     try:
@@ -240,56 +245,56 @@ def _kept_versions(target: Path) -> list[int]:
     return sorted(int(tail) for tail in tails if VERSION.fullmatch(tail))
 
 
-def _kept(target: Path, version: int) -> bytes:
-    there = _kept_versions(target)
-    path = _kept_path(target, version)
+def _read_saved_copy(target: Path, version: int) -> bytes:
+    there = _list_saved_versions(target)
+    path = _saved_copy_path(target, version)
     if version not in there:
         names = ", ".join(map(str, there)) or "none"
         raise ConfigError(str(path), 0, f"no such version is kept here; there are: {names}")
-    return _readable(path)[0]
+    return _read_with_mtime(path)[0]
 
 
-def _version(target: Path, version: int) -> Version:
-    path = _kept_path(target, version)
-    text, modified = _readable(path)
+def _describe_saved_copy(target: Path, version: int) -> Version:
+    path = _saved_copy_path(target, version)
+    text, modified = _read_with_mtime(path)
     return Version(ConfigId(version, hashlib.sha256(text).hexdigest()), path, modified, False)
 
 
-def _present(target: Path) -> bytes | None:
+def _read_if_exists(target: Path) -> bytes | None:
     """Return the content of the file, or None if it does not exist. Raises OSError."""
     try:
-        return files.read(target, TEXT_MOST)[0]
+        return files.read_limited(target, TEXT_MOST)[0]
     except FileNotFoundError:
         return None
 
 
-def _replace(target: Path, current: bytes | None, version: str, text: bytes) -> str:
+def _back_up_and_replace(target: Path, current: bytes | None, version: str, text: bytes) -> str:
     """Save the old content `current` as a copy, then write `text`. Returns the copy's name, or "" if no file existed."""
     if current is None:
-        _put(target, target, text, files.Owner(FILE_MODE))
+        _write_atomically(target, target, text, files.Owner(FILE_MODE))
         return ""
-    look, kept = target.stat(), _kept_path(target, version)
-    _kept_path(target, f"{version}.{UNDONE}").unlink(missing_ok=True)  # a stale record from an earlier cluster
-    _put(target, kept, current, files.owner_of(look, keep_time=True))
-    _put(target, target, text, files.owner_of(look))
-    _prune(target, kept)
+    look, kept = target.stat(), _saved_copy_path(target, version)
+    _saved_copy_path(target, f"{version}.{UNDONE}").unlink(missing_ok=True)  # a stale record from an earlier cluster
+    _write_atomically(target, kept, current, files.owner_of(look, keep_time=True))
+    _write_atomically(target, target, text, files.owner_of(look))
+    _prune_saved_copies(target, kept)
     return kept.name
 
 
-def _put(target: Path, path: Path, text: bytes, owner: files.Owner) -> None:
-    files.put(path, text, owner, temporary=target.with_name(f".{target.name}.new"))
+def _write_atomically(target: Path, path: Path, text: bytes, owner: files.Owner) -> None:
+    files.write_atomically(path, text, owner, temporary=target.with_name(f".{target.name}.new"))
 
 
-def _prune(target: Path, newest: Path) -> None:
+def _prune_saved_copies(target: Path, newest: Path) -> None:
     """Remove all but the last ten saved copies. Errors are ignored, because the new file is already in place."""
     with contextlib.suppress(OSError, ConfigError):
-        others = [path for version in _kept_versions(target) if (path := _kept_path(target, version)) != newest]
+        others = [path for version in _list_saved_versions(target) if (path := _saved_copy_path(target, version)) != newest]
         for path in others[: max(0, len(others) + 1 - KEPT_MOST)]:
             for suffix in (f".{EDITED}", f".{UNDONE}", ""):
                 path.with_name(path.name + suffix).unlink(missing_ok=True)
 
 
-def _parsed(text: bytes | None) -> ConfigId | None:
+def _try_parse_config_id(text: bytes | None) -> ConfigId | None:
     """Return the configuration id of a corosync.conf, or None if the file is missing or cannot be parsed."""
     if text is None:
         return None
@@ -299,10 +304,10 @@ def _parsed(text: bytes | None) -> ConfigId | None:
         return None
 
 
-def _readable(path: Path) -> tuple[bytes, float]:
+def _read_with_mtime(path: Path) -> tuple[bytes, float]:
     """Return a file's content and modification time in seconds. Raises ConfigError (MissingError if the file is missing)."""
     try:
-        text, look = files.read(path, TEXT_MOST)
+        text, look = files.read_limited(path, TEXT_MOST)
     except FileNotFoundError as error:
         raise MissingError(str(path), 0, error.strerror or str(error)) from None
     except OSError as error:
@@ -310,7 +315,7 @@ def _readable(path: Path) -> tuple[bytes, float]:
     return text, look.st_mtime
 
 
-def _lock(descriptor: int, path: Path) -> None:
+def _lock_directory(descriptor: int, path: Path) -> None:
     """Lock the directory until the descriptor is closed or the process ends. Raises OSError on timeout (LOCK_S)."""
     end = time.monotonic() + LOCK_S
     while True:

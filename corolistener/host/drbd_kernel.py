@@ -22,10 +22,10 @@ NAMES_OF_FIX = (b"CVE-2026-23285", b"drbd: fix null-pointer dereference on local
 
 def read_error_risk() -> str:
     """Return why a bad sector can crash this kernel, with the remedy, or ''."""
-    if is_nine():
+    if is_drbd_9_loaded():
         return ""  # it is not the kernel's own module, so the kernel's number says nothing about it
     release = os.uname().release
-    risk = risk_of(release)
+    risk = risk_of_release(release)
     if risk and _changelog_names_fix(release):
         return ""
     return risk
@@ -41,7 +41,7 @@ def _changelog_names_fix(release: str) -> bool:
     return False
 
 
-def risk_of(release: str) -> str:
+def risk_of_release(release: str) -> str:
     """Judge the DRBD of a release as `uname -r` prints it."""
     numbers = re.match(r"(\d+)\.(\d+)(?:\.(\d+))?", release)
     if numbers is None:
@@ -59,7 +59,7 @@ def risk_of(release: str) -> str:
     return f"DRBD in Linux {release} can crash this host if it reads a bad sector (CVE-2026-23285): boot Linux {sound} or later"
 
 
-def is_nine() -> bool:
+def is_drbd_9_loaded() -> bool:
     """Return whether the loaded module is newer than DRBD 8.4."""
     with contextlib.suppress(OSError):
         return not MODULE_VERSION.read_text().startswith("8.")

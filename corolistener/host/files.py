@@ -24,12 +24,15 @@ def owner_of(look: os.stat_result, keep_time: bool = False) -> Owner:
     return Owner(stat.S_IMODE(look.st_mode), look.st_uid, look.st_gid, look.st_mtime_ns if keep_time else None)
 
 
-def read(path: Path, most: int, follow: bool = True) -> tuple[bytes, os.stat_result]:
+def read_limited(path: Path, most: int, follow: bool = True) -> tuple[bytes, os.stat_result]:
     """Read a regular file of at most `most` bytes. Raises OSError. Refuses a symbolic link unless `follow` is True.
 
     The file is opened with O_NONBLOCK, so that the caller does not hang if the path is a named pipe.
     """
-    with naming(path), opened(path, os.O_RDONLY | os.O_NONBLOCK | (0 if follow else os.O_NOFOLLOW)) as descriptor:
+    with (
+        add_path_to_errors(path),
+        open_descriptor(path, os.O_RDONLY | os.O_NONBLOCK | (0 if follow else os.O_NOFOLLOW)) as descriptor,
+    ):
         look = os.fstat(descriptor)
         if not stat.S_ISREG(look.st_mode):
             raise OSError(errno.EINVAL, "not a regular file")
@@ -40,7 +43,7 @@ def read(path: Path, most: int, follow: bool = True) -> tuple[bytes, os.stat_res
     return data, look
 
 
-def put(target: Path, data: bytes, owner: Owner, temporary: Path, replace: bool = True) -> None:
+def write_atomically(target: Path, data: bytes, owner: Owner, temporary: Path, replace: bool = True) -> None:
     """Atomically replace `target` with `data`. The new file is on disk when this function returns. Raises OSError.
 
     - `temporary`: a path in the same directory that no other program uses. An existing file at this path is removed.
@@ -49,7 +52,7 @@ def put(target: Path, data: bytes, owner: Owner, temporary: Path, replace: bool 
     with contextlib.suppress(FileNotFoundError):
         temporary.unlink()
     try:
-        _write(temporary, data, owner)
+        _create_and_sync(temporary, data, owner)
         if replace:
             os.rename(temporary, target)
         else:
@@ -62,22 +65,22 @@ def put(target: Path, data: bytes, owner: Owner, temporary: Path, replace: bool 
     sync_directory(target.parent)
 
 
-def sync(path: Path) -> None:
+def sync_file_and_entry(path: Path) -> None:
     """Sync a file and its directory entry to disk. Raises OSError."""
-    with naming(path), opened(path, os.O_RDONLY) as descriptor:
+    with add_path_to_errors(path), open_descriptor(path, os.O_RDONLY) as descriptor:
         os.fsync(descriptor)
     sync_directory(path.parent)
 
 
 def sync_directory(path: Path) -> None:
     """Sync a directory, so that a rename in it is durable. Raises OSError."""
-    with naming(path), opened(path, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
+    with add_path_to_errors(path), open_descriptor(path, os.O_RDONLY | os.O_DIRECTORY) as descriptor:
         os.fsync(descriptor)
 
 
-def _write(path: Path, data: bytes, owner: Owner) -> None:
+def _create_and_sync(path: Path, data: bytes, owner: Owner) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
-    with naming(path), opened(path, flags) as descriptor:
+    with add_path_to_errors(path), open_descriptor(path, flags) as descriptor:
         look = os.fstat(descriptor)
         if owner.uid is not None and owner.gid is not None and (owner.uid, owner.gid) != (look.st_uid, look.st_gid):
             os.fchown(descriptor, owner.uid, owner.gid)
@@ -91,7 +94,7 @@ def _write(path: Path, data: bytes, owner: Owner) -> None:
 
 
 @contextlib.contextmanager
-def opened(path: Path, flags: int) -> Iterator[int]:
+def open_descriptor(path: Path, flags: int) -> Iterator[int]:
     """Yield a descriptor and close it at the end. A newly created file is readable only by its owner. Raises OSError."""
     descriptor = os.open(path, flags | os.O_CLOEXEC, 0o600)
     try:
@@ -101,7 +104,7 @@ def opened(path: Path, flags: int) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def naming(path: Path) -> Iterator[None]:
+def add_path_to_errors(path: Path) -> Iterator[None]:
     """Add the path to an OSError, because errors from calls on a file descriptor contain no path."""
     try:
         yield
@@ -110,6 +113,6 @@ def naming(path: Path) -> Iterator[None]:
         raise
 
 
-def words(error: OSError, path: Path) -> str:
+def describe_error(error: OSError, path: Path) -> str:
     """Return an error message with the file name and the system's reason. Uses `path` if the error has no file name."""
     return f"{error.filename or path}: {error.strerror or error}"

@@ -29,7 +29,7 @@ FIRST_S, MOST_S = 0.002, 0.05
 """Without a pidfd, a process is polled. The pause doubles from FIRST_S to MOST_S, because most programs end soon."""
 
 
-def call(name: str, *arguments: object) -> int:
+def system_call(name: str, *arguments: object) -> int:
     """Make a system call that Python may not offer, and return its result. Raises OSError."""
     import ctypes
 
@@ -45,10 +45,10 @@ def call(name: str, *arguments: object) -> int:
     return result
 
 
-def memory_file(name: str) -> int:
+def create_memory_file(name: str) -> int:
     """Return the descriptor of a new file in memory that has no path. `name` only appears in /proc. Raises OSError."""
     try:
-        return os.memfd_create(name) if hasattr(os, "memfd_create") else call("memfd_create", name.encode(), MFD_CLOEXEC)
+        return os.memfd_create(name) if hasattr(os, "memfd_create") else system_call("memfd_create", name.encode(), MFD_CLOEXEC)
     except OSError as error:
         if error.errno not in REFUSED:
             raise
@@ -77,23 +77,23 @@ class Process:
         self.close()
 
     def close(self) -> None:
-        """Drop the reference, and cancel `watch`."""
-        self._unwatch()
+        """Drop the reference, and cancel `call_on_exit`."""
+        self._cancel_exit_watch()
         os.close(self._descriptor)
 
-    def signal(self, number: int) -> None:
+    def send_signal(self, number: int) -> None:
         """Send a signal, unless the process has ended. Raises OSError if that is not permitted.
 
         Without a pidfd, the check and the signal are two calls. The signal reaches another process only if, between these
         calls, the process ends and is reaped, and the kernel gives out its pid again.
         """
         try:
-            if not self._signalled(number) and not self.wait(0):
+            if not self._try_signal_by_pidfd(number) and not self.wait_for_exit(0):
                 os.kill(self._pid, number)
         except ProcessLookupError:
             pass
 
-    def _signalled(self, number: int) -> bool:
+    def _try_signal_by_pidfd(self, number: int) -> bool:
         if self._polled or not hasattr(_signal, "pidfd_send_signal"):
             return False
         try:
@@ -104,7 +104,7 @@ class Process:
             return False
         return True
 
-    def wait(self, limit_s: float) -> bool:
+    def wait_for_exit(self, limit_s: float) -> bool:
         """Block for at most `limit_s`. Return whether all threads of the process have exited. The process is not reaped."""
         if not self._polled:
             import select
@@ -113,14 +113,14 @@ class Process:
             waiting.register(self._descriptor, select.POLLIN)
             return bool(waiting.poll(1000 * limit_s))
         end, pause_s = time.monotonic() + limit_s, FIRST_S
-        while not self._ended():
+        while not self._has_exited():
             if (left_s := end - time.monotonic()) <= 0:
                 return False
             time.sleep(min(pause_s, left_s))
             pause_s = min(2 * pause_s, MOST_S)
         return True
 
-    def _ended(self) -> bool:
+    def _has_exited(self) -> bool:
         try:
             fields = os.pread(self._descriptor, 4096, 0).rpartition(b")")[2].split()
         except OSError as error:
@@ -128,37 +128,37 @@ class Process:
         state, threads = fields[0], int(fields[17])  # fields 3 and 20 of proc(5)
         return state in (b"Z", b"X") and threads <= 1  # a process is shown as a zombie once its first thread has exited
 
-    def watch(self, loop: "AbstractEventLoop", ended: "Callable[[], object]") -> None:
-        """Let the loop call `ended` once, when `wait` would return True."""
+    def call_on_exit(self, loop: "AbstractEventLoop", ended: "Callable[[], object]") -> None:
+        """Let the loop call `ended` once, when `wait_for_exit` would return True."""
 
-        def tell() -> None:
-            self._unwatch()
+        def report_exit() -> None:
+            self._cancel_exit_watch()
             ended()
 
-        def look(pause_s: float) -> None:
-            if self._ended():
-                tell()
+        def poll_for_exit(pause_s: float) -> None:
+            if self._has_exited():
+                report_exit()
             else:
-                self._timer = loop.call_later(pause_s, look, min(2 * pause_s, MOST_S))
+                self._timer = loop.call_later(pause_s, poll_for_exit, min(2 * pause_s, MOST_S))
 
         if self._polled:
-            self._timer = loop.call_later(FIRST_S, look, FIRST_S)
+            self._timer = loop.call_later(FIRST_S, poll_for_exit, FIRST_S)
         else:
             self._loop = loop
-            loop.add_reader(self._descriptor, tell)
+            loop.add_reader(self._descriptor, report_exit)
 
-    def _unwatch(self) -> None:
+    def _cancel_exit_watch(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         if self._loop is not None:
             self._loop.remove_reader(self._descriptor)
         self._loop = self._timer = None
 
-    def borrow(self, number: int) -> int:
+    def copy_descriptor(self, number: int) -> int:
         """Return a new descriptor for a file that the process has open. Raises OSError.
 
         This needs Linux 5.6, and has no fallback: opening /proc/PID/fd/N would give another open file, with other locks.
         """
         if self._polled:
             raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
-        return call("pidfd_getfd", self._descriptor, number, 0)
+        return system_call("pidfd_getfd", self._descriptor, number, 0)

@@ -11,7 +11,7 @@ from pathlib import Path
 import netifaces
 
 from corolistener.coroconf.facts import NodeFacts
-from corolistener.host.resolver import Found, address_of, resolved
+from corolistener.host.resolver import Found, parse_ip_address, resolve_ring_addresses
 from corolistener.ids import NodeId
 
 ARP_TABLE, ARP_COMPLETE = Path("/proc/net/arp"), 0x2
@@ -27,44 +27,46 @@ def own_addresses() -> Found:
     """Every address on this machine's interfaces."""
     families = (netifaces.InterfaceType.AF_INET, netifaces.InterfaceType.AF_INET6)
     found = [netifaces.ifaddresses(name).get(family) or [] for name in netifaces.interfaces() for family in families]
-    return frozenset(address for entries in found for entry in entries if (address := address_of(entry.get("addr", ""))))
+    return frozenset(address for entries in found for entry in entries if (address := parse_ip_address(entry.get("addr", ""))))
 
 
-def devices_with(address: str) -> tuple[str, ...]:
+def devices_with_address(address: str) -> tuple[str, ...]:
     """Return the names of the local devices that have this IP address."""
     wanted = ipaddress.ip_address(address)
     family = netifaces.InterfaceType.AF_INET if wanted.version == 4 else netifaces.InterfaceType.AF_INET6
     found = {name: netifaces.ifaddresses(name).get(family) or [] for name in netifaces.interfaces()}
     return tuple(
-        sorted(name for name, entries in found.items() if any(address_of(each.get("addr", "")) == wanted for each in entries))
+        sorted(
+            name for name, entries in found.items() if any(parse_ip_address(each.get("addr", "")) == wanted for each in entries)
+        )
     )
 
 
-def answered(address: str, within_s: float = ARP_S) -> bool:
+def is_arp_answered(address: str, within_s: float = ARP_S) -> bool:
     """Whether another machine in this network answers an ARP request for this address. Always False for IPv6."""
     if ipaddress.ip_address(address).version != 4:
         return False
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sending:
         sending.sendto(b"", (address, DISCARD))  # sending makes the kernel issue an ARP request for the address
     end = time.monotonic() + within_s
-    while not (found := _in_arp_table(address)) and time.monotonic() < end:
+    while not (found := _is_in_arp_table(address)) and time.monotonic() < end:
         time.sleep(0.05)
     return found
 
 
-def _in_arp_table(address: str) -> bool:
+def _is_in_arp_table(address: str) -> bool:
     rows = [line.split() for line in ARP_TABLE.read_text().splitlines()[1:]]
     return any(row[0] == address and int(row[2], 16) & ARP_COMPLETE for row in rows)
 
 
-def node_here(nodes: Iterable[NodeFacts], own: Found | None = None) -> NodeId | None:
+def find_own_node_id(nodes: Iterable[NodeFacts], own: Found | None = None) -> NodeId | None:
     """Return the id of the first node whose ring address belongs to this machine, or None.
 
     Host names are resolved only if no literal IP address matches.
     """
     here, listed = own_addresses() if own is None else own, tuple(nodes)
     for node in listed:
-        if here & {address_of(address) for address in node.addresses}:
+        if here & {parse_ip_address(address) for address in node.addresses}:
             return node.nodeid
-    found = resolved([address for node in listed for address in node.addresses])
+    found = resolve_ring_addresses([address for node in listed for address in node.addresses])
     return next((node.nodeid for node in listed if any(here & found[address] for address in node.addresses)), None)

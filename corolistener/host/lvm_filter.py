@@ -27,10 +27,10 @@ LIMIT_S = 20.0
 
 def hides_mirrors() -> bool:
     """Return whether LVM ignores mirrors. Raises EffectError."""
-    return _lists_devices() or rejects(_value("global_filter"))
+    return _uses_devices_file() or rejects_mirrors(_read_lvm_setting("global_filter"))
 
 
-def rejects(value: str) -> bool:
+def rejects_mirrors(value: str) -> bool:
     """Return whether a filter rejects a mirror. The first match decides about a name, and one accepted name admits a device."""
     rules = re.findall(r'"([ar]).(.*?)."', value)
     try:
@@ -42,41 +42,42 @@ def rejects(value: str) -> bool:
 
 def can_add() -> bool:
     """Return whether the filter is needed, and would replace no filter of the user's. Raises EffectError."""
-    return not _lists_devices() and not _value("global_filter")
+    return not _uses_devices_file() and not _read_lvm_setting("global_filter")
 
 
-def rival() -> Path | None:
+def find_conflicting_filter() -> Path | None:
     """Return the file in which the user has set a global_filter beside ours. LVM uses only one. Raises EffectError."""
-    before, ours, after = _read(CONF)[0].partition(LINES)
+    before, ours, after = _read_text_and_owner(CONF)[0].partition(LINES)
     if not ours:
         return None
-    for path, text in ((CONF, before + b"\n" + after), (MAIN_CONF, _read(MAIN_CONF)[0])):
-        if SETS_FILTER.search(text) and not _lists_devices():
+    for path, text in ((CONF, before + b"\n" + after), (MAIN_CONF, _read_text_and_owner(MAIN_CONF)[0])):
+        if SETS_FILTER.search(text) and not _uses_devices_file():
             return path
     return None
 
 
 def add() -> None:
     """Append the filter. LVM merges sections that have the same name. Raises EffectError."""
-    text, owner = _read(CONF)
-    _write(text + LINES, owner)
+    text, owner = _read_text_and_owner(CONF)
+    _write_local_conf(text + LINES, owner)
 
 
 def remove() -> bool:
     """Undo `add`, unless the user has edited these lines. Return whether the file has changed. Raises EffectError."""
-    text, owner = _read(CONF)
+    text, owner = _read_text_and_owner(CONF)
     before, found, after = text.partition(LINES)
     if found:
-        _write(before + b"\n" + after if after else before, owner)
+        _write_local_conf(before + b"\n" + after if after else before, owner)
     return bool(found)
 
 
-def _lists_devices() -> bool:
-    """With a devices file, LVM opens only the devices in it, and ignores all filters."""
-    return DEVICES_FILE.exists() and _value("use_devicesfile", "full") == "1"
+def _uses_devices_file() -> bool:
+    """Return whether LVM uses a devices file. With a devices file, LVM opens only the devices in it, and ignores all
+    filters."""
+    return DEVICES_FILE.exists() and _read_lvm_setting("use_devicesfile", "full") == "1"
 
 
-def _value(key: str, kind: str = "current") -> str:
+def _read_lvm_setting(key: str, kind: str = "current") -> str:
     """Return a setting of LVM, or '' if it is not set. This opens no device."""
     words = ["lvm", "config", "--typeconfig", kind, f"devices/{key}"]
     try:
@@ -88,19 +89,19 @@ def _value(key: str, kind: str = "current") -> str:
     return done.stdout.partition("=")[2].strip()
 
 
-def _read(path: Path) -> tuple[bytes, files.Owner]:
+def _read_text_and_owner(path: Path) -> tuple[bytes, files.Owner]:
     try:
         with contextlib.suppress(FileNotFoundError):
-            text, look = files.read(path, MOST)
+            text, look = files.read_limited(path, MOST)
             return text, files.owner_of(look)
     except OSError as error:
-        raise EffectError("read", files.words(error, path)) from None
+        raise EffectError("read", files.describe_error(error, path)) from None
     return b"", files.Owner(0o644)
 
 
-def _write(text: bytes, owner: files.Owner) -> None:
+def _write_local_conf(text: bytes, owner: files.Owner) -> None:
     path = CONF.resolve()
     try:
-        files.put(path, text, owner, path.with_name(f".{path.name}.new"))
+        files.write_atomically(path, text, owner, path.with_name(f".{path.name}.new"))
     except OSError as error:
-        raise EffectError("write", files.words(error, path)) from None
+        raise EffectError("write", files.describe_error(error, path)) from None

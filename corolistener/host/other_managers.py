@@ -32,23 +32,25 @@ class Rival(NamedTuple):
         return f"{self.name} also manages VMs ({shown}), so a VM could run twice: {self.mend}"
 
 
-def rivals() -> Iterator[Rival]:
+def find_rivals() -> Iterator[Rival]:
     """Yield the other running programs that manage VMs. Raises ConfigError if their configuration cannot be read."""
-    if vms := tuple(each.get("id", "?") for each in _pacemakers(VMS)):
+    if vms := tuple(each.get("id", "?") for each in _pacemaker_resources(VMS)):
         mend = "`crm_attribute --name maintenance-mode --update true`, then `systemctl disable --now pacemaker` on every node"
         yield Rival("Pacemaker", vms, f"{mend}; the VMs keep running")
-    if vms := tuple(re.findall(r"^vm:\s*(\S+)", _text(PROXMOX), re.MULTILINE)):
+    if vms := tuple(re.findall(r"^vm:\s*(\S+)", _read_text(PROXMOX), re.MULTILINE)):
         yield Rival("Proxmox's ha-manager", vms, "`ha-manager remove vm:ID` for each; the VMs keep running")
 
 
-def addresses() -> dict[str, str]:
-    """Map each IP address that Pacemaker manages to its resource id. Raises ConfigError as `rivals` does."""
-    return {given.get("value", "?"): each.get("id", "?") for each in _pacemakers(ADDRESSES) for given in each.iterfind(IP)}
+def pacemaker_addresses() -> dict[str, str]:
+    """Map each IP address that Pacemaker manages to its resource id. Raises ConfigError as `find_rivals` does."""
+    return {
+        given.get("value", "?"): each.get("id", "?") for each in _pacemaker_resources(ADDRESSES) for given in each.iterfind(IP)
+    }
 
 
-def _pacemakers(agents: tuple[str, ...]) -> list[ElementTree.Element]:
+def _pacemaker_resources(agents: tuple[str, ...]) -> list[ElementTree.Element]:
     """Return the Pacemaker resources that use one of these resource agents, or [] if Pacemaker is not running."""
-    text = _text(PACEMAKER) if _runs(DAEMON) else ""
+    text = _read_text(PACEMAKER) if _is_process_running(DAEMON) else ""
     try:
         primitives = ElementTree.fromstring(text).iter("primitive") if text else ()
     except ElementTree.ParseError as error:
@@ -58,7 +60,7 @@ def _pacemakers(agents: tuple[str, ...]) -> list[ElementTree.Element]:
     return [each for each in primitives if each.get("type") in agents]
 
 
-def _runs(program: str) -> bool:
+def _is_process_running(program: str) -> bool:
     """Return whether a process of this name runs."""
     for path in PROCESSES.glob("[0-9]*/comm"):
         try:
@@ -69,7 +71,7 @@ def _runs(program: str) -> bool:
     return False
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except (FileNotFoundError, NotADirectoryError):

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import corolistener
 from corolistener.host import kernel
-from corolistener.host.threads import shielded
+from corolistener.host.threads import await_shielded
 
 GRACE_S = 2.0
 DEATH_S = 1.0
@@ -57,27 +57,27 @@ class Programs:
         """
         loop = asyncio.get_running_loop()
         given_up: asyncio.Future[None] = loop.create_future()
-        conducting = loop.create_task(self._conduct(argv, ENVIRONMENT | dict(environment), stdin, stdout, given_up))
+        conducting = loop.create_task(self._start_and_supervise(argv, ENVIRONMENT | dict(environment), stdin, stdout, given_up))
         try:
-            return await shielded(conducting)
+            return await await_shielded(conducting)
         except asyncio.CancelledError:
             given_up.set_result(None)
-            await _outlast(conducting)
+            await _await_despite_cancellation(conducting)
             raise
         finally:
             if conducting.done() and not conducting.cancelled() and conducting.exception() is None:
                 ended(conducting.result())
 
-    async def output(self, argv: Sequence[str], stdin: bytes) -> "tuple[Program, str]":
+    async def run_with_output(self, argv: Sequence[str], stdin: bytes) -> "tuple[Program, str]":
         """Like `run`, but also return the program's standard output, up to STDOUT_BYTES."""
-        descriptor = kernel.memory_file("output")
+        descriptor = kernel.create_memory_file("output")
         try:
             program = await self.run(argv, {}, stdin, stdout=descriptor)
             return program, os.pread(descriptor, min(os.fstat(descriptor).st_size, STDOUT_BYTES), 0).decode(errors="replace")
         finally:
             os.close(descriptor)
 
-    async def _conduct(
+    async def _start_and_supervise(
         self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes, stdout: int, given_up: "asyncio.Future[None]"
     ) -> "Program":
         program = Program(argv, environment, stdin, stdout)
@@ -86,11 +86,11 @@ class Programs:
         try:
             await asyncio.wait((program.exited, given_up), return_when=asyncio.FIRST_COMPLETED)
             if not program.exited.done():
-                await _end(program)
+                await _terminate_group(program)
             await asyncio.wait((program.silent,), timeout=SILENCE_S)
         finally:
             if not program.exited.done():  # the event loop is shutting down, or the process is stuck in the kernel
-                program.signal(signal.SIGKILL)
+                program.signal_group(signal.SIGKILL)
                 await asyncio.wait((program.exited,), timeout=DEATH_S)
                 program.close()
         return program
@@ -102,7 +102,7 @@ class Programs:
                 program.close()
 
 
-def own_command(settings_path: str | None) -> list[str]:
+def own_command_line(settings_path: str | None) -> list[str]:
     """Return the command line that runs this installation of corolistener with these settings, without a verb."""
     words = [sys.executable, "-I", "-S", str(Path(corolistener.__file__).with_name("__main__.py"))]
     if settings_path:
@@ -110,7 +110,7 @@ def own_command(settings_path: str | None) -> list[str]:
     return words
 
 
-def remedy(error: OSError, table: str) -> str:
+def explain_start_error(error: OSError, table: str) -> str:
     """Explain why a program cannot be run, and how to fix that. `table` is the settings section that names the program."""
     known = REMEDIES.get(error.errno or 0)
     if known is None:
@@ -118,7 +118,7 @@ def remedy(error: OSError, table: str) -> str:
     return f"{known} in {table}" if known.endswith("another") else known
 
 
-def how(code: int) -> str:
+def describe_exit(code: int) -> str:
     """Describe how a program terminated: with an exit status, or by a signal."""
     return f"signal {-code}" if code < 0 else f"exit {code}"
 
@@ -145,7 +145,7 @@ class Program:
         self._stderr, theirs = os.pipe()
         os.set_blocking(self._stderr, False)
         try:
-            with _readable(stdin) as facts:
+            with _open_as_memory_file(stdin) as facts:
                 self._process = subprocess.Popen(
                     argv,
                     stdin=facts,
@@ -160,17 +160,17 @@ class Program:
             raise
         finally:
             os.close(theirs)
-        _expose(self._process.pid)
+        _allow_oom_kill(self._process.pid)
         try:
             self._watched = kernel.Process(self._process.pid)
         except OSError:  # the caller is told that the program cannot be run, so it must not go on; `subprocess` reaps it later
-            self.signal(signal.SIGKILL)
+            self.signal_group(signal.SIGKILL)
             os.close(self._stderr)
             raise
-        self._watched.watch(self._loop, self._exit)
-        self._loop.add_reader(self._stderr, self._hear)
+        self._watched.call_on_exit(self._loop, self._on_exit)
+        self._loop.add_reader(self._stderr, self._read_stderr)
 
-    def signal(self, number: int) -> bool:
+    def signal_group(self, number: int) -> bool:
         """Send a signal to the process group. Returns False if the group is empty.
 
         The group id stays valid after the program has exited, because the kernel does not reuse it while the group has members.
@@ -181,14 +181,14 @@ class Program:
             return False
         return True
 
-    def lines(self) -> list[str]:
+    def stderr_lines(self) -> list[str]:
         """Return the non-empty lines in the last STDERR_BYTES of stderr, without control characters."""
         lines = self._tail.decode("utf-8", "replace").splitlines()
         return list(filter(None, ("".join(char for char in line if char.isprintable()).strip() for line in lines)))
 
-    def last_line(self) -> str:
+    def last_stderr_line(self) -> str:
         """Return the last non-empty line of stderr, or ''."""
-        return next(reversed(self.lines()), "")
+        return next(reversed(self.stderr_lines()), "")
 
     def close(self) -> None:
         """Stop reading. A process that still writes to stderr gets SIGPIPE."""
@@ -200,12 +200,12 @@ class Program:
             os.close(self._stderr)
             self.silent.set_result(None)
 
-    def _exit(self) -> None:
+    def _on_exit(self) -> None:
         self._watched.close()
         self.code = self._process.wait()
         self.exited.set_result(None)
 
-    def _hear(self) -> None:
+    def _read_stderr(self) -> None:
         said = os.read(self._stderr, 1 << 16)
         self._tail = (self._tail + said)[-STDERR_BYTES:]
         if not said:
@@ -214,7 +214,7 @@ class Program:
             self.silent.set_result(None)
 
 
-def _expose(pid: int) -> None:
+def _allow_oom_kill(pid: int) -> None:
     """Allow the OOM killer to kill a program. The program would otherwise inherit the protection of our systemd unit."""
     try:
         with open(f"/proc/{pid}/oom_score_adj", "w") as setting:
@@ -223,26 +223,26 @@ def _expose(pid: int) -> None:
         pass  # the process has already exited
 
 
-async def _end(program: Program) -> None:
+async def _terminate_group(program: Program) -> None:
     """Terminate a program and its process group: first with SIGTERM, then with SIGKILL."""
-    program.signal(signal.SIGTERM)
-    if not await _gone(program, GRACE_S):
-        program.signal(signal.SIGKILL)
-        await _gone(program, DEATH_S)
+    program.signal_group(signal.SIGTERM)
+    if not await _wait_for_group_exit(program, GRACE_S):
+        program.signal_group(signal.SIGKILL)
+        await _wait_for_group_exit(program, DEATH_S)
 
 
-async def _gone(program: Program, limit_s: float) -> bool:
+async def _wait_for_group_exit(program: Program, limit_s: float) -> bool:
     """Wait for the whole process group to exit. Returns False on timeout."""
     loop = asyncio.get_running_loop()
     end = loop.time() + limit_s
-    while not (program.exited.done() and not program.signal(0)):
+    while not (program.exited.done() and not program.signal_group(0)):
         if loop.time() >= end:
             return False
         await asyncio.sleep(0.01)
     return True
 
 
-async def _outlast(task: "asyncio.Task[Program]") -> None:
+async def _await_despite_cancellation(task: "asyncio.Task[Program]") -> None:
     """Wait until the task ends, and ignore further cancellations, because the caller needs the task to be finished."""
     while not task.done():
         try:
@@ -254,9 +254,9 @@ async def _outlast(task: "asyncio.Task[Program]") -> None:
 
 
 @contextmanager
-def _readable(content: bytes) -> Iterator[int]:
+def _open_as_memory_file(content: bytes) -> Iterator[int]:
     """Return a descriptor from which a child process reads `content`. It is not a pipe, because a full pipe would block us."""
-    descriptor = kernel.memory_file("facts")
+    descriptor = kernel.create_memory_file("facts")
     try:
         os.write(descriptor, content)
         os.lseek(descriptor, 0, os.SEEK_SET)

@@ -31,48 +31,48 @@ class Use(NamedTuple):
     used: int
 
 
-def measured(path: str) -> Use | None:
+def measure_image(path: str) -> Use | None:
     """Return the use as of the guest's last flush, or None if there is no such image. Raises OSError.
 
     The reads pass the page cache, which does not see DRBD's writes.
     """
     device = os.open(path, os.O_RDONLY | os.O_DIRECT)
     try:
-        return _measured(device)
+        return _measure_open_image(device)
     finally:
         os.close(device)
 
 
-def _measured(device: int) -> Use | None:
-    magic, bits, disk, table_at, table_clusters, order = HEADER.unpack_from(_read(device, 0, BLOCK))
+def _measure_open_image(device: int) -> Use | None:
+    magic, bits, disk, table_at, table_clusters, order = HEADER.unpack_from(_read_aligned(device, 0, BLOCK))
     if magic != MAGIC or bits not in CLUSTER_BITS or order != REFCOUNT_ORDER:
         return None
     cluster = 1 << bits
     if not 0 < table_clusters * cluster <= TABLE_MOST:
         return None
-    table = _read(device, table_at, table_clusters * cluster)
+    table = _read_aligned(device, table_at, table_clusters * cluster)
     used = 0
     for (block_at,) in struct.iter_unpack(">Q", table):
         if block_at:
-            counts = array.array("H", _read(device, block_at, cluster))
+            counts = array.array("H", _read_aligned(device, block_at, cluster))
             used += len(counts) - counts.count(0)
     return Use(disk, used * cluster)
 
 
-def _read(device: int, start: int, length: int) -> bytes:
-    """Bytes after the device's end are zeros."""
+def _read_aligned(device: int, start: int, length: int) -> bytes:
+    """Read into a buffer that is aligned for O_DIRECT. Bytes after the device's end are zeros."""
     with mmap.mmap(-1, length) as aligned:
         os.preadv(device, [aligned], start)
         return aligned[:]
 
 
-def _serve(paths: list[str]) -> None:
+def _send_measurements(paths: list[str]) -> None:
     with socket.socket(fileno=0) as parent:
         for path in paths:
             with contextlib.suppress(OSError, OverflowError):
-                if use := measured(path):
+                if use := measure_image(path):
                     parent.send(json.dumps([path, *use]).encode())
 
 
 if __name__ == "__main__":
-    _serve(sys.argv[1:])
+    _send_measurements(sys.argv[1:])

@@ -31,36 +31,37 @@ DONE = re.compile(rb"([0-9]+) (-?[0-9]+)")
 
 Access = Literal["read", "write", "exclusive", "shared"]
 """`exclusive` is `write`, but fails if the kernel has given the device or one of its partitions to another user. `shared` is
-`write`, but accepts a file on any file system (`shares.refusal`)."""
+`write`, but accepts a file on any file system (`shares.why_unfit_for_heartbeat`)."""
 
 
-def padded(text: bytes) -> bytes:
+def pad_to_cell(text: bytes) -> bytes:
     """Return a cell with this text. Raises ValueError if it does not fit."""
     if len(text) > CELL:
         raise ValueError(f"{len(text)} bytes do not fit into a cell")
     return text.ljust(CELL, b"\0")
 
 
-def seal(payload: bytes) -> bytes:
+def seal_cell(payload: bytes) -> bytes:
     """Return a cell with this payload and its checksum, which `strings` shows too. Raises ValueError if it does not fit.
 
     The payload must not begin with NUL, nor contain CHECKSUM.
     """
-    return padded(_summed(payload))
+    return pad_to_cell(_with_checksum(payload))
 
 
-def unseal(cell: bytes) -> bytes | None:
-    """Return the payload of a cell; None unless it is as `seal` made it. The padding does not count, and may be missing."""
+def unseal_cell(cell: bytes) -> bytes | None:
+    """Return the payload of a cell; None unless it is as `seal_cell` made it. The padding does not count, and may be
+    missing."""
     payload = cell.partition(CHECKSUM)[0]
-    return payload if cell.startswith(_summed(payload)) else None
+    return payload if cell.startswith(_with_checksum(payload)) else None
 
 
-def _summed(payload: bytes) -> bytes:
+def _with_checksum(payload: bytes) -> bytes:
     return b"%s%s%08x" % (payload, CHECKSUM, zlib.crc32(payload))
 
 
 class Image:
-    """The cells that the last call of `RawDevice.exchange` has read. The next call overwrites them.
+    """The cells that the last call of `RawDevice.write_then_read` has read. The next call overwrites them.
 
     - `size`: the number of cells of the device.
     - `file`: True for a regular file. `inode`: its number, if all machines see the same; else 0.
@@ -73,8 +74,8 @@ class Image:
     def __getitem__(self, index: int) -> bytes:
         return self._memory[index * CELL : (index + 1) * CELL]
 
-    def sealed(self, index: int) -> bytes:
-        """Return a cell for `unseal`, without its padding, which is costly to touch; b'' if the cell begins with NUL."""
+    def sealed_cell(self, index: int) -> bytes:
+        """Return a cell for `unseal_cell`, without its padding, which is costly to touch; b'' if the cell begins with NUL."""
         start = index * CELL
         if not self._memory[start]:
             return b""
@@ -88,7 +89,7 @@ class Cells(Protocol):
     path: str
     limit_s: float | None
 
-    async def exchange(
+    async def write_then_read(
         self, writes: Iterable[tuple[int, bytes]] = (), reads: Iterable[range] = (), anew: bool = False
     ) -> Image: ...
 
@@ -96,7 +97,7 @@ class Cells(Protocol):
 class RawDevice:
     """A block device or a file, for one caller at a time. It is opened when it is used, and again after an error.
 
-    - `limit_s`: how long one call to the device may take; None if the caller cancels the `exchange`.
+    - `limit_s`: how long one call to the device may take; None if the caller cancels the `write_then_read`.
     - `lock`: the start of the paths of the lock files that bound the number of workers; '' for no bound. Each device
       or mount has its own, so workers that hang on a former one do not keep its successor from being opened.
     - `first`: the cell of the device that has the index 0.
@@ -107,7 +108,7 @@ class RawDevice:
         self._worker: _Worker | None = None
         self._left: list[subprocess.Popen[bytes]] = []
 
-    async def exchange(
+    async def write_then_read(
         self, writes: Iterable[tuple[int, bytes]] = (), reads: Iterable[range] = (), anew: bool = False
     ) -> Image:
         """Write cells, given as (index, content), and then read ranges of cells. Raises EffectError.
@@ -116,8 +117,8 @@ class RawDevice:
         `anew` first opens the name again if it leads elsewhere now. Use it for the read that shows whose device this is.
         """
         try:
-            worker = self._worker = self._worker or self._start()
-            answer = await worker.ask(writes, reads, anew, self.limit_s)
+            worker = self._worker = self._worker or self._start_worker()
+            answer = await worker.run_request(writes, reads, anew, self.limit_s)
         except TimeoutError:
             self.close()
             raise EffectError(self.path, f"no answer within {self.limit_s:g} s") from None
@@ -139,9 +140,9 @@ class RawDevice:
             self._left.append(self._worker.process)
             self._worker = None
 
-    def _start(self) -> "_Worker":
+    def _start_worker(self) -> "_Worker":
         self._left = [each for each in self._left if each.poll() is None]
-        with workers.free_lock(self._lock and f"{self._lock}.{shares.identity(self.path)}") as lock:
+        with workers.acquire_worker_slot(self._lock and f"{self._lock}.{shares.device_or_mount_id(self.path)}") as lock:
             if lock is None:
                 raise EffectError(self.path, f"no answer: {WORKERS_MOST} earlier calls still wait for the device")
             return _Worker(self.path, self.access, lock, self._first)
@@ -152,7 +153,7 @@ class _Worker:
 
     def __init__(self, path: str, access: Access, lock: tuple[int, ...], first: int) -> None:
         with contextlib.ExitStack() as stack:
-            shared = stack.enter_context(open(kernel.memory_file("cells"), "rb")).fileno()
+            shared = stack.enter_context(open(kernel.create_memory_file("cells"), "rb")).fileno()
             os.ftruncate(shared, CELLS_MOST * CELL)
             self.memory = mmap.mmap(shared, 0)
             self.socket, self.process = workers.spawn(
@@ -161,7 +162,7 @@ class _Worker:
         with contextlib.suppress(OSError):  # a heartbeat must be on time while VMs keep every processor busy
             os.sched_setscheduler(self.process.pid, os.SCHED_RR, os.sched_param(realtime.PRIORITY))
 
-    async def ask(
+    async def run_request(
         self, writes: Iterable[tuple[int, bytes]], reads: Iterable[range], anew: bool, limit_s: float | None
     ) -> bytes:
         """Return the worker's answer. Raises OSError, or TimeoutError if one of its calls takes longer than `limit_s`."""

@@ -32,20 +32,20 @@ MISSING = "No such file or directory: check the path and the mount; `corolistene
 BUSY = "it is in use: it or one of its partitions is mounted, is swap, or is held by device-mapper, RAID or a program"
 
 
-def _permitted(path: str, call: "Callable[[], T]") -> "T":
+def _call_as_owner_if_denied(path: str, call: "Callable[[], T]") -> "T":
     try:
         return call()
     except PermissionError:
-        from corolistener.host.storage_probe import as_owner
+        from corolistener.host.storage_probe import call_as_owner_if_denied
 
-        return as_owner(path, call)
-
-
-def _look(path: str) -> os.stat_result:
-    return _permitted(path, lambda: os.stat(path))
+        return call_as_owner_if_denied(path, call)
 
 
-def _is_device(path: str) -> bool:
+def _stat_path(path: str) -> os.stat_result:
+    return _call_as_owner_if_denied(path, lambda: os.stat(path))
+
+
+def _is_block_device(path: str) -> bool:
     try:
         return stat.S_ISBLK(os.stat(path).st_mode)
     except (FileNotFoundError, PermissionError):
@@ -60,16 +60,16 @@ class Opened:
 
     def __init__(self, path: str, access: str) -> None:
         numbered = False
-        if access != "shared" and not _is_device(path):
+        if access != "shared" and not _is_block_device(path):
             from corolistener.host import shares
 
-            if why := shares.refusal(path):
+            if why := shares.why_unfit_for_heartbeat(path):
                 raise OSError(why)
-            numbered = shares.numbers_files(path)
-        mode = _look(path).st_mode  # before the open, which would start a watchdog or wait for a FIFO
+            numbered = shares.has_shared_inode_numbers(path)
+        mode = _stat_path(path).st_mode  # before the open, which would start a watchdog or wait for a FIFO
         if not (stat.S_ISBLK(mode) or stat.S_ISREG(mode)):
             raise OSError("it is not a block device or a regular file")
-        descriptor = _permitted(path, lambda: os.open(path, ACCESS[access] | os.O_DIRECT))
+        descriptor = _call_as_owner_if_denied(path, lambda: os.open(path, ACCESS[access] | os.O_DIRECT))
         self.file = open(descriptor, "rb", buffering=0)  # noqa: SIM115
         if access == "exclusive":  # other tools read through the page cache, which knows nothing of other machines' writes
             os.posix_fadvise(self.file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -78,7 +78,7 @@ class Opened:
         if stat.S_ISREG(self.look.st_mode):
             self.inode = self.look.st_ino if numbered else 0
 
-    def reaches(self, cells: int) -> bool:
+    def has_cells(self, cells: int) -> bool:
         """Return whether it has this number of cells. It may have grown since it was opened."""
         return cells <= self.cells or cells <= self.file.seek(0, os.SEEK_END) // CELL
 
@@ -91,49 +91,49 @@ class Worker:
         self._spare, self._told_at = mmap.mmap(-1, CELL), 0.0
         self._opened: Opened | None = None
 
-    def answer(self, request: bytes) -> str:
+    def handle_request(self, request: bytes) -> str:
         """Carry out the steps of a request, and return the answer."""
         self._told_at = time.monotonic()
         try:
-            opened = self._open(anew=request.startswith(b"n"))
+            opened = self._ensure_open(anew=request.startswith(b"n"))
             for kind, first, count in map(bytes.split, request.split(b",")):
                 if int(count):
-                    self._transfer(opened, kind == b"w", int(first), int(count))
+                    self._read_or_write_cells(opened, kind == b"w", int(first), int(count))
         except OSError as error:
-            self._close()  # the path may lead to another device when the storage is back
+            self._close_device()  # the path may lead to another device when the storage is back
             return {errno.EBUSY: BUSY, errno.ENOENT: MISSING}.get(error.errno or 0) or error.strerror or str(error)
         return f"{opened.cells - self._start} {opened.inode}"
 
-    def _open(self, anew: bool) -> Opened:
+    def _ensure_open(self, anew: bool) -> Opened:
         if self._opened is not None and anew:
-            look = _look(self._path)
+            look = _stat_path(self._path)
             if not (look.st_nlink and os.path.samestat(look, self._opened.look) and look.st_size >= self._opened.look.st_size):
-                self._close()
-            self._returned()
+                self._close_device()
+            self._send_progress_if_due()
         if self._opened is None:
             self._opened = Opened(self._path, self._access)
-            self._returned()
+            self._send_progress_if_due()
         return self._opened
 
-    def _close(self) -> None:
+    def _close_device(self) -> None:
         opened, self._opened = self._opened, None
         if opened is not None:
             with contextlib.suppress(OSError):  # NFS repeats the error of a write here
                 opened.file.close()
 
-    def _transfer(self, opened: Opened, writes: bool, first: int, count: int) -> None:
+    def _read_or_write_cells(self, opened: Opened, writes: bool, first: int, count: int) -> None:
         device = opened.file.fileno()
         cells, offset = self._memory[first * CELL : (first + count) * CELL], (self._start + first) * CELL
-        if writes and opened.reaches(self._start + first + count):  # a write behind its end would extend a file
+        if writes and opened.has_cells(self._start + first + count):  # a write behind its end would extend a file
             os.pwritev(device, [cells], offset)
-            self._returned()
+            self._send_progress_if_due()
             if os.preadv(device, [self._spare], offset) != CELL or self._spare[:] != cells.tobytes():
                 raise OSError(f"cell {first} does not read back as it was written")
         elif writes or os.preadv(device, [cells], offset) != len(cells):
             raise OSError(f"it is smaller than {(offset + len(cells)) // 1024} KiB")
-        self._returned()
+        self._send_progress_if_due()
 
-    def _returned(self) -> None:
+    def _send_progress_if_due(self) -> None:
         if time.monotonic() >= self._told_at + PROGRESS_S:
             self._told_at = time.monotonic()
             os.write(0, PROGRESS)
@@ -143,7 +143,7 @@ def main(path: str, access: str, shared: str, start: str = "0") -> None:
     """Answer requests until there are no more."""
     worker = Worker(path, access, memoryview(mmap.mmap(int(shared), 0)), int(start))
     while request := os.read(0, 1 << 16):
-        os.write(0, worker.answer(request).encode())
+        os.write(0, worker.handle_request(request).encode())
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError
 from corolistener.errors import EffectError
 from corolistener.host.resolver import Address
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId
 
 PREFIX = "stats.knet.node"
@@ -30,14 +30,14 @@ class Reached(Enum):
     SILENT = "silent"
 
 
-def reach(places: Iterable[Place], timeout_s: float) -> dict[Place, Reached]:
+def probe_tcp_ports(places: Iterable[Place], timeout_s: float) -> dict[Place, Reached]:
     """Connect to all ports in parallel. A port is SILENT if the attempt times out, or a router or firewall reports an error."""
-    attempts = {place: started(partial(_connect, place, timeout_s)) for place in places}
+    attempts = {place: start_thread(partial(_probe_tcp_port, place, timeout_s)) for place in places}
     return {place: attempt.result() for place, attempt in attempts.items()}
 
 
-def _connect(place: Place, timeout_s: float) -> Reached:
-    """The kernel times the attempt, so a delay of this program is not taken for silence."""
+def _probe_tcp_port(place: Place, timeout_s: float) -> Reached:
+    """Try to connect to the port. The kernel times the attempt, so a delay of this program is not taken for silence."""
     try:
         socket.create_connection(place, timeout_s).close()
     except ConnectionRefusedError:
@@ -47,7 +47,7 @@ def _connect(place: Place, timeout_s: float) -> Reached:
     return Reached.OPEN
 
 
-def silent_links() -> tuple[tuple[NodeId, int], ...]:
+def find_silent_links() -> tuple[tuple[NodeId, int], ...]:
     """Return the sorted (node, link number) pairs of the links on which corosync's pings get no answer.
 
     The result is empty if the transport is not knet. Raises EffectError if corosync's statistics cannot be read.
@@ -66,7 +66,7 @@ def silent_links() -> tuple[tuple[NodeId, int], ...]:
     return tuple(sorted(found))
 
 
-def taken(address: Address, port: int, kind: socket.SocketKind) -> str:
+def why_port_unavailable(address: Address, port: int, kind: socket.SocketKind) -> str:
     """Try to bind a local port. Returns the error message, or "" if the port is free."""
     with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, kind) as probe:
         if kind is socket.SOCK_STREAM:  # closed connections (TIME_WAIT) must not make the port look busy

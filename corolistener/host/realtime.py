@@ -8,7 +8,7 @@ KEEPER_PRIORITY = PRIORITY + 1
 """For the keeper and the holder. At the priority of a daemon that imports, each step of a feed would wait for a time slice."""
 
 
-def assign(pid: int, priority: int) -> None:
+def try_set_priority(pid: int, priority: int) -> None:
     """Give a process, or with 0 this thread, a priority that its new threads and children inherit, if that is permitted."""
     try:
         posix.sched_setscheduler(pid, posix.SCHED_RR, posix.sched_param(priority))
@@ -16,13 +16,14 @@ def assign(pid: int, priority: int) -> None:
         pass  # the daemon fails in the same way, and logs that
 
 
-def enter() -> None:
+def raise_thread_priority() -> None:
     """Give this thread real-time priority. Child threads and processes do not inherit the priority. Raises OSError."""
     posix.sched_setscheduler(0, posix.SCHED_RR | posix.SCHED_RESET_ON_FORK, posix.sched_param(PRIORITY))
 
 
-def pass_on() -> bool:
-    """If this thread has the priority, let new threads inherit it until the next `enter`. Return whether they do."""
+def let_new_threads_inherit() -> bool:
+    """If this thread has the priority, let new threads inherit it until the next `raise_thread_priority`. Return whether they
+    do."""
     if posix.sched_getscheduler(0) != posix.SCHED_RR | posix.SCHED_RESET_ON_FORK:
         return False
     try:

@@ -16,7 +16,7 @@ from typing import TypeVar
 from corolistener.corosync.cfg import Cfg
 from corolistener.corosync.cmap import Cmap
 from corolistener.corosync.errors import CsError
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Found = frozenset[Address]
@@ -28,32 +28,35 @@ _known: dict[str, Found] = {}
 """Cache of the last successful lookup of each name in this process."""
 
 
-def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
+def resolve_ring_addresses(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
     """Map each ring address (IP address or name) to its IP addresses. The set is empty if a name is not resolved in time."""
-    found = {text: frozenset((literal,)) if (literal := address_of(text)) else Found() for text in addresses}
+    found = {text: frozenset((literal,)) if (literal := parse_ip_address(text)) else Found() for text in addresses}
     names = [text for text, literal in found.items() if text and not literal]  # an empty name would resolve to this machine
     if names:
         end = time.monotonic() + within_s
-        corosync, asked = started(names_of_corosync), {name: started(partial(_asked, name)) for name in names}
-        said = _until(end, corosync) or {}
-        found |= {name: said.get(name) or _until(end, asked[name]) or _known.get(name, Found()) for name in names}
+        corosync, asked = (
+            start_thread(read_corosync_name_cache),
+            {name: start_thread(partial(_resolve_and_cache, name)) for name in names},
+        )
+        said = _result_by_deadline(end, corosync) or {}
+        found |= {name: said.get(name) or _result_by_deadline(end, asked[name]) or _known.get(name, Found()) for name in names}
     return found
 
 
-def unresolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> list[str]:
+def find_unresolvable_names(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> list[str]:
     """Return the names that do not resolve in time. corosync would hang on such a name when it reloads its configuration."""
-    names = (name for name in addresses if name and address_of(name) is None)
-    return [name for name, found in looked_up(names, within_s).items() if not found]
+    names = (name for name in addresses if name and parse_ip_address(name) is None)
+    return [name for name, found in resolve_uncached(names, within_s).items() if not found]
 
 
-def looked_up(names: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
+def resolve_uncached(names: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
     """Map each name to the addresses that the system resolver returns in time. No cached result is used."""
     end = time.monotonic() + within_s
-    asked = {name: started(partial(_asked, name)) for name in names}
-    return {name: _until(end, answer) or Found() for name, answer in asked.items()}
+    asked = {name: start_thread(partial(_resolve_and_cache, name)) for name in names}
+    return {name: _result_by_deadline(end, answer) or Found() for name, answer in asked.items()}
 
 
-def names_of_corosync() -> dict[str, Found]:
+def read_corosync_name_cache() -> dict[str, Found]:
     """Map the host names in the running corosync's nodelist to their addresses.
 
     Returns an empty dict if corosync is not running. Blocks if corosync hangs.
@@ -63,17 +66,17 @@ def names_of_corosync() -> dict[str, Found]:
             found = dict[str, Found]()
             for key in values.keys("nodelist.node."):
                 entry, _, link = key.rpartition(".")
-                if not link.endswith("_addr") or address_of(name := str(values.get(key))):
+                if not link.endswith("_addr") or parse_ip_address(name := str(values.get(key))):
                     continue
                 told = _address_in_ring(nodes, int(values.get(f"{entry}.nodeid")), int(link[len("ring") : -len("_addr")]))
-                if (address := address_of(told)) is not None:
+                if (address := parse_ip_address(told)) is not None:
                     found[name] = frozenset((address,))
             return found
     except (CsError, ValueError):
         return {}
 
 
-def address_of(text: str) -> Address | None:
+def parse_ip_address(text: str) -> Address | None:
     """Parse an IP address, and drop the interface suffix of a link-local address. Returns None if `text` is no IP address."""
     try:
         return ipaddress.ip_address(text.partition("%")[0])
@@ -88,19 +91,19 @@ def _address_in_ring(nodes: Cfg, node: int, link: int) -> str:
     return next((each.destination for each in nodes.node_status(node).links if each.number == link), "")
 
 
-def _asked(name: str) -> Found:
+def _resolve_and_cache(name: str) -> Found:
     """Resolve a name and cache the addresses. Returns an empty set on failure. May block for a minute."""
     try:
         answers = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         return Found()
-    found = frozenset(address for answer in answers if (address := address_of(str(answer[4][0]))) is not None)
+    found = frozenset(address for answer in answers if (address := parse_ip_address(str(answer[4][0]))) is not None)
     if found:
         _known[name] = found
     return found
 
 
-def _until(end: float, answer: Future[T]) -> T | None:
+def _result_by_deadline(end: float, answer: Future[T]) -> T | None:
     try:
         return answer.result(max(0.0, end - time.monotonic()))
     except TimeoutError:

@@ -12,9 +12,9 @@ import time
 from collections.abc import Iterator
 from typing import Self
 
-from corolistener.host.programs import own_command
-from corolistener.host.storage_probe import as_owner
-from corolistener.host.threads import started
+from corolistener.host.programs import own_command_line
+from corolistener.host.storage_probe import call_as_owner_if_denied
+from corolistener.host.threads import start_thread
 
 BUSY = "busy"
 HELD = "held"
@@ -28,17 +28,17 @@ class ShareLock:
 
     def __init__(self, directory: str, node: int) -> None:
         self.directory = directory
-        self.path = _path_of(directory, node)
+        self.path = _lock_file_path(directory, node)
         self.state = ""
         self.held_at: float | None = None
         self._answered = threading.Event()
-        words = [*own_command(None), "hold-lock", directory, str(node)]
+        words = [*own_command_line(None), "hold-lock", directory, str(node)]
         self._process = subprocess.Popen(
             words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
         )
-        started(self._listen)
+        start_thread(self._follow_process_output)
 
-    def _listen(self) -> None:
+    def _follow_process_output(self) -> None:
         with self._process as process:
             for line in process.stdout or ():
                 if line.strip() == HELD:
@@ -48,7 +48,7 @@ class ShareLock:
         self.state = FAILED
         self._answered.set()
 
-    def first_state(self) -> str:
+    def wait_for_first_state(self) -> str:
         """Wait for the first attempt, and return the state."""
         self._answered.wait()
         return self.state
@@ -61,15 +61,15 @@ class ShareLock:
         self._process.stdin.close()
 
 
-def _path_of(directory: str, node: int) -> str:
+def _lock_file_path(directory: str, node: int) -> str:
     return os.path.join(directory, f".corolistener-drill-{node}")
 
 
-def hold(directory: str, node: int) -> Iterator[str]:
+def acquire_and_hold(directory: str, node: int) -> Iterator[str]:
     """Take the lock as soon as it is free, and yield each state. Remove the file when standard input ends. Raises OSError."""
-    path = _path_of(directory, node)
+    path = _lock_file_path(directory, node)
     try:
-        while not as_owner(path, lambda: _locked(path)):
+        while not call_as_owner_if_denied(path, lambda: _try_lock(path)):
             yield BUSY
             if select.select([sys.stdin], [], [], AGAIN_S)[0]:
                 return
@@ -77,10 +77,10 @@ def hold(directory: str, node: int) -> Iterator[str]:
         sys.stdin.read()
     finally:
         with contextlib.suppress(OSError):
-            as_owner(path, lambda: os.unlink(path))
+            call_as_owner_if_denied(path, lambda: os.unlink(path))
 
 
-def _locked(path: str) -> bool:
+def _try_lock(path: str) -> bool:
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     try:
         fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, WHOLE_FILE)

@@ -4,18 +4,25 @@ import contextlib
 import os
 import re
 
-from corolistener.host.mounts.tables import printable
-from corolistener.host.storage_probe import NOT_MOUNTED, as_owner, followed, missing_point, mount_of, reached
+from corolistener.host.mounts.tables import escape_unprintable
+from corolistener.host.storage_probe import (
+    NOT_MOUNTED,
+    call_as_owner_if_denied,
+    missing_mount_point,
+    mount_of,
+    resolve_and_automount,
+    resolve_local_links,
+)
 
 LOCKING = re.compile(r"cifs|smb3|ceph|gfs2|ocfs2|fuse\.(ceph|ceph-fuse|glusterfs)")
 """File systems that lock a file for each write, or lease it to a client. The lock of a dead node blocks the others."""
 
 
-def refusal(path: str) -> str:
+def why_unfit_for_heartbeat(path: str) -> str:
     """Return why a heartbeat file must not lie at this path, or ''. Blocks while the share hangs."""
-    real = reached(path)
-    if missing := missing_point(real):
-        return printable(missing) + NOT_MOUNTED
+    real = resolve_and_automount(path)
+    if missing := missing_mount_point(real):
+        return escape_unprintable(missing) + NOT_MOUNTED
     mount = mount_of(real)
     if LOCKING.fullmatch(mount.kind):
         return f"on {mount.kind}, the lock of a dead node can stall the heartbeats of the others: use NFS or a block device"
@@ -24,15 +31,16 @@ def refusal(path: str) -> str:
     return ""
 
 
-def numbers_files(path: str) -> bool:
-    """Return whether all machines see the same inode number for this file. FUSE may invent numbers. Blocks like `refusal`."""
+def has_shared_inode_numbers(path: str) -> bool:
+    """Return whether all machines see the same inode number for this file. FUSE may invent numbers. Blocks like
+    `why_unfit_for_heartbeat`."""
     mount = mount_of(os.path.realpath(path))
     return mount.kind.startswith("nfs") or not mount.remote
 
 
-def identity(path: str) -> str:
+def device_or_mount_id(path: str) -> str:
     """Return a word that changes when the name leads to another device or mount. Returns even if a share hangs."""
-    found = followed(path)
+    found = resolve_local_links(path)
     mount = mount_of(found)
     with contextlib.suppress(OSError):
         if not mount.remote and (device := os.stat(found).st_rdev):
@@ -40,15 +48,16 @@ def identity(path: str) -> str:
     return f"mount{mount.number}"
 
 
-def permits(path: str, access: int) -> bool:
-    """Return whether root, the owner or QEMU's user has this access (os.W_OK ...) to a path. Blocks like `refusal`."""
+def is_accessible(path: str, access: int) -> bool:
+    """Return whether root, the owner or QEMU's user has this access (os.W_OK ...) to a path. Blocks like
+    `why_unfit_for_heartbeat`."""
 
-    def ask() -> None:
+    def require_access() -> None:
         if not os.access(path, access, effective_ids=True):
             raise PermissionError
 
     try:
-        as_owner(path, ask)
+        call_as_owner_if_denied(path, require_access)
     except PermissionError:
         return False
     return True

@@ -52,28 +52,28 @@ class Failed(Exception):
     """The storage has failed, for the reason given."""
 
 
-def volume_path(path: str) -> str:
+def canonical_volume_path(path: str) -> str:
     """Return /dev/GROUP/VOLUME for a logical volume's name in /dev/mapper. Any other path is returned unchanged."""
     found = MAPPED.fullmatch(path)
     return "/".join(["/dev", *(each.replace("--", "-") for each in found.groups())]) if found else path
 
 
-def _deepest(points: list[str], path: str) -> str:
+def _deepest_mount_point(points: list[str], path: str) -> str:
     """Return the mount point that contains the path."""
-    return max((each.rstrip("/") for each in points if tables.contains(each, path)), key=len, default="")
+    return max((each.rstrip("/") for each in points if tables.contains_path(each, path)), key=len, default="")
 
 
-def names_devices(path: str) -> bool:
+def is_device_path(path: str) -> bool:
     """Return whether a storage's path is a block device or a directory of such devices, by its name alone."""
     return path.startswith("/dev/") and not path.startswith("/dev/shm")
 
 
-def followed(path: str) -> str:
+def resolve_local_links(path: str) -> str:
     """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
-    return _followed(tables.mounted(MOUNTS), path)
+    return _resolve_local_links(tables.read_mountinfo(MOUNTS), path)
 
 
-def _followed(mounts: list[tables.Mount], path: str) -> str:
+def _resolve_local_links(mounts: list[tables.Mount], path: str) -> str:
     remote = {each.point for each in mounts if each.remote}
     found = "/"
     parts = path.split("/")
@@ -81,7 +81,7 @@ def _followed(mounts: list[tables.Mount], path: str) -> str:
         if not parts:
             break
         found = os.path.normpath(os.path.join(found, parts.pop(0)))
-        if found in remote and tables.holder(mounts, found).remote:
+        if found in remote and tables.mount_containing(mounts, found).remote:
             break
         with contextlib.suppress(OSError):
             link = os.readlink(found)
@@ -92,11 +92,11 @@ def _followed(mounts: list[tables.Mount], path: str) -> str:
 
 def mount_of(path: str) -> tables.Mount:
     """Return the mount that contains a path. Only local links are followed: the storage may hang."""
-    mounts = tables.mounted(MOUNTS)
-    return tables.holder(mounts, _followed(mounts, path))
+    mounts = tables.read_mountinfo(MOUNTS)
+    return tables.mount_containing(mounts, _resolve_local_links(mounts, path))
 
 
-def reached(path: str) -> str:
+def resolve_and_automount(path: str) -> str:
     """Return a path without links, and have an idle automount on it mounted. Blocks while the share hangs."""
     real = os.path.realpath(path)
     if mount_of(real).idle:
@@ -105,41 +105,41 @@ def reached(path: str) -> str:
     return real
 
 
-def listed_point(path: str) -> str:
+def configured_mount_point(path: str) -> str:
     """Return the mount point that contains a path by /etc/fstab or by a unit; '' for the root."""
-    mounts = tables.mounted(MOUNTS)
-    points = [_followed(mounts, each.point) for each in tables.listed(FSTAB) if tables.is_automatic(each)]
-    return _deepest([*points, *units.points(UNITS)], path)
+    mounts = tables.read_mountinfo(MOUNTS)
+    points = [_resolve_local_links(mounts, each.point) for each in tables.read_fstab(FSTAB) if tables.is_automatic(each)]
+    return _deepest_mount_point([*points, *units.read_mount_points(UNITS)], path)
 
 
-def missing_point(path: str, mounted_at: str = "") -> str:
+def missing_mount_point(path: str, mounted_at: str = "") -> str:
     """Return the point above a path without links that lacks its mount, or ''. `mounted_at`: where a mount was before."""
     mount = mount_of(path)
-    listed = listed_point(path)
-    expected = _deepest([listed, mounted_at], path)
+    listed = configured_mount_point(path)
+    expected = _deepest_mount_point([listed, mounted_at], path)
     if len(expected) > len(mount.point):
         return expected
     return listed if mount.idle and listed == mount.point else ""
 
 
-def in_fstab(point: str) -> bool:
+def is_in_fstab(point: str) -> bool:
     """Return whether /etc/fstab describes this mount point."""
-    return any(followed(each.point) == point for each in tables.listed(FSTAB))
+    return any(resolve_local_links(each.point) == point for each in tables.read_fstab(FSTAB))
 
 
-def as_owner(path: str, call: Callable[[], T]) -> T:
+def call_as_owner_if_denied(path: str, call: Callable[[], T]) -> T:
     """Make a call that uses `path`. If a share refuses it because root is squashed, repeat it as the file's owner, and then as
     QEMU's user. An open file keeps these rights. All threads change their user meanwhile, so the daemon must not call this."""
     try:
         return call()
     except PermissionError:
-        for uid, gid in _owners(path) if os.geteuid() == 0 else ():
-            with contextlib.suppress(PermissionError), as_user(uid, gid):
+        for uid, gid in _candidate_owners(path) if os.geteuid() == 0 else ():
+            with contextlib.suppress(PermissionError), act_as_user(uid, gid):
                 return call()
         raise
 
 
-def _owners(path: str) -> Iterator[tuple[int, int]]:
+def _candidate_owners(path: str) -> Iterator[tuple[int, int]]:
     while not os.path.exists(path) and path != os.path.dirname(path):  # root may be unable to enter the directory
         path = os.path.dirname(path)
     with contextlib.suppress(OSError):
@@ -152,7 +152,7 @@ def _owners(path: str) -> Iterator[tuple[int, int]]:
 
 
 @contextlib.contextmanager
-def as_user(uid: int, gid: int) -> Iterator[None]:
+def act_as_user(uid: int, gid: int) -> Iterator[None]:
     """Let this process, which is root's, use files as another user."""
     before = os.getegid()
     try:
@@ -164,12 +164,12 @@ def as_user(uid: int, gid: int) -> Iterator[None]:
         os.setegid(before)
 
 
-def opened(path: str, flags: int) -> int:
+def open_on_share(path: str, flags: int) -> int:
     """Open a file on a share, as its owner if necessary. Raises OSError."""
-    return as_owner(path, lambda: os.open(path, flags))
+    return call_as_owner_if_denied(path, lambda: os.open(path, flags))
 
 
-def _kind(path: str) -> int:
+def _file_type(path: str) -> int:
     """Return the type of a file, or 0 if it does not exist. Raises OSError."""
     try:
         return stat.S_IFMT(os.stat(path).st_mode)
@@ -179,37 +179,37 @@ def _kind(path: str) -> int:
         return stat.S_IFREG
 
 
-def _room(path: str) -> os.statvfs_result:
-    return as_owner(path, lambda: os.statvfs(path))
+def _stat_file_system(path: str) -> os.statvfs_result:
+    return call_as_owner_if_denied(path, lambda: os.statvfs(path))
 
 
-def _read(path: str) -> None:
+def _read_first_block(path: str) -> None:
     """Read the first block from the storage itself, because the page cache answers long after a failure. Raises OSError."""
     try:
-        with open(opened(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file, mmap.mmap(-1, BLOCK) as block:
+        with open(open_on_share(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file, mmap.mmap(-1, BLOCK) as block:
             os.preadv(file.fileno(), [block], 0)
     except OSError as error:
         if error.errno not in ANSWERED:
             raise OSError(error.errno, error.strerror, path) from None
 
 
-def flush(path: str) -> None:
+def flush_pending_writes(path: str) -> None:
     """Return when the writes that an ended process has left in the kernel for this file, device or directory are over.
 
     An error is an answer too: the kernel has given the writes up.
     """
     with contextlib.suppress(OSError):
-        _room(path)  # NFS asks its server, even if the file cannot be opened
-        if (kind := _kind(path)) not in (stat.S_IFREG, stat.S_IFBLK):
+        _stat_file_system(path)  # NFS asks its server, even if the file cannot be opened
+        if (kind := _file_type(path)) not in (stat.S_IFREG, stat.S_IFBLK):
             return
-        with open(opened(path, os.O_RDONLY), "rb", buffering=0) as file:
+        with open(open_on_share(path, os.O_RDONLY), "rb", buffering=0) as file:
             os.fsync(file)
             if kind == stat.S_IFREG:
                 file.read(1)  # on NFS, a buffered read waits for all direct writes to the file
-        _read(path)
+        _read_first_block(path)
 
 
-def _accepts(servers: list[str]) -> bool:
+def _any_server_accepts(servers: list[str]) -> bool:
     """Return whether one of these servers, each "HOST PORT", accepts a connection. Raises OSError if no name resolves."""
     with contextlib.ExitStack() as stack:
         waiting, deadline = select.poll(), time.monotonic() + CONNECT_S
@@ -240,68 +240,69 @@ class Probe:
         self.mounted_at, self._answered = mounted_at, answered
         self.free = 1.0
 
-    def _ask(self, request: Callable[[str], T], path: str) -> T:
+    def _call_and_report_progress(self, request: Callable[[str], T], path: str) -> T:
         answer = request(path)
         self._answered()
         return answer
 
-    def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
+    def find_failure(self, path: str, disks: list[tuple[str, bool]]) -> str:
         """Return why the storage has failed, or ''."""
         if path == BACKING:
-            self._backing([each for each, _ in disks])
+            self._probe_backing_volumes([each for each, _ in disks])
             return ""
         try:
             if not path.startswith("/"):
-                return "" if _accepts([each for each, _ in disks]) else NO_SERVER
-            if names_devices(path) or self._ask(_kind, path) == stat.S_IFBLK:
-                self._devices(path, [each for each, _ in disks])
+                return "" if _any_server_accepts([each for each, _ in disks]) else NO_SERVER
+            if is_device_path(path) or self._call_and_report_progress(_file_type, path) == stat.S_IFBLK:
+                self._probe_devices(path, [each for each, _ in disks])
             else:
-                self._directory(path, disks)
+                self._probe_directory(path, disks)
         except Failed as error:
             return str(error)
         except OSError as error:
             return f"{error.filename}: " * (error.filename not in (None, path)) + (error.strerror or str(error))
         return ""
 
-    def _backing(self, volumes: list[str]) -> None:
-        """Only a hang counts: after an error, DRBD goes on with the other host's disk."""
+    def _probe_backing_volumes(self, volumes: list[str]) -> None:
+        """Read the first block of each backing volume of the mirrors. Only a hang counts: after an error, DRBD goes on with the
+        other host's disk."""
         for each in volumes:
             with contextlib.suppress(OSError):
-                _read(each)
+                _read_first_block(each)
             self._answered()
 
-    def _mount_point(self, path: str) -> str:
+    def _require_mount_point(self, path: str) -> str:
         """Return the mount point of a directory. Raises Failed if a mount below that point is missing."""
-        real = self._ask(reached, path)
-        if missing := missing_point(real, self.mounted_at):
+        real = self._call_and_report_progress(resolve_and_automount, path)
+        if missing := missing_mount_point(real, self.mounted_at):
             raise Failed(missing + NOT_MOUNTED)
         return mount_of(real).point
 
-    def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
-        point = self._mount_point(path)
-        room = self._ask(_room, path)  # NFS and FUSE ask their server, unlike for stat
+    def _probe_directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
+        point = self._require_mount_point(path)
+        room = self._call_and_report_progress(_stat_file_system, path)  # NFS and FUSE ask their server, unlike for stat
         plenty = room.f_bavail * room.f_frsize >= PLENTY or not room.f_blocks
         self.free = 1.0 if plenty else room.f_bavail / room.f_blocks
         if room.f_flag & os.ST_RDONLY and any(written for _, written in disks):
             raise Failed("it is mounted read-only")
         if mount_of(point).kind not in NFS:  # there, a file may be delegated to a lost node, and block for the server's lease
-            self._files(path, disks)
+            self._probe_files(path, disks)
         self.mounted_at = point
 
-    def _files(self, path: str, disks: list[tuple[str, bool]]) -> None:
-        kinds = {each: self._ask(_kind, each) for each, _ in disks}
+    def _probe_files(self, path: str, disks: list[tuple[str, bool]]) -> None:
+        kinds = {each: self._call_and_report_progress(_file_type, each) for each, _ in disks}
         if disks and not any(kinds.values()) and not os.listdir(path):
             raise Failed("it is empty, so it is probably not mounted")
         files = [each for each, kind in kinds.items() if kind == stat.S_IFREG]
         for each in (*files[:1], *(each for each, kind in kinds.items() if kind == stat.S_IFBLK)):
-            self._ask(_read, each)
+            self._call_and_report_progress(_read_first_block, each)
 
-    def _devices(self, path: str, disks: list[str]) -> None:
-        there = [each for each in dict.fromkeys((path, *disks)) if _kind(each) == stat.S_IFBLK]
+    def _probe_devices(self, path: str, disks: list[str]) -> None:
+        there = [each for each in dict.fromkeys((path, *disks)) if _file_type(each) == stat.S_IFBLK]
         if not there and (disks or not os.path.isdir(path)):
             raise Failed(NO_DEVICE)
         for each in there:
-            self._ask(_read, each)
+            self._call_and_report_progress(_read_first_block, each)
 
 
 def main() -> None:
@@ -309,12 +310,12 @@ def main() -> None:
     probe = Probe(answered=lambda: os.write(0, PROGRESS))
     while request := os.read(0, 1 << 18):
         path, disks, probe.mounted_at = json.loads(request)
-        os.write(0, json.dumps([probe.test(path, disks), probe.mounted_at, probe.free]).encode())
+        os.write(0, json.dumps([probe.find_failure(path, disks), probe.mounted_at, probe.free]).encode())
 
 
 if __name__ == "__main__":
     if sys.argv[1:]:
         for argument in sys.argv[1:]:
-            flush(argument)
+            flush_pending_writes(argument)
     else:
         main()

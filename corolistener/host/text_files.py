@@ -21,7 +21,7 @@ def read(path: str, most: int, what: str) -> bytes:
             data = sys.stdin.buffer.read(most + 1)
         else:
             with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
-                data = _first_byte(file)
+                data = _await_pipe_writer(file)
                 os.set_blocking(file.fileno(), True)
                 data += file.read(most + 1)
     except OSError as error:
@@ -31,7 +31,7 @@ def read(path: str, most: int, what: str) -> bytes:
     return data
 
 
-def _first_byte(file: BinaryIO) -> bytes:
+def _await_pipe_writer(file: BinaryIO) -> bytes:
     """Wait for the writer of a named pipe, and return what the test for a writer has consumed. A writer may be slow."""
     waiting = select.poll()
     waiting.register(file, select.POLLIN)

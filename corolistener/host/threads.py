@@ -21,7 +21,7 @@ T = TypeVar("T")
 _running: set[object] = set()
 
 
-def started(function: Callable[[], T], urgent: bool = False) -> concurrent.futures.Future[T]:
+def start_thread(function: Callable[[], T], urgent: bool = False) -> concurrent.futures.Future[T]:
     """Run the function in a new thread and return a future. If the caller drops the future, the function keeps running.
 
     An `urgent` thread has the caller's real-time priority from its start. Its child processes do not.
@@ -29,10 +29,10 @@ def started(function: Callable[[], T], urgent: bool = False) -> concurrent.futur
     result: concurrent.futures.Future[T] = concurrent.futures.Future()
     result.set_running_or_notify_cancel()
 
-    def run() -> None:
+    def run_and_set_result() -> None:
         try:
             if inherits:
-                realtime.enter()
+                realtime.raise_thread_priority()
             result.set_result(function())
         except BaseException as error:  # noqa: BLE001 - the future passes the exception to the caller
             result.set_exception(error)
@@ -40,38 +40,39 @@ def started(function: Callable[[], T], urgent: bool = False) -> concurrent.futur
             _running.discard(result)
 
     _running.add(result)
-    inherits = urgent and realtime.pass_on()
+    inherits = urgent and realtime.let_new_threads_inherit()
     try:
-        _thread.start_new_thread(run, ())  # Thread.start would block the event loop until the new thread has got a processor
+        # Thread.start would block the event loop until the new thread has got a processor
+        _thread.start_new_thread(run_and_set_result, ())
     finally:
         if inherits:
-            realtime.enter()
+            realtime.raise_thread_priority()
     return result
 
 
-async def detached(function: Callable[[], T]) -> T:
+async def run_in_thread(function: Callable[[], T]) -> T:
     """Run the function in a new thread and return its result. If the caller is cancelled, the function keeps running."""
-    return await asyncio.wrap_future(started(function))
+    return await asyncio.wrap_future(start_thread(function))
 
 
-async def shielded(future: "asyncio.Future[T]") -> T:
+async def await_shielded(future: "asyncio.Future[T]") -> T:
     """Return the future's result. If the caller is cancelled, the future goes on, and its exception is dropped.
 
     From Python 3.14 on, `asyncio.shield` would report that exception to the event loop, which logs it as a bug.
     """
-    future.add_done_callback(heard)
+    future.add_done_callback(silence_task_exception)
     await asyncio.wait({future})
     return future.result()
 
 
-def heard(task: "asyncio.Future[T]") -> None:
+def silence_task_exception(task: "asyncio.Future[T]") -> None:
     """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
     if not task.cancelled():
         task.exception()
 
 
 class ThreadLimit:
-    """Runs calls like `detached`, but at most `most` at a time. Further callers wait.
+    """Runs calls like `run_in_thread`, but at most `most` at a time. Further callers wait.
 
     A call counts until its thread ends, also if its caller has given up. So threads do not pile up on a system that hangs.
     """
@@ -79,26 +80,26 @@ class ThreadLimit:
     def __init__(self, most: int) -> None:
         self._free = asyncio.Semaphore(most)
 
-    async def detached(self, function: Callable[[], T]) -> T:
+    async def run_in_thread(self, function: Callable[[], T]) -> T:
         """Run the function in a new thread and return its result."""
         await self._free.acquire()
         try:
-            running = asyncio.wrap_future(started(function))
+            running = asyncio.wrap_future(start_thread(function))
         except RuntimeError:  # no thread can be started
             self._free.release()
             raise
         running.add_done_callback(lambda _: self._free.release())
-        return await shielded(running)
+        return await await_shielded(running)
 
 
-def abandon(status: int) -> None:
+def skip_thread_cleanup_at_exit(status: int) -> None:
     """Register an exit handler that calls `os._exit(status)` if other threads are still running.
 
     This skips the interpreter's cleanup of thread state. Python 3.11.2 crashes in that cleanup if a running thread has just
     started another thread.
     """
 
-    def end() -> None:
+    def exit_if_threads_run() -> None:
         if _running or threading.active_count() > 1:
             try:
                 sys.stdout.flush()
@@ -106,4 +107,4 @@ def abandon(status: int) -> None:
             finally:
                 os._exit(status)
 
-    atexit.register(end)  # `end` runs after Python has joined all non-daemon threads
+    atexit.register(exit_if_threads_run)  # `exit_if_threads_run` runs after Python has joined all non-daemon threads

@@ -7,6 +7,6 @@ When = Callable[[Callable[[], object]], Awaitable[None]]
 """Waits until a condition on the core or the settings has been true. A check that has nothing to do waits there."""
 
 
-async def tick(period_s: float) -> None:
+async def sleep_until_tick(period_s: float) -> None:
     """Sleep until the clock reaches the next multiple of `period_s`. Checks with related periods so run together."""
     await asyncio.sleep(period_s - asyncio.get_running_loop().time() % period_s)

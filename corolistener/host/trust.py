@@ -28,51 +28,55 @@ SHEBANG_MOST = 256
 """The maximum length of a shebang line that the kernel reads, in bytes."""
 
 
-def objection(path: str | Path) -> str | None:
+def why_untrusted(path: str | Path) -> str | None:
     """Explain why `path` is not trusted, and how to fix that. Returns None if it is trusted or does not exist. Blocks.
 
     A missing file in a trusted directory is trusted, because only root can create it.
     """
     try:
-        return _walk(os.path.join(os.getcwd(), path))
+        return _why_path_untrusted(os.path.join(os.getcwd(), path))
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
         return f"cannot be examined: {error.strerror or error}"
 
 
-def require(path: str | Path) -> None:
+def require_trusted(path: str | Path) -> None:
     """Raises ConfigError unless `path` is trusted."""
-    if (why := objection(path)) is not None:
+    if (why := why_untrusted(path)) is not None:
         raise ConfigError(str(path), 0, why)
 
 
-def read(path: str | Path, most: int) -> bytes:
+def read_trusted(path: str | Path, most: int) -> bytes:
     """Read a trusted file of at most `most` bytes. /dev/null counts as an empty file. Blocks. Raises ConfigError, OSError."""
-    require(path)
+    require_trusted(path)
     look = os.stat(path)
     if stat.S_ISDIR(look.st_mode):
         raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
-    return b"" if is_null(look) else files.read(Path(path), most)[0]
+    return b"" if is_dev_null(look) else files.read_limited(Path(path), most)[0]
 
 
-def objections(programs: Iterable[str]) -> list[ConfigError]:
+def untrusted_program_errors(programs: Iterable[str]) -> list[ConfigError]:
     """Report an error for each program that is untrusted, or whose shebang names an untrusted interpreter. Blocks."""
     found = []
     for program in dict.fromkeys(programs):
-        why = objection(program)
-        if why is None and (interpreter := _interpreter(program)) and (why := objection(interpreter)) is not None:
+        why = why_untrusted(program)
+        if (
+            why is None
+            and (interpreter := _read_shebang_interpreter(program))
+            and (why := why_untrusted(interpreter)) is not None
+        ):
             why = f"its interpreter {interpreter}: {why}"
         if why is not None:
             found.append(ConfigError(program, 0, why))
     return found
 
 
-def _walk(path: str) -> str | None:
+def _why_path_untrusted(path: str) -> str | None:
     """Check every component of a path, and of the targets of its links, in the order in which the kernel follows them."""
     left, place, links = deque(path.split("/")), "/", 0
     around = os.lstat(place)
-    if why := _judged(place, around, around):
+    if why := _why_component_untrusted(place, around, around):
         return why
     while left:
         name = left.popleft()
@@ -84,7 +88,7 @@ def _walk(path: str) -> str | None:
             continue
         entry = os.path.join(place, name)
         look = os.lstat(entry)
-        if why := _judged(entry, look, around):
+        if why := _why_component_untrusted(entry, look, around):
             return why
         if stat.S_ISLNK(look.st_mode):
             links += 1
@@ -100,7 +104,7 @@ def _walk(path: str) -> str | None:
     return None
 
 
-def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | None:
+def _why_component_untrusted(path: str, look: os.stat_result, around: os.stat_result) -> str | None:
     """Return why one path component is not trusted, or None. `around` is the directory that contains it.
 
     In a sticky directory that others may write, such as /tmp, other users can rename only their own files. But they can plant a
@@ -108,33 +112,37 @@ def _judged(path: str, look: os.stat_result, around: os.stat_result) -> str | No
     """
     if look.st_uid not in (0, os.geteuid()):
         if stat.S_ISLNK(look.st_mode):
-            return f"the symbolic link {path} belongs to {user(look.st_uid)}: remove it, or chown -h root {quote(path)}"
+            return (
+                f"the symbolic link {path} belongs to {describe_user(look.st_uid)}: remove it, or chown -h root {quote(path)}"
+            )
         what = "the directory " if stat.S_ISDIR(look.st_mode) else ""
-        return f"{what}{path} belongs to {user(look.st_uid)}, who can change it: chown root {quote(path)}"
+        return f"{what}{path} belongs to {describe_user(look.st_uid)}, who can change it: chown root {quote(path)}"
     mode = stat.S_IMODE(look.st_mode)
-    if is_null(look):
+    if is_dev_null(look):
         return None
     if stat.S_ISLNK(look.st_mode) or not mode & OTHERS_WRITE:
-        return _linked(path, look, around)
+        return _why_hard_link_untrusted(path, look, around)
     if stat.S_ISDIR(look.st_mode):
         if mode & stat.S_ISVTX:
             return None
-        return f"{_writers(look)} can replace what is in the directory {path} (mode {mode:04o}): chmod go-w {quote(path)}"
-    return f"{_writers(look)} can write {path} (mode {mode:04o}): chmod go-w {quote(path)}"
+        return (
+            f"{_describe_writers(look)} can replace what is in the directory {path} (mode {mode:04o}): chmod go-w {quote(path)}"
+        )
+    return f"{_describe_writers(look)} can write {path} (mode {mode:04o}): chmod go-w {quote(path)}"
 
 
-def is_null(look: os.stat_result) -> bool:
+def is_dev_null(look: os.stat_result) -> bool:
     """Whether the file is /dev/null. Anyone may write to /dev/null, but that is safe because it always stays empty."""
     return stat.S_ISCHR(look.st_mode) and look.st_rdev == os.makedev(1, 3)
 
 
-def _linked(path: str, look: os.stat_result, around: os.stat_result) -> str | None:
+def _why_hard_link_untrusted(path: str, look: os.stat_result, around: os.stat_result) -> str | None:
     if stat.S_ISREG(look.st_mode) and look.st_nlink > 1 and stat.S_IMODE(around.st_mode) & OTHERS_WRITE:
         return f"{path} is one of {look.st_nlink} hard links in a directory that others can write: move a copy elsewhere"
     return None
 
 
-def _writers(look: os.stat_result) -> str:
+def _describe_writers(look: os.stat_result) -> str:
     """Describe who can write to the file besides its owner, for use in an error message."""
     if look.st_mode & stat.S_IWOTH:
         return "every user"
@@ -144,7 +152,7 @@ def _writers(look: os.stat_result) -> str:
         return f"the group {look.st_gid}"
 
 
-def user(uid: int) -> str:
+def describe_user(uid: int) -> str:
     """The name and uid of a user."""
     try:
         return f"{pwd.getpwuid(uid).pw_name} (uid {uid})"
@@ -152,7 +160,7 @@ def user(uid: int) -> str:
         return f"uid {uid}"
 
 
-def _interpreter(program: str) -> str | None:
+def _read_shebang_interpreter(program: str) -> str | None:
     """Return the interpreter of a script, or None for any other file. O_NONBLOCK avoids hanging if the path is a pipe."""
     try:
         descriptor = os.open(program, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)

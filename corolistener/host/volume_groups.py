@@ -14,17 +14,17 @@ PLAIN_REPORTS = (
 )
 """LVM's defaults for the form of a report. A user's lvm.conf may ask for another form, such as JSON."""
 IDENTIFYING = (("vgs", "vg_uuid,vg_tags"), ("lvs", "lv_uuid,lv_tags"))
-"""The reports that `fingerprint` needs, with | between their fields."""
+"""The reports that `fingerprint_from_reports` needs, with | between their fields."""
 
 
-def usable() -> list[str]:
+def list_usable() -> list[str]:
     """Return the groups that LVM lets this machine use."""
-    return _report("vgs", "vg_name").split()
+    return _run_lvm_report("vgs", "vg_name").split()
 
 
 def why_not_own(group: str) -> str:
     """Return how LVM marks a group as that of other hosts, or ''."""
-    for line in _report("vgs", "vg_name,vg_attr,vg_systemid", "--foreign", "--shared").splitlines():
+    for line in _run_lvm_report("vgs", "vg_name,vg_attr,vg_systemid", "--foreign", "--shared").splitlines():
         name, _, rest = line.strip().partition("|")
         attributes, _, owner = rest.partition("|")
         if name != group:
@@ -33,12 +33,12 @@ def why_not_own(group: str) -> str:
             return "is shared between hosts"
         if attributes[2:3] == "x":
             return "is exported"
-        if owner and group not in usable():
+        if owner and group not in list_usable():
             return f"belongs to the host {owner}"
     return ""
 
 
-def fingerprint(of_group: str, of_volumes: str) -> str:
+def fingerprint_from_reports(of_group: str, of_volumes: str) -> str:
     """Return a value that is equal on all hosts that see one group.
 
     Hosts that were cloned from one disk have the same UUID too. Their mirrors tell them apart, or an operator's tag.
@@ -51,17 +51,17 @@ def fingerprint(of_group: str, of_volumes: str) -> str:
     return hashlib.sha256(" ".join([uuid, *sorted(own_tags), *sorted(volumes)]).encode()).hexdigest()[:16]
 
 
-def fingerprint_of(group: str | None) -> str:
-    """Return '' without a group, or if LVM fails."""
+def read_fingerprint(group: str | None) -> str:
+    """Return the group's fingerprint, or '' without a group or if LVM fails."""
     if group is None:
         return ""
     try:
-        return fingerprint(*(_report(verb, fields, group) for verb, fields in IDENTIFYING))
+        return fingerprint_from_reports(*(_run_lvm_report(verb, fields, group) for verb, fields in IDENTIFYING))
     except EffectError:
         return ""
 
 
-def _report(verb: str, fields: str, *more: str) -> str:
+def _run_lvm_report(verb: str, fields: str, *more: str) -> str:
     config = PLAIN_REPORTS
     if not lvm_filter.hides_mirrors():
         config += f" devices {{ filter = [ {lvm_filter.RULE} ] }}"

@@ -25,7 +25,7 @@ VENDORS = (
 )
 
 
-def weakness(identity: str) -> str:
+def describe_watchdog_weakness(identity: str) -> str:
     """Return why this node's clock and watchdog cannot guarantee a timely reset, or '' if no weakness is found.
 
     `identity` is the name of the watchdog, or '' if the node has no watchdog.
@@ -35,22 +35,22 @@ def weakness(identity: str) -> str:
     return "this node is a virtual machine: its clock and its watchdog stop when it is suspended" if virtual() else ""
 
 
-def identity(device: str) -> str:
+def read_driver_identity(device: str) -> str:
     """The name that a watchdog's driver reports, '' if unknown. Does not open the device, because that would arm it."""
     name = Path(device).resolve().name
-    return _text(WATCHDOGS / ("watchdog0" if name == "watchdog" else name) / "identity")
+    return _read_text(WATCHDOGS / ("watchdog0" if name == "watchdog" else name) / "identity")
 
 
 def virtual() -> bool:
     """Whether this machine is virtual. Xen's dom0 counts as physical, although it runs on a hypervisor."""
-    if "control_d" in _text(XEN):
+    if "control_d" in _read_text(XEN):
         return False
-    flags = next((line.split() for line in _text(CPUINFO).splitlines() if line.startswith("flags")), [])
-    vendor = f"{_text(DMI / 'sys_vendor')} {_text(DMI / 'product_name')}".lower()
+    flags = next((line.split() for line in _read_text(CPUINFO).splitlines() if line.startswith("flags")), [])
+    vendor = f"{_read_text(DMI / 'sys_vendor')} {_read_text(DMI / 'product_name')}".lower()
     return "hypervisor" in flags or any(name in vendor for name in VENDORS)
 
 
-def _text(path: Path) -> str:
+def _read_text(path: Path) -> str:
     with contextlib.suppress(OSError):
         return path.read_text(encoding="utf-8", errors="replace").strip()
     return ""

@@ -13,7 +13,7 @@ WORKERS_MOST = 4
 
 
 @contextlib.contextmanager
-def free_lock(lock: str) -> Iterator[tuple[int, ...] | None]:
+def acquire_worker_slot(lock: str) -> Iterator[tuple[int, ...] | None]:
     """Provide the descriptor of a free lock file, or None if all are taken. With `lock` '', there is no bound.
 
     The worker inherits the lock, and so holds it until it is really gone.

@@ -62,7 +62,7 @@ class Access:
 def read_token(path: str) -> bytes:
     """Return the token in a file. Raises ConfigError, whose text never has the file's content."""
     try:
-        data, look = files.read(Path(path), 4096)
+        data, look = files.read_limited(Path(path), 4096)
     except OSError as error:
         raise ConfigError(path, 0, f"the token cannot be read: {error.strerror}") from None
     if look.st_mode & 0o007:
@@ -77,7 +77,7 @@ def read_tls(certificate: str, key: str) -> ssl.SSLContext:
     """Return the context for TLS 1.2 and later. Raises ConfigError."""
     for path in (certificate, key):
         try:
-            files.read(Path(path), 1 << 20)
+            files.read_limited(Path(path), 1 << 20)
         except OSError as error:
             raise ConfigError(path, 0, f"cannot be read: {error.strerror}") from None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)

@@ -25,7 +25,7 @@ from corolistener.client import ClientError, aio
 from corolistener.diagnosis.problems import find_problems, vm_counts
 from corolistener.effects.store.record import FAILURE, LOSS, OVER
 from corolistener.errors import RequestRefused
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.text import tolerance, vm_text
 
 POLL_S, STALE_S = 1.0, 4.0
@@ -234,7 +234,7 @@ class Watcher:
         except RequestRefused:  # no quorum, or the ledger is not open
             layout = None
         if self._changed("layout", layout):
-            self._set(tolerance=layout and await detached(lambda: tolerance.summary(layout)))
+            self._set(tolerance=layout and await run_in_thread(lambda: tolerance.summary(layout)))
 
     async def _events(self, daemon: aio.Client) -> None:
         with contextlib.suppress(RequestRefused):  # `_incidents` reports why

@@ -52,7 +52,7 @@ def load(path: str | None) -> tuple[Settings, ConfigError | None]:
         return settings_module.load_to_run(path), None
     except ConfigError as error:
         kept = _kept(path)
-        if kept is None or any(trust.objections(kept.programs())):
+        if kept is None or any(trust.untrusted_program_errors(kept.programs())):
             raise
         return kept, error
 

@@ -82,7 +82,7 @@ class Reading:
 
     def read_toml(self, *, must_exist: bool) -> None:
         try:
-            data = trust.read(self.path, toml_text.MOST)
+            data = trust.read_trusted(self.path, toml_text.MOST)
         except FileNotFoundError:
             if must_exist:
                 self.refuse(0, "there is no such file")

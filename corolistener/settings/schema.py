@@ -491,7 +491,7 @@ def load_to_run(path: str | None = None) -> Settings:
     Raises ConfigError if a user other than root can modify any of those programs.
     """
     settings = load(path)
-    for problem in trust.objections(settings.programs()):
+    for problem in trust.untrusted_program_errors(settings.programs()):
         raise problem
     return settings
 

@@ -48,7 +48,7 @@ class Inherited:
 def read(path: str) -> bytes:
     """Return the installed text, or b"" if there is no such file. Raises ConfigError, OSError."""
     try:
-        return trust.read(path, SETTINGS_MOST)
+        return trust.read_trusted(path, SETTINGS_MOST)
     except (FileNotFoundError, NotADirectoryError):
         return b""
 

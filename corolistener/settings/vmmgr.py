@@ -53,7 +53,7 @@ def _value(text: str) -> str:
 
 
 def _drop_ins(directory: Path) -> list[Path]:
-    trust.require(directory)
+    trust.require_trusted(directory)
     try:
         entries = sorted(directory.iterdir())
     except (FileNotFoundError, NotADirectoryError):
@@ -65,7 +65,7 @@ def _drop_ins(directory: Path) -> list[Path]:
 
 def _text(path: Path) -> str:
     try:
-        return text_files.decode(trust.read(path, MOST), str(path), "surrogateescape")
+        return text_files.decode(trust.read_trusted(path, MOST), str(path), "surrogateescape")
     except FileNotFoundError:
         return ""
     except OSError as error:

@@ -101,7 +101,7 @@ def busy(path: Path, intake: Path, seconds: float) -> list[Figure]:
     normal = sys.getswitchinterval()
     sys.setswitchinterval(SWITCH_S)
     with contextlib.suppress(PermissionError):
-        realtime.enter()
+        realtime.raise_thread_priority()
     try:
         begin = asyncio.run(feed())
     finally:

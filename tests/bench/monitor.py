@@ -79,7 +79,8 @@ def delay_ms(cluster: Recorded, seconds: float, changes: bool = False) -> float:
     """Return the 99th percentile of the loop's delay. With `changes`, a VM changes every CHANGE_S."""
 
     async def ticks() -> list[float]:
-        realtime.enter()  # as the daemon's loop; otherwise the delay is the wait for a processor beside the web process
+        # As the daemon's loop does. Otherwise the delay is the wait for a processor beside the web process.
+        realtime.raise_thread_priority()
         late, began = [], time.monotonic()
         for tick in range(int(seconds / TICK_S)):
             due = began + tick * TICK_S  # on a fixed grid, so a long stall counts for every tick that it covers

@@ -12,8 +12,8 @@ from corolistener.daemon.node.async_effect import ImmediateEffect
 from corolistener.effects.service import probes
 from corolistener.errors import EffectError
 from corolistener.host import realtime
-from corolistener.host.threads import started
-from corolistener.host.ticks import tick
+from corolistener.host.threads import start_thread
+from corolistener.host.ticks import sleep_until_tick
 
 
 def at_once(perform):
@@ -48,7 +48,7 @@ def test_checks_that_began_apart_wake_together(monkeypatch):
         with monkeypatch.context() as patch:
             patch.setattr(asyncio, "sleep", sleep)
             patch.setattr(asyncio.get_running_loop(), "time", lambda: began)
-            await tick(period_s)
+            await sleep_until_tick(period_s)
         return began + slept[0]
 
     assert {asyncio.run(wakes_at(*each)) for each in ((9.625, 0.5), (9.25, 1), (8.0, 2), (6.5, 5))} == {10}
@@ -70,18 +70,18 @@ def policies():
 
 def test_only_an_urgent_thread_of_a_real_time_thread_has_the_priority():
     ordinary, urgent = (os.SCHED_OTHER, os.SCHED_OTHER), (os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.SCHED_OTHER)
-    assert started(policies, urgent=True).result() == ordinary
+    assert start_thread(policies, urgent=True).result() == ordinary
 
     def loop():
-        realtime.enter()
-        return started(policies, urgent=True).result(), started(policies).result(), policies()
+        realtime.raise_thread_priority()
+        return start_thread(policies, urgent=True).result(), start_thread(policies).result(), policies()
 
     try:
-        assert started(loop).result() == (urgent, ordinary, urgent)
+        assert start_thread(loop).result() == (urgent, ordinary, urgent)
     except PermissionError:
         pytest.skip("real-time priority is not permitted here")
 
 
 def test_the_caller_does_not_wait_for_a_new_thread(monkeypatch):
     monkeypatch.delattr(threading.Thread, "start")  # it waits until the thread runs
-    assert started(lambda: 1).result() == 1
+    assert start_thread(lambda: 1).result() == 1

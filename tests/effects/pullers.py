@@ -10,7 +10,7 @@ import msgspec
 
 from corolistener.effects.peer.pull import Pull, PullResult, pull_and_install, receive_frame
 from corolistener.effects.peer.pull_server import PullServer
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 
@@ -89,7 +89,7 @@ class Asking:
         """Run `config pull`. The timeout is never reached unless the test sets a short one."""
         paths = (self.key, self.authkey)
         wanted = Pull(self.conf, paths, self.port, source, token, force, timeout_s)
-        return await detached(lambda: pull_and_install(wanted))
+        return await run_in_thread(lambda: pull_and_install(wanted))
 
     def run(self, scene: Callable[["Asking"], Awaitable[None]]) -> None:
         """Run the test coroutine, then stop all servers."""

@@ -45,7 +45,7 @@ def holding(script):
 
 
 def others(device):
-    return [each.words for each in device_holders.of(device) if each.pid != os.getpid()]
+    return [each.words for each in device_holders.find_by_path(device) if each.pid != os.getpid()]
 
 
 def test_a_process_is_named_once(device):
@@ -80,7 +80,7 @@ def test_the_devices_of_kpartx_and_md(tmp_path, monkeypatch):
     (holders / "dm-3/dm").mkdir(parents=True)
     (holders / "dm-3/dm/name").write_text("web1\n")
     monkeypatch.setattr(device_holders, "SYS", tmp_path)
-    found = device_holders.find({os.makedev(147, 7400)})
+    found = device_holders.find_by_numbers({os.makedev(147, 7400)})
     assert [each.words for each in found] == ["the device /dev/mapper/web1", "the device /dev/md0"]
 
 
@@ -92,5 +92,5 @@ def test_a_dead_share_does_not_stop_the_search(device, tmp_path):
 
 
 def test_a_missing_device_has_no_holder():
-    assert device_holders.of("/dev/no-such-device") == []
-    assert device_holders.of("/dev/null") == []
+    assert device_holders.find_by_path("/dev/no-such-device") == []
+    assert device_holders.find_by_path("/dev/null") == []

@@ -29,7 +29,7 @@ def module_version(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     "release", ["5.10.0-30-amd64", "6.1.0-40-amd64", "6.3.13", "6.6.130", "6.12.77+deb13-amd64", "6.18.17", "6.19.7", "7.0", ""]
 )
 def test_sound_kernels(release: str) -> None:
-    assert drbd_kernel.risk_of(release) == ""
+    assert drbd_kernel.risk_of_release(release) == ""
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_sound_kernels(release: str) -> None:
     ],
 )
 def test_affected_kernels_are_told_what_to_boot(release: str, sound: str) -> None:
-    assert drbd_kernel.risk_of(release).endswith(f"boot Linux {sound} or later")
+    assert drbd_kernel.risk_of_release(release).endswith(f"boot Linux {sound} or later")
 
 
 def test_only_the_kernels_own_module_is_judged(module_version: Path) -> None:

@@ -42,8 +42,8 @@ process = kernel.Process(first.pid)
 first.wait()
 pathlib.Path("/proc/sys/kernel/ns_last_pid").write_text(str(first.pid - 1))
 second = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
-process.signal(9)
-print(second.pid == first.pid, process.wait(0), end=" ")
+process.send_signal(9)
+print(second.pid == first.pid, process.wait_for_exit(0), end=" ")
 second.communicate()
 print(second.returncode)
 """
@@ -79,14 +79,14 @@ def test_the_filter_reaches_grandchildren():
 
 
 def test_a_program_gets_its_input_and_is_reaped(on_host):
-    program, output = on_host(lambda: asyncio.run(Programs().output(["sh", "-c", "echo $$; cat; exit 3"], b"facts")))
+    program, output = on_host(lambda: asyncio.run(Programs().run_with_output(["sh", "-c", "echo $$; cat; exit 3"], b"facts")))
     pid, facts = output.split()
     assert (program.code, facts, Path("/proc", pid).exists()) == (3, "facts", False)
 
 
 def test_a_memory_file_has_no_path_and_is_not_inherited(on_host):
     def story():
-        with open(kernel.memory_file("test"), "rb") as file:
+        with open(kernel.create_memory_file("test"), "rb") as file:
             return os.fstat(file.fileno()).st_nlink, os.get_inheritable(file.fileno())
 
     assert on_host(story) == (0, False)
@@ -116,10 +116,10 @@ def test_a_process_has_not_ended_while_a_thread_of_it_runs(on_host):
     def story():
         with kernel.Process(child.pid) as process:
             while child.pid in processes.find_marked("lingering"):  # until it is shown as a zombie
-                assert not process.wait(0.01)
-            assert not process.wait(0.01)
-            process.signal(signal.SIGKILL)
-            assert process.wait(60)
+                assert not process.wait_for_exit(0.01)
+            assert not process.wait_for_exit(0.01)
+            process.send_signal(signal.SIGKILL)
+            assert process.wait_for_exit(60)
 
     with subprocess.Popen(
         [sys.executable, "-Sc", LINGERING], stdin=subprocess.PIPE, env={processes.MARK: "lingering"}
@@ -173,7 +173,7 @@ def test_a_program_that_cannot_be_watched_does_not_go_on(monkeypatch):
     with pytest.raises(OSError, match="no descriptor"):
         asyncio.run(Programs().run(["sleep", "60"], {}, b""))
     with started[0] as process:
-        assert process.wait(30)
+        assert process.wait_for_exit(30)
 
 
 def test_only_one_module_uses_what_old_hosts_lack():

@@ -20,7 +20,7 @@ from corolistener.host import lvm_filter
     ],
 )
 def test_a_filter_is_judged(value, hides):
-    assert lvm_filter.rejects(value) == hides
+    assert lvm_filter.rejects_mirrors(value) == hides
 
 
 def test_our_rule_names_the_minors_of_mirrors():
@@ -40,4 +40,4 @@ def test_a_filter_of_the_user_beside_ours_is_found(tmp_path, monkeypatch, main, 
     for name, file, text in (("MAIN_CONF", "lvm.conf", main), ("CONF", "lvmlocal.conf", local)):
         monkeypatch.setattr(lvm_filter, name, tmp_path / file)
         (tmp_path / file).write_bytes(text)
-    assert lvm_filter.rival() == (rival and tmp_path / rival)
+    assert lvm_filter.find_conflicting_filter() == (rival and tmp_path / rival)

@@ -37,26 +37,26 @@ def pacemaker(files: Path) -> Iterator[None]:
 
 
 def test_pacemaker_with_vms(files: Path, pacemaker: None) -> None:
-    assert (list(other_managers.rivals()), other_managers.addresses()) == ([], {})
+    assert (list(other_managers.find_rivals()), other_managers.pacemaker_addresses()) == ([], {})
     (files / "cib.xml").write_text(CIB)
-    assert other_managers.addresses() == {"192.0.2.10": "vip"}
-    [found] = other_managers.rivals()
+    assert other_managers.pacemaker_addresses() == {"192.0.2.10": "vip"}
+    [found] = other_managers.find_rivals()
     assert (found.name, found.vms) == ("Pacemaker", ("web",))
     assert "maintenance-mode" in str(found)
     (files / "cib.xml").write_text(CIB.replace("VirtualDomain", "apache"))
-    assert list(other_managers.rivals()) == []
+    assert list(other_managers.find_rivals()) == []
     (files / "cib.xml").write_text("<cib>")
     with pytest.raises(ConfigError, match="is not valid XML"):
-        list(other_managers.rivals())
+        list(other_managers.find_rivals())
 
 
 def test_pacemaker_that_does_not_run_has_nothing_in_its_care(files: Path) -> None:
     (files / "cib.xml").write_text(CIB)
-    assert (list(other_managers.rivals()), other_managers.addresses()) == ([], {})
+    assert (list(other_managers.find_rivals()), other_managers.pacemaker_addresses()) == ([], {})
 
 
 def test_proxmox_with_vms(files: Path) -> None:
     (files / "resources.cfg").write_text("ct: 7\n\tstate started\n\nvm: 100\n\tstate started\n\nvm:101\n")
-    [found] = other_managers.rivals()
+    [found] = other_managers.find_rivals()
     assert (found.name, found.vms) == ("Proxmox's ha-manager", ("100", "101"))
     assert "ha-manager remove" in str(found)

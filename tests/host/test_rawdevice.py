@@ -13,16 +13,16 @@ from lab.disk import Manner, SharedDisk
 from lab.waiting import wait_for
 
 from corolistener.errors import EffectError
-from corolistener.host.rawdevice import EMPTY, WORKERS_MOST, RawDevice, padded, seal, unseal
+from corolistener.host.rawdevice import EMPTY, WORKERS_MOST, RawDevice, pad_to_cell, seal_cell, unseal_cell
 
 A, B = SimpleNamespace(name="a"), SimpleNamespace(name="b")
 PATIENT_S = 60
 DAEMON = """
 import asyncio, fcntl, sys
-from corolistener.host.rawdevice import RawDevice, padded
+from corolistener.host.rawdevice import RawDevice, pad_to_cell
 state = open(sys.argv[2])
 fcntl.flock(state, fcntl.LOCK_EX)
-asyncio.run(RawDevice(sys.argv[1], "write", 60).exchange([(1, padded(b"old"))]))
+asyncio.run(RawDevice(sys.argv[1], "write", 60).write_then_read([(1, pad_to_cell(b"old"))]))
 """
 
 
@@ -35,27 +35,27 @@ def disk(tmp_path):
 
 
 def exchange(device, writes=(), reads=()):
-    return asyncio.run(device.exchange(writes, reads))
+    return asyncio.run(device.write_then_read(writes, reads))
 
 
 def test_any_changed_byte_breaks_the_seal():
-    cell = seal(b"17\0{}")
-    assert unseal(cell) == b"17\0{}"
-    assert unseal(EMPTY) is None
-    assert not [at for at in range(len(cell.rstrip(b"\0"))) if unseal(cell[:at] + bytes([cell[at] ^ 1]) + cell[at + 1 :])]
+    cell = seal_cell(b"17\0{}")
+    assert unseal_cell(cell) == b"17\0{}"
+    assert unseal_cell(EMPTY) is None
+    assert not [at for at in range(len(cell.rstrip(b"\0"))) if unseal_cell(cell[:at] + bytes([cell[at] ^ 1]) + cell[at + 1 :])]
 
 
 def test_a_reader_sees_each_write_of_another_machine(disk):
     writer, reader = RawDevice(disk.device(A), "write", PATIENT_S), RawDevice(disk.device(B), "read", PATIENT_S)
     for text in (b"first", b"second"):
-        exchange(writer, [(3, padded(text))])
+        exchange(writer, [(3, pad_to_cell(text))])
         image = exchange(reader, reads=[range(2, 5)])
-        assert (image[2], image[3], image.size) == (EMPTY, padded(text), lab_disk.SIZE // 4096)
+        assert (image[2], image[3], image.size) == (EMPTY, pad_to_cell(text), lab_disk.SIZE // 4096)
 
 
 @pytest.mark.parametrize(("manner", "why"), [(Manner.LATE, "Input/output error"), (Manner.TEARS, "cell 1 does not read back")])
 def test_nothing_follows_a_failed_write(disk, manner, why):
-    device, writes = RawDevice(disk.device(A), "write", PATIENT_S), [(1, padded(b"one")), (2, padded(b"two"))]
+    device, writes = RawDevice(disk.device(A), "write", PATIENT_S), [(1, pad_to_cell(b"one")), (2, pad_to_cell(b"two"))]
     disk.set(manner, A)
     with pytest.raises(EffectError, match=why):
         exchange(device, writes)
@@ -63,7 +63,7 @@ def test_nothing_follows_a_failed_write(disk, manner, why):
     assert disk.cell(2) == EMPTY
     disk.set(Manner.WORKS, A)
     exchange(device, writes)
-    assert disk.cell(2) == padded(b"two")
+    assert disk.cell(2) == pad_to_cell(b"two")
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_nothing_follows_a_failed_write(disk, manner, why):
 def test_only_block_devices_and_files_are_opened(tmp_path, name, why):
     os.mkfifo(tmp_path / "fifo")
     with pytest.raises(EffectError, match=why):
-        exchange(RawDevice(str(tmp_path / name), "write", PATIENT_S), [(0, padded(b"x"))])
+        exchange(RawDevice(str(tmp_path / name), "write", PATIENT_S), [(0, pad_to_cell(b"x"))])
 
 
 def test_workers_that_hang_are_bounded_across_processes_and_the_device_comes_back(disk, tmp_path):
@@ -122,4 +122,4 @@ def test_a_process_with_a_hanging_write_can_die_and_holds_nothing_afterwards(dis
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     assert disk.cell(1) == EMPTY
     disk.set(Manner.WORKS, A)
-    wait_for(lambda: disk.cell(1) == padded(b"old"), "the write lands after the death of its process")
+    wait_for(lambda: disk.cell(1) == pad_to_cell(b"old"), "the write lands after the death of its process")

@@ -6,19 +6,19 @@ import subprocess
 import sys
 import threading
 
-from corolistener.host.threads import ThreadLimit, shielded
+from corolistener.host.threads import ThreadLimit, await_shielded
 
 PROGRAM = """
 import os, runpy, threading
 import corolistener.cli
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 
 class Freed:
     def __del__(self, write=os.write):
         write(2, b"the interpreter was torn down under a running thread")
 
 def main():
-    started(threading.Event().wait)
+    start_thread(threading.Event().wait)
     print("said")
     return 3
 
@@ -43,11 +43,11 @@ def test_a_call_that_hangs_counts_after_its_caller_has_given_up() -> None:
     async def story():
         limit = ThreadLimit(2)
         for _ in range(10):
-            caller = asyncio.create_task(limit.detached(hang))
+            caller = asyncio.create_task(limit.run_in_thread(hang))
             await asyncio.sleep(0)
             caller.cancel()
         mended.set()
-        return await asyncio.gather(limit.detached(hang), limit.detached(hang))
+        return await asyncio.gather(limit.run_in_thread(hang), limit.run_in_thread(hang))
 
     assert asyncio.run(story()) == [True, True]
     assert len(calls) <= 4
@@ -60,7 +60,7 @@ def test_a_call_that_fails_after_its_caller_was_cancelled_is_no_bug():
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
         call = loop.create_future()
-        caller = asyncio.create_task(shielded(call))
+        caller = asyncio.create_task(await_shielded(call))
         await asyncio.sleep(0)
         caller.cancel()
         await asyncio.wait({caller})

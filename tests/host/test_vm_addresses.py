@@ -7,14 +7,17 @@ import pytest
 from corolistener.core.model import addresses
 from corolistener.core.model.vm import Vm
 from corolistener.effects.vm.guest_addresses import addresses_on_network_cards
-from corolistener.host.vm_addresses import HOST_NAME, usable
+from corolistener.host.vm_addresses import HOST_NAME, pingable_addresses
 from corolistener.wire.later import OF_VM
 
 
 def test_only_addresses_of_one_other_machine_are_usable() -> None:
     odd = ["-g", "192.0.2.0/24", "127.0.0.1", "::1", "0.0.0.0", "224.0.0.1", "255.255.255.255", "fe80::1%eth0", "169.254.7.7"]
-    assert usable([*odd, "::ffff:127.0.0.1", "2001:DB8:0::7", "192.0.2.7", "192.0.2.7"]) == ("192.0.2.7", "2001:db8::7")
-    assert len(usable(f"192.0.2.{number}" for number in range(1, 99))) == addresses.MOST
+    assert pingable_addresses([*odd, "::ffff:127.0.0.1", "2001:DB8:0::7", "192.0.2.7", "192.0.2.7"]) == (
+        "192.0.2.7",
+        "2001:db8::7",
+    )
+    assert len(pingable_addresses(f"192.0.2.{number}" for number in range(1, 99))) == addresses.MOST
 
 
 @pytest.mark.parametrize("name", ["--help", "-f/etc/passwd", "101", "0x7f", "10.1", "a b", "a\nb", "a" * 64, "", "a..b"])

@@ -30,18 +30,18 @@ def machine(monkeypatch: pytest.MonkeyPatch, path: Path, **texts: str) -> None:
 def test_which_machine_is_virtual(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, texts: dict[str, str], so: bool) -> None:
     machine(monkeypatch, tmp_path, **texts)
     assert weak_watchdog.virtual() == so
-    assert bool(weak_watchdog.weakness("iTCO_wdt")) == so
+    assert bool(weak_watchdog.describe_watchdog_weakness("iTCO_wdt")) == so
 
 
 @pytest.mark.parametrize("identity", ["Software Watchdog", "softdog"])
 def test_a_software_watchdog_is_weak_everywhere(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, identity: str) -> None:
     machine(monkeypatch, tmp_path)
-    assert "software" in weak_watchdog.weakness(identity)
+    assert "software" in weak_watchdog.describe_watchdog_weakness(identity)
 
 
 def test_the_identity_is_read_without_opening_the_device(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     machine(monkeypatch, tmp_path)
     (tmp_path / "WATCHDOGS" / "watchdog1").mkdir(parents=True)
     (tmp_path / "WATCHDOGS" / "watchdog1" / "identity").write_text("Software Watchdog\n")
-    assert weak_watchdog.identity("/dev/watchdog1") == "Software Watchdog"
-    assert weak_watchdog.identity("/dev/watchdog") == ""
+    assert weak_watchdog.read_driver_identity("/dev/watchdog1") == "Software Watchdog"
+    assert weak_watchdog.read_driver_identity("/dev/watchdog") == ""

@@ -62,7 +62,7 @@ def reports() -> None:
         Path("/run/lvm/lvm.conf").write_text(f"{usual}{form}\n")
         group = Group("vg-0", Tools(), lambda: None)
         asyncio.run(group.refresh())
-        print("story: reports:", *volume_groups.usable(), *sorted(group.volumes), group.volumes["db"].id, group.free >> 20)
+        print("story: reports:", *volume_groups.list_usable(), *sorted(group.volumes), group.volumes["db"].id, group.free >> 20)
     Path("/run/lvm/lvm.conf").write_text(usual)
 
 

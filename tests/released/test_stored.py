@@ -166,8 +166,8 @@ def test_the_files_after_a_crash_a_reset_or_a_rollback():
             Path(work, name).write_text(text)
         assert last_words.read_last_words(work) == {"boot": "b", "why": "the lease has ended"}
         versions = Versions(Path(work, "corosync.conf"))
-        assert versions.undone() == [Undone(version=6, to=5, lost=(2,), at=1.5)]
-        versions.record(versions.undone()[0])
+        assert versions.read_rollbacks() == [Undone(version=6, to=5, lost=(2,), at=1.5)]
+        versions.record(versions.read_rollbacks()[0])
         name = "corosync.conf.6.undone"
         assert list(lost(json.loads(rare[name]), json.loads(Path(work, name).read_text()))) == []
         ((event, _),) = Intake(Path(work, "events")).left

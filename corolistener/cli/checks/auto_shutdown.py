@@ -16,7 +16,7 @@ def check_settings(found: Found) -> Iterator[Finding]:
     if hypervisor_kind_of(found.settings.vms.uri) is not QEMU:
         return
     for name in SETTINGS:
-        scope = libvirt_conf.string(libvirt_defaults.QEMU_CONF, name)
+        scope = libvirt_conf.read_string(libvirt_defaults.QEMU_CONF, name)
         if scope not in ("", "none"):
             harm = "libvirt stops VMs at a shutdown of this host before they can migrate, and they stay off"
             text = f'with {name} = "{scope}", {harm}: remove that line, and restart libvirt'

@@ -55,9 +55,9 @@ from corolistener.effects.service.probes import Needs, network_device_exists, re
 from corolistener.effects.service.probes import find_unmet_needs as problems_here
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import node_here
+from corolistener.host.local_node import find_own_node_id
 from corolistener.host.systemd import UNIT_DIRECTORIES
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
 
@@ -99,7 +99,9 @@ def run(args: argparse.Namespace) -> int:
 
 def _refresh_cluster_problems(found: list[Finding], config: str | None) -> list[Finding]:
     """Replace the problems of the cluster, because they follow from this node's findings too."""
-    status, silence = _await_diagnosis(started(lambda: _fetch_diagnosis(last_good.run_directory(config))), time.monotonic())
+    status, silence = _await_diagnosis(
+        start_thread(lambda: _fetch_diagnosis(last_good.run_directory(config))), time.monotonic()
+    )
     local = [each for each in found if each.local]
     place = next((at for at, each in enumerate(found) if not each.local), len(found))
     local[place:place] = daemon.problem_findings(status) if status is not None else silence
@@ -128,8 +130,8 @@ def run_checks(config: str | None, agents: bool = True, noisy: bool = True) -> I
     yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
     began, asked, answers = (
         time.monotonic(),
-        started(check_ring.query_corosync),
-        started(partial(_fetch_diagnosis, settings.paths.run)),
+        start_thread(check_ring.query_corosync),
+        start_thread(partial(_fetch_diagnosis, settings.paths.run)),
     )
     try:
         if run_with_timeout("corosync.conf", lambda: first_step.needs_setup(config)):
@@ -204,7 +206,7 @@ def _read_corosync_conf(path: str) -> tuple[Document | None, Facts | None, list[
     """
     topic = "corosync.conf"
     try:
-        document = parse(run_with_timeout("corosync.conf", Versions(path).read), path)
+        document = parse(run_with_timeout("corosync.conf", Versions(path).read_bytes), path)
     except ConfigError as error:
         quoted = f": {error.text.strip()!r}" if error.text.strip() else ""
         return None, None, [Finding(ERROR, topic, error.why + quoted, error.path, error.line)]
@@ -239,7 +241,7 @@ def _check_node_identity(found: Found) -> Iterator[Finding]:
     """Find this machine in the nodelist, and check that corosync runs with the node id of that entry."""
     if found.facts is None:
         return
-    here = node_here(found.facts.nodes)
+    here = find_own_node_id(found.facts.nodes)
     entry = found.facts.node(here) if here is not None else None
     if entry is None:
         listed = ", ".join(address for node in found.facts.nodes for address in node.addresses[:1]) or "none"
@@ -260,7 +262,7 @@ def _check_node_identity(found: Found) -> Iterator[Finding]:
 
 def _check_corosync_accepts_file(found: Found) -> Iterator[Finding]:
     """Check that the corosync program on this machine accepts corosync.conf."""
-    if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
+    if found.document is None or found.facts is None or find_own_node_id(found.facts.nodes) is None:
         return  # other checks report an invalid file, or a machine that is not in the nodelist
     # A longer wait is for a dead name server, about which another check warns.
     if why := why_config_is_rejected(found.document.to_bytes(), remote_timeout_s()):

@@ -10,7 +10,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, 
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import describe_problem, healthy_duties
-from corolistener.host.local_node import devices_with
+from corolistener.host.local_node import devices_with_address
 
 IDLE_ROUNDS = "totem.seqno_unchanged_const"
 ORDINARY_TOKEN_MS = 1000
@@ -73,7 +73,7 @@ def check_stray_cloud_ip(found: Found) -> Iterator[Finding]:
     if address is None:
         return
     held = (address.device,) if told and told["state"] in ("held", "in-doubt") else ()
-    if devices := [name for name in devices_with(address.ip) if name not in held]:
+    if devices := [name for name in devices_with_address(address.ip) if name not in held]:
         what = "the daemon does not hold it there" if found.status else "no daemon is running to remove it"
         yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(devices)}, and {what}: `ip addr del`")
 

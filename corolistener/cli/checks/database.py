@@ -10,7 +10,7 @@ from corolistener.cli.checks import host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.host.programs import ENVIRONMENT
-from corolistener.host.systemd import systemd
+from corolistener.host.systemd import is_running
 from corolistener.settings.schema import shipped_hook
 from corolistener.text import database_text, vm_text
 
@@ -28,7 +28,7 @@ def check_local_setup(found: Found) -> Iterator[Finding]:
     if not os.path.exists(database.directory):
         yield Finding(NOTE, "database", "there is no data yet: slaves copy it from the master", database.directory)
     start = Path("/etc/postgresql", *Path("/", database.directory).parts[-2:], "start.conf")
-    if not systemd() and start.is_file() and "auto" in start.read_text(errors="replace").splitlines():
+    if not is_running() and start.is_file() and "auto" in start.read_text(errors="replace").splitlines():
         yield Finding(ERROR, "database", "the server starts with the machine: write `manual` instead of `auto`", str(start))
     for unit, mend in _boot_units_with_remedies(database.directory, database.unit).items():
         if host.is_unit_enabled(unit):

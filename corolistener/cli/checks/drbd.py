@@ -43,10 +43,10 @@ def check_mirror_bypasses(disks: Iterable[tuple[str, str]], mirrors: Iterable[Mi
 
 
 def _devices_behind(path: str) -> list[Path]:
-    if storage_probe.names_devices(path):
+    if storage_probe.is_device_path(path):
         return [Path(path), *Path(path).glob("*")]
     source = storage_probe.mount_of(path).source
-    return [Path(source)] if storage_probe.names_devices(source) else []
+    return [Path(source)] if storage_probe.is_device_path(source) else []
 
 
 def _is_on_drbd(device: str) -> bool:

@@ -14,8 +14,8 @@ from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agent_facts, holder_program, trial
 from corolistener.effects.fencing import agents as fence
 from corolistener.effects.fencing.watchdog_device import preferred_device_path, why_device_is_unusable
-from corolistener.host.local_node import node_here
-from corolistener.host.weak_watchdog import identity, weakness
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.weak_watchdog import describe_watchdog_weakness, read_driver_identity
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
 
@@ -71,7 +71,7 @@ def check_agent_coverage(found: Found) -> Iterator[Finding]:
     """Check that every node can be fenced by every other node, because each of them may be master."""
     if found.facts is None or len(found.facts.nodes) < 2:
         return
-    rows, agents, me = found.status["nodes"] if found.status else [], found.settings.agents, node_here(found.facts.nodes)
+    rows, agents, me = found.status["nodes"] if found.status else [], found.settings.agents, find_own_node_id(found.facts.nodes)
     if agents or any(row["fences"] for row in rows):
         names: dict[int, str] = {node.nodeid: node.name for node in found.facts.nodes}
         for node in found.facts.nodes:
@@ -176,7 +176,7 @@ def check_watchdog(found: Found) -> Iterator[Finding]:
     else:
         yield Finding(OK, "vms", "the watchdog device exists", device)
         yield from _check_watchdog_holder(found)
-        if weak := weakness(identity(device)):
+        if weak := describe_watchdog_weakness(read_driver_identity(device)):
             level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
             if fencing.weak_watchdogs:
                 level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
@@ -195,6 +195,6 @@ def _check_watchdog_holder(found: Found) -> Iterator[Finding]:
 def _why_watchdog_unused(found: Found) -> str:
     """Return why the daemon does not use the watchdog, or ''. Ask the daemon, because some faults show only when the device is
     opened, and opening arms it."""
-    me = node_here(found.facts.nodes) if found.facts is not None else None
+    me = find_own_node_id(found.facts.nodes) if found.facts is not None else None
     refused = any(row["id"] == me and row.get("watchdog_ms") == 0 for row in (found.status["nodes"] if found.status else ()))
     return "the daemon has not armed it, see `watchdog` in its log" if refused else ""

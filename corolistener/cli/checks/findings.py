@@ -14,7 +14,7 @@ from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document
 from corolistener.corosync.errors import CsError
 from corolistener.errors import CorolistenerError
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.settings.schema import Settings
 
 OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
@@ -108,7 +108,7 @@ class Check(NamedTuple):
 
 def run_with_timeout(what: str, function: Callable[[], T]) -> T:
     """Run a function that may hang, and return its result. Raises its exception, or TimeoutError."""
-    return wait_for_result(started(function), what, time.monotonic())
+    return wait_for_result(start_thread(function), what, time.monotonic())
 
 
 def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
@@ -117,7 +117,7 @@ def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
     The checks that get no answer share one last finding, unless their silence is an error.
     """
     began, unchecked = time.monotonic(), list[str]()
-    for check, result in [(check, started(partial(_run_check, check, found))) for check in checks]:
+    for check, result in [(check, start_thread(partial(_run_check, check, found))) for check in checks]:
         try:
             yield from wait_for_result(result, check.asks, began + check.more_s)
         except (TimeoutError, subprocess.TimeoutExpired):

@@ -24,7 +24,7 @@ def needs_setup(config: str | None) -> bool:
     if os.path.exists(cluster.key_file) or os.path.exists(keys.AUTHKEY) or os.path.exists(f"{settings.paths.run}/{CLIENT}"):
         return False
     try:
-        facts = read_facts(parse(Versions(cluster.corosync_conf).read()))
+        facts = read_facts(parse(Versions(cluster.corosync_conf).read_bytes()))
     except ConfigError as error:
         return isinstance(error, MissingError)
     return bool(facts.nodes) and is_distributions(facts)

@@ -110,7 +110,7 @@ def check_conf_replaceable(found: Found) -> Iterator[Finding]:
     """Check that corosync.conf can be replaced by a new file, because every configuration change replaces the file."""
     path = os.path.realpath(found.settings.cluster.corosync_conf)
     with contextlib.suppress(OSError):
-        if any(each.point == path for each in tables.mounted("/proc/thread-self/mountinfo")):
+        if any(each.point == path for each in tables.read_mountinfo("/proc/thread-self/mountinfo")):
             yield Finding(ERROR, "room", "this file is a mount point and cannot be replaced: mount its directory", path)
     flags = array.array("L", [0])
     with contextlib.suppress(OSError), open(path, "rb") as file:  # not every file system has these flags

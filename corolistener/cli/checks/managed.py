@@ -19,9 +19,9 @@ from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.settings import has_libvirt, hypervisor_kind_of
 from corolistener.effects.vm.storages import POOL, Disk, exclusively_written_images, find_shared_storage
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host.local_node import node_here
+from corolistener.host.local_node import find_own_node_id
 from corolistener.host.programs import ENVIRONMENT
-from corolistener.host.vm_addresses import located
+from corolistener.host.vm_addresses import resolve_vm_addresses
 from corolistener.ids import VmName
 from corolistener.text import vm_text
 
@@ -68,7 +68,7 @@ def _check_definitions(found: Found) -> Iterator[Finding]:
     from corolistener.effects.vm.audit import audit_vms
     from corolistener.effects.vm.connections import Fault
 
-    settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
+    settings, me = found.settings, find_own_node_id(found.facts.nodes) if found.facts is not None else None
     vms, texts = {vm["name"]: vm for vm in told["vms"]}, _read_definitions(found, told["vms"])
     try:
         mirrored = [mirrors.DIRECTORY] if settings.vms.has_mirrors() else []
@@ -118,7 +118,7 @@ def _check_disk_access(found: Found) -> Iterator[Finding]:
     from corolistener.effects.vm.audit import list_disk_uses
     from corolistener.effects.vm.connections import Fault
 
-    told, me = _fetch_vms(found), node_here(found.facts.nodes) if found.facts is not None else None
+    told, me = _fetch_vms(found), find_own_node_id(found.facts.nodes) if found.facts is not None else None
     coming = [vm for vm in told["vms"] if vm["nodes"] is None or me in vm["nodes"]] if told else []
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
         texts = _read_definitions(found, coming)
@@ -135,7 +135,7 @@ def _check_image_locks(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "locks", NO_PROGRAM, settings.storage_hook, code=codes.LOCKS)
     if not has_libvirt() or found.facts is None or (told := _fetch_vms(found)) is None:
         return
-    me, pools = node_here(found.facts.nodes), _fetch_pool_paths(found)
+    me, pools = find_own_node_id(found.facts.nodes), _fetch_pool_paths(found)
     tried = list(_probe_image_locks(found, _running_elsewhere(told, me), pools))
     if any(each.level == WARNING for each in tried) and (told := _fetch_vms(found)) is not None:
         # a stop or a revert may have ended that instance
@@ -244,7 +244,7 @@ def _check_vm_witness(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "witness", "it has no effect, because it only delays fence agents, and this node has none")
     if (told := _fetch_vms(found)) is None:
         return
-    targets = located({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_timeout_s() / 2)
+    targets = resolve_vm_addresses({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_timeout_s() / 2)
     if unknown := [name for name, addresses in targets.items() if not addresses]:
         mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/reference/fencing.md)"
         yield Finding(WARNING, "witness", f"this node cannot ping {_format_vm_sample(unknown)}, for lack of an address: {mend}")

@@ -40,7 +40,7 @@ def unmet_requirements(uri: str | None, group: str, network: str | None) -> Iter
 
 
 def _unmet_lvm_requirements(group: str) -> Iterator[str]:
-    groups = volume_groups.usable()
+    groups = volume_groups.list_usable()
     if Path(DIRECTORY).name in groups:
         yield f"the volume group mirror has {DIRECTORY}, which mirrors need: rename it with vgrename"
     if group not in groups:

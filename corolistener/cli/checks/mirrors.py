@@ -70,7 +70,7 @@ def _check_lvm_filter(found: Found) -> Iterator[Finding]:
 
 
 def _check_rival_lvm_filter(found: Found) -> Iterator[Finding]:
-    if os.geteuid() == 0 and (path := lvm_filter.rival()):
+    if os.geteuid() == 0 and (path := lvm_filter.find_conflicting_filter()):
         harm = f"your global_filter competes with corolistener's in {lvm_filter.CONF}, and LVM uses only one"
         mend = f"""begin yours with {lvm_filter.RULE}, remove any "a|.*|" from it, and delete corolistener's two lines"""
         yield Finding(WARNING, TOPIC, f"{harm}: {mend}", str(path))

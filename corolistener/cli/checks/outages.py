@@ -9,7 +9,7 @@ from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConf
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.effects.vm.storages import POOL, lock_lifetimes_ms, storages_without_locks
-from corolistener.host.nfs.mounts import on_one_server, suits
+from corolistener.host.nfs.mounts import are_isolatable_on_one_server, is_isolatable
 from corolistener.settings.schema import Settings, Vms
 from corolistener.text.failover_time import restarted, seconds
 
@@ -80,7 +80,7 @@ def could_isolate(vms: Vms) -> bool:
 
 
 def _isolation_suitability(vms: Vms) -> Iterator[bool]:
-    return (vms.is_mirrors(each) or suits(each) for each in vms.shared_storage)
+    return (vms.is_mirrors(each) or is_isolatable(each) for each in vms.shared_storage)
 
 
 def predict_endurance(
@@ -109,7 +109,7 @@ def predict_endurance(
         heartbeat=settings.disk.device is not None,
     )
     lock_ms = max((ms for _, ms in lock_lifetimes_ms(hypervisor_kind_of(settings.vms.uri), storages, {})), default=0)
-    reports = fast and on_one_server([settings.disk.device or "", *storages])
+    reports = fast and are_isolatable_on_one_server([settings.disk.device or "", *storages])
     return endurance.cluster_endurance([means], lock_ms, settings.vms.release_locks, reports)
 
 

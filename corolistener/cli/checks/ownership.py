@@ -32,7 +32,7 @@ def uses_shared_files(settings: Settings) -> bool:
 
 def is_dynamic_ownership_off() -> bool:
     """Return whether libvirt is known to leave the owners of disks alone."""
-    return not libvirt_conf.changes_owners(libvirt_defaults.QEMU_CONF)
+    return not libvirt_conf.has_dynamic_ownership(libvirt_defaults.QEMU_CONF)
 
 
 def check_dynamic_ownership(found: Found) -> Iterator[Finding]:

@@ -51,7 +51,7 @@ def _check_daemon_paths(settings: Settings) -> Iterator[Said]:
 
 def _daemon_path_problems(settings: Settings) -> Iterator[tuple[str, str, str]]:
     state, run = settings.paths.state, settings.paths.run
-    why = trust.objection(state)
+    why = trust.why_untrusted(state)
     if why is not None:
         yield ERROR, state, why
     elif Path(state).exists():
@@ -120,11 +120,11 @@ def _check_migration_encryption(settings: Settings) -> Iterator[Said]:
 
 def find_certificate_directory(qemu_conf: str) -> str:
     """Return the directory of QEMU's TLS certificates for migration. The search order is the same as libvirt's."""
-    if named := libvirt_conf.string(qemu_conf, "migrate_tls_x509_cert_dir"):
+    if named := libvirt_conf.read_string(qemu_conf, "migrate_tls_x509_cert_dir"):
         return named
     if Path(PKI_MIGRATE).is_dir():
         return PKI_MIGRATE
-    return libvirt_conf.string(qemu_conf, "default_tls_x509_cert_dir") or PKI
+    return libvirt_conf.read_string(qemu_conf, "default_tls_x509_cert_dir") or PKI
 
 
 def _check_program_permissions(settings: Settings) -> Iterator[Said]:
@@ -133,7 +133,7 @@ def _check_program_permissions(settings: Settings) -> Iterator[Said]:
     The settings file is not included, because it is checked whenever it is loaded.
     """
     package = Path(corolistener.__file__).resolve().parent
-    problems = trust.objections(
+    problems = trust.untrusted_program_errors(
         [*settings.programs(), libvirt_hook_path(settings), str(package), settings.cluster.corosync_conf]
     )
     for problem in problems:

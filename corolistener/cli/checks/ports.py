@@ -18,10 +18,10 @@ from corolistener.effects.mirror import names
 from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.hypervisor import libvirt_conf
-from corolistener.host.local_node import node_here
-from corolistener.host.reach import Reached, reach, silent_links, taken
-from corolistener.host.resolver import address_of
-from corolistener.host.threads import started
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.reach import Reached, find_silent_links, probe_tcp_ports, why_port_unavailable
+from corolistener.host.resolver import parse_ip_address
+from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
@@ -78,8 +78,8 @@ def migration_ports(settings: Settings) -> list[Port]:
     port = parts.port or LIBVIRT.get(parts.scheme.partition("+")[2], LIBVIRT["tls"])
     idle = f"libvirt does not listen there for {parts.scheme}, so no VM can be migrated to this node"
     conf = hypervisor_kind_of(settings.vms.uri).conf
-    first = libvirt_conf.number(conf, "migration_port_min", MEMORY_MIN)
-    last = libvirt_conf.number(conf, "migration_port_max", MEMORY_MAX)
+    first = libvirt_conf.read_number(conf, "migration_port_min", MEMORY_MIN)
+    last = libvirt_conf.read_number(conf, "migration_port_max", MEMORY_MAX)
     return [
         Port("TCP", port, port, "libvirt, for live migration", idle),
         Port("TCP", first, last, "memory of VMs, for live migration"),
@@ -101,11 +101,11 @@ def required_ports(settings: Settings, document: Document) -> list[Port]:
 def refuse_taken(settings: Settings, document: Document) -> None:
     """Raise RequestRefused if another program is using a port that corosync or corolistener needs on this machine."""
     facts = read_facts(document)
-    me = next((node for node in facts.nodes if node.nodeid == node_here(facts.nodes)), None)
+    me = next((node for node in facts.nodes if node.nodeid == find_own_node_id(facts.nodes)), None)
     for port, text in zip(ring_ports(document), me.addresses if me is not None else (), strict=False):
         for each, kind in ((port, socket.SOCK_DGRAM), (pull_port(settings), socket.SOCK_STREAM)):
-            address = address_of(text)
-            if address is not None and (why := taken(address, each.first, kind)):
+            address = parse_ip_address(text)
+            if address is not None and (why := why_port_unavailable(address, each.first, kind)):
                 text = f"{each.protocol} port {each.first} of {address}, for {each.purpose}: {why}"
                 raise RequestRefused(
                     "port-in-use", f"{text}; `ss -lnp` shows which program uses it: stop or reconfigure that program"
@@ -116,7 +116,7 @@ def find_silent_ring_ports(document: Document, facts: Facts) -> dict[tuple[NodeI
     """Return the ring's UDP ports that do not answer, by node and link. Empty if the local corosync is not running."""
     ports, found = ring_ports(document), dict[tuple[NodeId, int], str]()
     with contextlib.suppress(EffectError):
-        for number, link in silent_links():
+        for number, link in find_silent_links():
             if (node := facts.node(number)) is not None and link < len(node.addresses):
                 found[number, link] = ports[link].describe_on_node(node.addresses[link], node)
     return found
@@ -126,7 +126,7 @@ def check_reachability(found: Found) -> Iterator[Finding]:
     """Check that the ports of the other nodes are reachable, and that a TLS handshake with libvirt on each node succeeds."""
     if found.facts is None or found.document is None:
         return
-    here = node_here(found.facts.nodes)
+    here = find_own_node_id(found.facts.nodes)
     others = [node for node in found.facts.nodes if node.nodeid != here and node.addresses]
     ports = required_ports(found.settings, found.document)
     tcp = [port for port in ports if port.protocol == "TCP"]
@@ -142,8 +142,10 @@ def _probe_nodes(settings: Settings, document: Document, facts: Facts, needed: M
     """Probe the other nodes (TCP ports, ring links and TLS handshake), and return a message for each failure."""
     uses_tls = certificates.LIBVIRT in tls.needed_credentials(settings)
     with_tls = [node for node, tcp in needed.items() if uses_tls and migration_ports(settings)[0] in tcp]
-    handshakes = [started(partial(_probe_tls_handshake, node, migration_ports(settings)[0])) for node in with_tls]
-    answers = reach([(node.addresses[0], port.first) for node, tcp in needed.items() for port in tcp], remote_timeout_s())
+    handshakes = [start_thread(partial(_probe_tls_handshake, node, migration_ports(settings)[0])) for node in with_tls]
+    answers = probe_tcp_ports(
+        [(node.addresses[0], port.first) for node, tcp in needed.items() for port in tcp], remote_timeout_s()
+    )
     silent = find_silent_ring_ports(document, facts)
     wrong = list[str]()
     for node, tcp in needed.items():

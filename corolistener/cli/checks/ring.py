@@ -20,7 +20,7 @@ from corolistener.effects.config import corosync_check
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.peer.pull import TOO_OLD, Pull, PullResult, query_other_nodes
 from corolistener.errors import ConfigError
-from corolistener.host.resolver import address_of, unresolved
+from corolistener.host.resolver import find_unresolvable_names, parse_ip_address
 from corolistener.text import render
 
 CONSENSUS_PERCENT = 120
@@ -246,8 +246,8 @@ def check_name_resolution(found: Found) -> Iterator[Finding]:
         "their nodes cannot be fenced": _fence_device_hosts(found),
     }
     known = _read_hosts_file_names()
-    remote = {so: sorted({name for name in listed if not address_of(name)} - known) for so, listed in wanted.items()}
-    lost = set(unresolved([name for listed in remote.values() for name in listed], local_timeout_s() / 2))
+    remote = {so: sorted({name for name in listed if not parse_ip_address(name)} - known) for so, listed in wanted.items()}
+    lost = set(find_unresolvable_names([name for listed in remote.values() for name in listed], local_timeout_s() / 2))
     for so, listed in remote.items():
         if unknown := [name for name in listed if name in lost]:
             text = f"{', '.join(unknown)} cannot be resolved now, so {so}"

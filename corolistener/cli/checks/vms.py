@@ -15,9 +15,9 @@ from corolistener.cli.common import libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import QEMU, has_libvirt, hypervisor_kind_of
 from corolistener.host import kernel, systemd
-from corolistener.host.local_node import node_here
-from corolistener.host.other_managers import rivals
-from corolistener.host.storage_probe import reached
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.other_managers import find_rivals
+from corolistener.host.storage_probe import resolve_and_automount
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
 
@@ -80,7 +80,7 @@ def _check_shared_storage(path: str, found: Found) -> Iterator[Finding]:
     that hangs could keep this command from exiting."""
     if os.path.exists(path):
         yield Finding(OK, "vms", f"the shared storage {'directory' if os.path.isdir(path) else 'device'} exists", path)
-        yield from locks.check_nfs_mount(hypervisor_kind_of(found.settings.vms.uri), reached(path))
+        yield from locks.check_nfs_mount(hypervisor_kind_of(found.settings.vms.uri), resolve_and_automount(path))
     else:
         yield Finding(WARNING, "vms", "no such directory or device: VMs that are stored in it cannot start on this node", path)
 
@@ -137,7 +137,7 @@ def _check_open_file_access(found: Found) -> Iterator[Finding]:
         return
     try:
         with kernel.Process(os.getpid()) as process, open(os.devnull, "rb") as file:
-            os.close(process.borrow(file.fileno()))
+            os.close(process.copy_descriptor(file.fileno()))
     except OSError:
         text = "a VM with a stale file open is not restarted, because that test needs Linux 5.6 and a Python built for it"
         yield Finding(WARNING, "vms", f"{text}: if `status` shows I/O errors of a VM, relocate the VM")
@@ -184,21 +184,21 @@ def _check_libvirt_guests(found: Found) -> Iterator[Finding]:
     if host.is_unit_enabled("libvirt-guests"):
         if not libvirt_defaults.has_guests_drop_in():
             yield Finding(WARNING, "vms", f"libvirt-guests would shut managed VMs down too: {libvirt_defaults.COMMAND}")
-    elif systemd.systemd() and systemd.knows(libvirt_defaults.GUESTS):
+    elif systemd.is_running() and systemd.knows_unit(libvirt_defaults.GUESTS):
         text = "libvirt-guests is not enabled, so unmanaged VMs are killed when this host shuts down"
         yield Finding(NOTE, "vms", f"{text}: {libvirt_defaults.COMMAND}")
 
 
 def _check_other_vm_managers(found: Found) -> Iterator[Finding]:
     """Check that no other program starts VMs here."""
-    for rival in rivals():
+    for rival in find_rivals():
         yield Finding(ERROR, "vms", str(rival))
 
 
 def _check_hosts_have_agents(found: Found) -> Iterator[Finding]:
     """Check that each other node with VMs has a fence agent."""
     nodes = found.facts.nodes if found.facts is not None else ()
-    me = node_here(nodes)
+    me = find_own_node_id(nodes)
     served = {node for agent in found.settings.agents for node in agent.nodes}
     hosts = [node for node in nodes if node.nodeid != me and not found.is_without_vms(node.nodeid)]
     without = [node.name or str(node.nodeid) for node in hosts if not {node.nodeid, node.name} & served]

@@ -18,7 +18,7 @@ COMMAND = "`corolistener hooks restore-libvirt`"
 def has_earlier_setup_lines() -> bool:
     """Return whether qemu.conf has the lines of an earlier setup, unedited."""
     try:
-        return LINES in files.read(Path(QEMU_CONF), MOST)[0]
+        return LINES in files.read_limited(Path(QEMU_CONF), MOST)[0]
     except OSError:
         return False
 
@@ -29,13 +29,13 @@ def restore_ownership() -> None:
         return
     path = Path(QEMU_CONF).resolve()
     try:
-        text, look = files.read(path, MOST)
+        text, look = files.read_limited(path, MOST)
         before, _, after = text.partition(LINES)
         if after and not before.endswith(b"\n"):
             before += b"\n"
-        files.put(path, before + after, files.owner_of(look), path.with_suffix(".new"))
+        files.write_atomically(path, before + after, files.owner_of(look), path.with_suffix(".new"))
     except OSError as error:
-        raise EffectError("write", files.words(error, path)) from None
+        raise EffectError("write", files.describe_error(error, path)) from None
     print(f"removed dynamic_ownership = 0 from {QEMU_CONF}")
 
 
@@ -47,6 +47,6 @@ def has_guests_drop_in() -> bool:
 def restore_guests() -> None:
     """Enable libvirt-guests, unless it is masked. Raises EffectError."""
     if not has_guests_drop_in():
-        print(*systemd.install({Path("/etc/systemd/system", DROP_IN): Path(shipped(f"conf/{DROP_IN}"))}))
-    if systemd.enable(GUESTS):
+        print(*systemd.install_missing_files({Path("/etc/systemd/system", DROP_IN): Path(shipped(f"conf/{DROP_IN}"))}))
+    if systemd.enable_and_start(GUESTS):
         print("enabled libvirt-guests: it shuts the unmanaged VMs down with the host")

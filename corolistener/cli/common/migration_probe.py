@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from corolistener.answers.status import Status
 from corolistener.effects.vm.settings import QEMU, has_libvirt, hypervisor_kind_of, migration_target
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
 
@@ -83,7 +83,7 @@ def _ask_in_parallel(question: Callable[[str], "Answer"], uris: Mapping[int, str
     from corolistener.effects.vm.drivers.peers import Answer
 
     end = time.monotonic() + wait_s
-    asked = {node: started(partial(question, uri)) for node, uri in uris.items()}
+    asked = {node: start_thread(partial(question, uri)) for node, uri in uris.items()}
     found = {}
     for node, answer in asked.items():
         try:

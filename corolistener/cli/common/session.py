@@ -136,10 +136,10 @@ def _read_conf_before_and_after(config: str | None, version: int) -> "tuple[Docu
 
     try:
         versions = Versions(schema.load(config).cluster.corosync_conf)
-        earlier = [each.id.version for each in versions.earlier() if each.id.version < version]
-        if not earlier or versions.present().id.version < version:
+        earlier = [each.id.version for each in versions.list_saved() if each.id.version < version]
+        if not earlier or versions.read_current_version().id.version < version:
             return None
-        return parse(versions.read_saved_version(earlier[-1])), parse(versions.read())
+        return parse(versions.read_saved_version(earlier[-1])), parse(versions.read_bytes())
     except ConfigError:
         return None
 

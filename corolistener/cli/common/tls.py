@@ -11,7 +11,7 @@ from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
 from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
-from corolistener.host.local_node import node_here
+from corolistener.host.local_node import find_own_node_id
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
@@ -43,7 +43,7 @@ def set_up_certificates(found: Settings, key_paths: Sequence[Path], document: Do
         made.append(each)
     if LIBVIRT not in made:
         return False
-    if not systemd.systemd():
+    if not systemd.is_running():
         print("restart libvirtd with --listen, because systemd does not run here")
         return False
     if unit := certificates.enable_libvirt_tls_port():
@@ -76,7 +76,7 @@ def _node_addresses_in(text: bytes, me: NodeId) -> tuple[str, ...]:
 
 def _own_ring_addresses(document: Document) -> tuple[str, ...]:
     facts = read_facts(document)
-    me = node_here(facts.nodes)
+    me = find_own_node_id(facts.nodes)
     if me is None or (node := facts.node(me)) is None:
         raise RequestRefused("no-place", f"{document.path}: no address of this machine is in the nodelist: correct that first")
     return node.addresses

@@ -85,7 +85,7 @@ def _resolve_data_directory(args: argparse.Namespace, settings: Settings) -> Dir
 
 
 def _debian_unit_name(data: Directory) -> str:
-    return "postgresql@{}-{}.service".format(*data.debian().split("/")[-2:]) if data.debian() and systemd.systemd() else ""
+    return "postgresql@{}-{}.service".format(*data.debian().split("/")[-2:]) if data.debian() and systemd.is_running() else ""
 
 
 def _find_only_debian_cluster() -> str:
@@ -146,7 +146,9 @@ def _add_database_settings(path: Path, values: dict[str, object]) -> None:
     )
     owner = files.owner_of(path.stat()) if path.exists() else files.Owner(0o600)
     trial = path.with_name(f".{path.name}.trial")
-    files.put(trial, (text if found else f"{text}\n[database]\n{lines}").encode(), owner, path.with_name(f".{path.name}.new"))
+    files.write_atomically(
+        trial, (text if found else f"{text}\n[database]\n{lines}").encode(), owner, path.with_name(f".{path.name}.new")
+    )
     try:
         schema.load(str(trial))
     except ConfigError as error:

@@ -16,7 +16,7 @@ def add_arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Raises EffectError."""
     try:
-        for state in share_lock.hold(args.directory, args.node):
+        for state in share_lock.acquire_and_hold(args.directory, args.node):
             print(state, flush=True)
     except OSError as error:
         raise EffectError(args.directory, f"no lock can be tried here: {error.strerror}") from None

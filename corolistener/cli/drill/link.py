@@ -15,7 +15,7 @@ from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.core.protocol.drill import DrillStep
 from corolistener.errors import CorolistenerError, RequestRefused
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.wire.control.arguments import one_line
 
 REPEAT_S = 0.5
@@ -45,7 +45,7 @@ class Link:
         self._changed.set()
 
     def __enter__(self) -> Self:
-        self._repeating = started(self._repeat_order)
+        self._repeating = start_thread(self._repeat_order)
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -63,5 +63,5 @@ def _list_saved_journals(directory: Path) -> list[Journal]:
                 time = datetime.fromtimestamp(path.lstat().st_mtime, UTC).isoformat(timespec="seconds")
                 found.append({"path": str(path), "time": time, "why": name["why"], "redacted": not name["secrets"]})
     except OSError as error:
-        raise EffectError("journals", files.words(error, directory)) from None
+        raise EffectError("journals", files.describe_error(error, directory)) from None
     return sorted(found, key=lambda each: each["time"])

@@ -78,7 +78,7 @@ class Stores:
             raise ConfigError(*settings.place("store.url"), 'the store is switched off: [store] url = "off"')
         self.place, self._cluster, self._conf = place, settings.cluster, Path(settings.cluster.corosync_conf)
         try:
-            nodes = read_facts(parse(files.read(self._conf, TEXT_MOST)[0], str(self._conf))).nodes
+            nodes = read_facts(parse(files.read_limited(self._conf, TEXT_MOST)[0], str(self._conf))).nodes
         except (CorolistenerError, OSError):
             nodes = ()
         self.names = {int(node.nodeid): node.name or vm_text.called({}, node.nodeid) for node in nodes}
@@ -110,14 +110,14 @@ class Stores:
         Later queries skip the nodes that did not answer, so a dead node causes only one timeout.
         """
         from corolistener.effects.peer.pull import Pull, query_other_nodes
-        from corolistener.host.threads import started
+        from corolistener.host.threads import start_thread
 
         found, keys, port = Found(), (Path(self._cluster.key_file), AUTHKEY), self._cluster.pull_port
         pulls = [
             Pull(self._conf, keys, port, source, timeout_s=limit_s, events=encode_query(question)) for source in self._sources
         ]
         self._sources = []
-        for asking in [started(partial(query_other_nodes, pull)) for pull in pulls]:
+        for asking in [start_thread(partial(query_other_nodes, pull)) for pull in pulls]:
             try:
                 asked = asking.result()
             except ConfigError as error:

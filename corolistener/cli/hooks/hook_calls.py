@@ -68,7 +68,7 @@ def _why_not_runnable(program: str | None) -> str:
         return "does not exist"
     if not os.access(program, os.X_OK):
         return "is not executable: run chmod +x"
-    return next((str(each) for each in trust.objections([program])), "")
+    return next((str(each) for each in trust.untrusted_program_errors([program])), "")
 
 
 def _run_list(args: argparse.Namespace) -> int:
@@ -124,10 +124,10 @@ def run_hook(args: argparse.Namespace) -> int:
     try:
         code = subprocess.run(words, input=stdin.encode(), env=environment, cwd="/", timeout=limit_s, check=False).returncode
     except OSError as error:
-        raise ConfigError(hook.program, 0, programs.remedy(error, "the settings")) from None
+        raise ConfigError(hook.program, 0, programs.explain_start_error(error, "the settings")) from None
     except subprocess.TimeoutExpired:
         raise RequestRefused("timed-out", f"{args.name} {verb}: timed out after {limit_s:g} s") from None
-    complain(f"{args.name} {verb}: {programs.how(code)}: {_explain_exit_status(args.name, verb, code)}")
+    complain(f"{args.name} {verb}: {programs.describe_exit(code)}: {_explain_exit_status(args.name, verb, code)}")
     return code if code >= 0 else 1
 
 

@@ -73,7 +73,7 @@ def _restore_libvirt(args: argparse.Namespace) -> int:
     settings = session.load_settings(args.config)
     install_libvirt_hook(settings, Path(DIRECTORY))
     libvirt_defaults.restore_ownership()
-    if not systemd.systemd():
+    if not systemd.is_running():
         print("restart libvirtd, because systemd does not run here; VMs keep running")
         return 0
     libvirt_defaults.restore_guests()

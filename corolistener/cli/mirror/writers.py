@@ -22,7 +22,7 @@ from corolistener.effects.mirror import names
 from corolistener.effects.vm.settings import has_libvirt, hypervisor_kind_of, migration_target
 from corolistener.effects.vm.storages import POOL, Disk, find_shared_storage
 from corolistener.errors import EffectError
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.ids import VmName
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
@@ -41,7 +41,7 @@ def refuse_if_written(config: str | None, paths: Collection[str]) -> list[str]:
         vms = session.fetch_vms(daemon)
     search = _Search(settings, status, _paths_by_identity(paths, status, settings.vms.mirror_group))
     hosts = [each["id"] for each in vms["nodes"] if each["memory_mib"]] if search.has_libvirt else []
-    asked = {node: started(partial(search.check_instances_on, node)) for node in hosts}
+    asked = {node: start_thread(partial(search.check_instances_on, node)) for node in hosts}
     end = time.monotonic() + WAIT_S
     answered = set()
     warnings = []
@@ -54,7 +54,7 @@ def refuse_if_written(config: str | None, paths: Collection[str]) -> list[str]:
     unasked = [vm for vm in vms["vms"] if vm["node"] not in answered and _may_run(vm)]
     for look in (partial(search.check_managed_vms, unasked), partial(refuse_if_open_for_writing, search.files)):
         try:
-            started(look).result(WAIT_S)
+            start_thread(look).result(WAIT_S)
         except TimeoutError:
             warnings.append("a storage or libvirt hangs: make sure that no VM uses the image")
     return warnings

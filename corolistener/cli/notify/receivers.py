@@ -16,7 +16,7 @@ from urllib.parse import unquote, urlsplit
 from corolistener import __version__
 from corolistener.cli.notify.texts import Message, truncate_with_note
 from corolistener.errors import EffectError
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.settings.notify import Notify
 from corolistener.wire.control.arguments import one_line
 from corolistener.wire.notices import MAIL, Outcome
@@ -35,7 +35,7 @@ def deliver(channel: str, settings: Notify, message: Message) -> Outcome:
     """Make one attempt, of at most LIMIT_S."""
     send, server = (_send_mail, f"{settings.smtp_server}: ") if channel == MAIL else (_post_to_webhook, "")
     try:
-        delivered, why = True, started(lambda: send(settings, message)).result(LIMIT_S)
+        delivered, why = True, start_thread(lambda: send(settings, message)).result(LIMIT_S)
     except (OSError, EffectError, http.client.HTTPException, ValueError) as error:
         advice = "; start a mail server there, or set [notify] smtp_server"
         delivered, why = (

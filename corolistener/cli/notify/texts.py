@@ -17,7 +17,7 @@ from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.text import database_text, hold_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
 from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, PROBLEM, PROBLEM_OVER, REPLICATION, VMS_WAIT, Job
@@ -48,9 +48,9 @@ def build_message(job: Job, config: str | None) -> Message:
     """Return the notification for a job. Takes at most DETAILS_S and NAME_S."""
     node = one_line(socket.gethostname())
     brief, details, command = _topic_parts(job, node)
-    problems, end = started(lambda: _fetch_problem_lines(config)), time.monotonic() + DETAILS_S
+    problems, end = start_thread(lambda: _fetch_problem_lines(config)), time.monotonic() + DETAILS_S
     try:
-        subject, *lines = started(lambda: list(details(config, job.subjects))).result(DETAILS_S)
+        subject, *lines = start_thread(lambda: list(details(config, job.subjects))).result(DETAILS_S)
     except Exception as error:  # noqa: BLE001 - no error in the details may cost the notification
         subject = job.headline
         lines = [brief, *job.lines, "", f"Further details are not available: {_describe_error(error)}"]
@@ -82,10 +82,10 @@ def truncate_with_note(text: str, most: int) -> str:
 def _read_cluster_name(config: str | None) -> str:
     def read_name() -> str:
         path = session.load_settings(config).cluster.corosync_conf
-        return read_facts(parse(files.read(Path(path), TEXT_MOST)[0], path)).cluster_name
+        return read_facts(parse(files.read_limited(Path(path), TEXT_MOST)[0], path)).cluster_name
 
     try:
-        return one_line(started(read_name).result(NAME_S) or "corolistener")
+        return one_line(start_thread(read_name).result(NAME_S) or "corolistener")
     except (CorolistenerError, OSError):
         return "corolistener"
 

@@ -23,7 +23,7 @@ TYPO = 0.75
 
 def fetch_metadata(agent: Agent) -> Facts:
     """Return the agent's metadata. Raises RequestRefused or ConfigError if the daemon would never use the program."""
-    for objection in trust.objections([agent.program]):
+    for objection in trust.untrusted_program_errors([agent.program]):
         raise objection
     if not os.path.exists(agent.program):
         raise RequestRefused("refused", f"{agent.program}: no program exists; `corolistener fence agent programs` lists them")

@@ -82,7 +82,7 @@ class _Cluster:
         self._config, settings = args.config, session.load_settings(args.config)
         conf, keys = Path(settings.cluster.corosync_conf), (Path(settings.cluster.key_file), AUTHKEY)
         self._pull = pull.Pull(conf, keys, settings.cluster.pull_port)
-        self._addresses = {int(node.nodeid): node.addresses for node in read_facts(parse(Versions(conf).read())).nodes}
+        self._addresses = {int(node.nodeid): node.addresses for node in read_facts(parse(Versions(conf).read_bytes())).nodes}
         self.before = self._fetch_diagnosis()
         self._names = vm_text.names_of(self.before["nodes"])
 

@@ -99,7 +99,7 @@ def _run_show(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
     versions = Versions(session.load_settings(args.config).cluster.corosync_conf)
-    text = versions.read() if args.version is None else versions.read_saved_version(args.version)
+    text = versions.read_bytes() if args.version is None else versions.read_saved_version(args.version)
     if sys.stdout.isatty():
         print(text.decode(errors="replace").replace("\r\n", "\n"), end="")
     else:
@@ -131,7 +131,7 @@ def _read_current_or_warn(versions: "Versions") -> bytes:
     """Return the content of corosync.conf, or b"" if the file cannot be read. Prints an error if it is
     unreadable or invalid."""
     try:
-        versions.present()
+        versions.read_current_version()
     except ConfigError as error:
         _complain_with_pull_hint(error)
     return _read_conf_or_empty(versions.path)
@@ -143,11 +143,11 @@ def _list_versions(versions: "Versions") -> "list[Version]":
     If the current file is unusable, print an error and omit the file.
     """
     try:
-        versions.present()
+        versions.read_current_version()
     except ConfigError as error:
         _complain_with_pull_hint(error)
-        return versions.earlier()
-    return versions.log()
+        return versions.list_saved()
+    return versions.list_all()
 
 
 def _complain_with_pull_hint(error: ConfigError) -> None:
@@ -191,7 +191,7 @@ def _fetch_rollbacks(args: argparse.Namespace, versions: "Versions") -> dict[int
     """
     found: dict[int, RolledBack] = {
         each.version: {"version": each.version, "to": each.to, "lost": list(each.lost), "ms_ago": each.ms_ago, "done": True}
-        for each in versions.undone()
+        for each in versions.read_rollbacks()
     }
     with contextlib.suppress(CorolistenerError), session.open_reader(args.config) as daemon:
         session.warn_of_panic(status := daemon.status())
@@ -245,7 +245,7 @@ def _read_conf_or_empty(conf: Path) -> bytes:
     from corolistener.host.corosync_conf import Versions
 
     try:
-        return Versions(conf).read()
+        return Versions(conf).read_bytes()
     except ConfigError:
         return b""
 
@@ -262,7 +262,7 @@ def _adopt_majority_conf(wanted: "Pull", found: "PullResult") -> "PullResult":
     if (lost := install_majority_file(wanted, versions)) is None:
         return found
     warning = f"most nodes have other ring settings: the local file was moved to {lost.kept}"
-    return replace(found, result=Pulled.INSTALLED, chosen=versions.present().id, warnings=(warning,))
+    return replace(found, result=Pulled.INSTALLED, chosen=versions.read_current_version().id, warnings=(warning,))
 
 
 def _report_pull(found: "PullResult") -> None:
@@ -297,7 +297,7 @@ def _read_token_file(path: Path) -> str:
     from corolistener.host import files, text_files
 
     try:
-        data, look = files.read(path, TOKEN_MOST)
+        data, look = files.read_limited(path, TOKEN_MOST)
     except OSError as error:
         raise ConfigError(str(path), 0, error.strerror or str(error)) from None
     if look.st_mode & 0o077:
@@ -331,7 +331,7 @@ def _refuse_qnetd_namesake(args: argparse.Namespace, wanted: "Callable[[Versions
 
     with contextlib.suppress(ConfigError):
         versions = Versions(session.load_settings(args.config).cluster.corosync_conf)
-        if why := qnetd.objection_to_change(parse(versions.read()), qnetd_of(parse(wanted(versions)))):
+        if why := qnetd.objection_to_change(parse(versions.read_bytes()), qnetd_of(parse(wanted(versions)))):
             raise RequestRefused("refused", why)
 
 

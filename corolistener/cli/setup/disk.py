@@ -66,7 +66,7 @@ def parse_device_or_none(text: str) -> str:
 
 def resolve_heartbeat_path(path: str, present: str | None) -> str:
     """Return the path itself, or for a directory the heartbeat file in it. That is `present`, the setting, if it lies there."""
-    if storage_probe.names_devices(path) or not call_with_timeout(path, lambda: os.path.isdir(path)):
+    if storage_probe.is_device_path(path) or not call_with_timeout(path, lambda: os.path.isdir(path)):
         return path
     return present if present is not None and Path(present).parent == Path(path, HIDDEN) else new_heartbeat_path(path)
 
@@ -134,7 +134,7 @@ def prepare_for_init(
 def _choose_heartbeat_share(storages: Iterable[str]) -> tuple[Formatting | None, list[str]]:
     """Choose the first directory that can hold a heartbeat file. A cluster works without one, so obstacles are only named."""
     lines = []
-    for directory in (each for each in storages if each.startswith("/") and not storage_probe.names_devices(each)):
+    for directory in (each for each in storages if each.startswith("/") and not storage_probe.is_device_path(each)):
         formatting = Formatting(new_heartbeat_path(directory), Layout(SLOTS))
         try:
             formatting.require_formattable(force=False)

@@ -33,7 +33,7 @@ def apply_on_all_nodes(config: str | None, edit: Callable[[bytes], bytes], send:
         try:
             return send(config, "config-push", {"text": base64.b64encode(edited).decode()})
         except RequestRefused as refused:
-            overtaken = refused.code == "refused" and file.present().id.version > base.id.version
+            overtaken = refused.code == "refused" and file.read_current_version().id.version > base.id.version
             if not (overtaken or refused.code in TAKEOVER) or time.monotonic() >= end:
                 raise RequestRefused(refused.code, strip_file_position(refused.why)) from None
         time.sleep(waiting.POLL_S)

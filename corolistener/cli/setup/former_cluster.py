@@ -16,7 +16,7 @@ from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import storage_probe
 from corolistener.host.local_node import own_addresses
 from corolistener.host.rawdevice import RawDevice
-from corolistener.host.resolver import address_of
+from corolistener.host.resolver import parse_ip_address
 from corolistener.ids import NodeId
 from corolistener.text import render
 from corolistener.wire.control.arguments import one_line
@@ -49,7 +49,7 @@ def _list_heartbeat_files(place: str) -> list[str]:
     if not os.path.isdir(place):
         return [place]
     hidden = os.path.join(place, HIDDEN)
-    names = storage_probe.as_owner(hidden, partial(os.listdir, hidden))
+    names = storage_probe.call_as_owner_if_denied(hidden, partial(os.listdir, hidden))
     return [os.path.join(hidden, name) for name in sorted(names) if name.startswith("heartbeat-")]
 
 
@@ -60,10 +60,11 @@ def _slots_of_this_host(found: survey.Survey, moved: set[NodeId]) -> list[survey
     still = [slot for slot in found.slots if slot.node not in moved]
     host = socket.gethostname().partition(".")[0]
     own = own_addresses()
-    named = [slot for slot in still if slot.name.partition(".")[0] == host or address_of(slot.name) in own]
+    named = [slot for slot in still if slot.name.partition(".")[0] == host or parse_ip_address(slot.name) in own]
     if named:
         return named
-    return still if any(address_of(each) in own for each in found.table.addresses) else []  # it does not say whose they are
+    # it does not say whose they are
+    return still if any(parse_ip_address(each) in own for each in found.table.addresses) else []
 
 
 def _how_to_join(found: survey.Survey, moved: set[NodeId], slots: list[survey.Slot], address: str, first_step: str) -> str:
@@ -85,6 +86,6 @@ def _how_to_join(found: survey.Survey, moved: set[NodeId], slots: list[survey.Sl
 def _live_address(found: survey.Survey, moved: set[NodeId]) -> str:
     """Return the address of a node that beats, or '' if an address in the table may be a dead node's or this host's old one."""
     own = own_addresses()
-    others = [each for each in found.table.addresses if address_of(each) not in own]
+    others = [each for each in found.table.addresses if parse_ip_address(each) not in own]
     is_listed = len(others) < len(found.table.addresses)
     return others[0] if is_listed and others and len(moved) == len(found.slots) - 1 else ""

@@ -24,8 +24,8 @@ from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import keys
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import node_here
-from corolistener.host.other_managers import addresses, rivals
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.other_managers import find_rivals, pacemaker_addresses
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
@@ -72,9 +72,9 @@ def run(args: argparse.Namespace) -> int:
 
 def refuse_other_vm_managers() -> None:
     """Raise RequestRefused if another program on this machine manages VMs. Warn about IP addresses that Pacemaker manages."""
-    for rival in rivals():
+    for rival in find_rivals():
         raise RequestRefused("other-manager", str(rival))
-    for address, resource in addresses().items():
+    for address, resource in pacemaker_addresses().items():
         mend = f"delete its resource {resource} before you make it the cloud IP"
         complain(f"Pacemaker holds {address} and will keep it: {mend}")
 
@@ -95,7 +95,7 @@ def _require_local_cluster(conf: Path) -> tuple[Facts, NodeId]:
     facts = steps.read_local_cluster(conf)
     if facts is None:
         raise RequestRefused("no-cluster", f"{conf} defines no cluster to import: `corolistener init` makes a new one")
-    me = node_here(facts.nodes)
+    me = find_own_node_id(facts.nodes)
     if me is None:
         raise RequestRefused("other-cluster", f"{conf}: no address of this machine is in the nodelist: correct the nodelist")
     return facts, me
@@ -162,7 +162,8 @@ def _await_nodes_and_update_conf(args: argparse.Namespace, conf: Path, me: NodeI
     def with_import_changes(text: bytes) -> bytes:
         return imported(parse(text, str(conf)), me, socket.gethostname())[0].to_bytes()
 
-    if with_import_changes(text := Versions(conf).read()) == text:  # the file may have changed while the other nodes joined
+    # the file may have changed while the other nodes joined
+    if with_import_changes(text := Versions(conf).read_bytes()) == text:
         return 0
     edits.apply_on_all_nodes(args.config, with_import_changes, session.change_corosync_conf)
     if PROXMOX.exists():

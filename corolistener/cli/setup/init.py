@@ -48,10 +48,10 @@ from corolistener.effects.peer.settings_files import shared_settings_path
 from corolistener.errors import RequestRefused
 from corolistener.host import systemd
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import node_here
-from corolistener.host.nfs.mounts import share_of, suits
-from corolistener.host.nfs.trial import Unsafe, try_server
-from corolistener.host.storage_routes import shares_link
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.nfs.mounts import is_isolatable, require_isolatable_share
+from corolistener.host.nfs.trial import Unsafe, require_safe_server
+from corolistener.host.storage_routes import shares_link_with_ring
 from corolistener.settings import editing
 from corolistener.settings.schema import Settings, Vms, shipped
 from corolistener.settings.words import NONE
@@ -136,8 +136,8 @@ def _choose_watchdog_timeouts(wanted: Wanted, found: Settings) -> Wanted:
     suitable = outages.could_isolate(vms)
     if suitable:
         try:
-            for server in sorted({share_of(each).server for each in storages if suits(each)}):
-                asyncio.run(try_server(server, CALL_S))
+            for server in sorted({require_isolatable_share(each).server for each in storages if is_isolatable(each)}):
+                asyncio.run(require_safe_server(server, CALL_S))
         except Unsafe as error:
             suitable = False
             wanted = wanted._replace(slow=str(error))
@@ -147,7 +147,7 @@ def _choose_watchdog_timeouts(wanted: Wanted, found: Settings) -> Wanted:
     shares = [each for each in storages if not vms.is_mirrors(each)]
     if ".".join(WATCHDOG) in found.lines:
         return wanted
-    if len(wanted.addresses) == 1 and shares_link(shares, wanted.addresses[0]):
+    if len(wanted.addresses) == 1 and shares_link_with_ring(shares, wanted.addresses[0]):
         settings[WATCHDOG] = ONE_LINK_MS
     if ".".join(ISOLATION) not in found.lines and suitable:
         settings[ISOLATION] = outages.SHORT_MS
@@ -185,7 +185,7 @@ def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[st
 
 def _run_in_existing_cluster(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     """Handle a machine that is already in a cluster: start the stopped units, and print the join command."""
-    if node_here(present.nodes) is None or args.name not in (None, present.cluster_name):
+    if find_own_node_id(present.nodes) is None or args.name not in (None, present.cluster_name):
         raise steps.other_cluster_error(Path(found.cluster.corosync_conf), present)
     if not steps.is_set_up(args, found):
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
@@ -228,8 +228,8 @@ def _start_without_changes(args: argparse.Namespace, found: Settings, present: F
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
     if args.dry_run:
         return 0
-    if systemd.systemd():
-        systemd.restart(only_start=True)
+    if systemd.is_running():
+        systemd.enable_and_restart(only_start=True)
     return _await_and_print_next_steps(args, present)
 
 
@@ -262,7 +262,7 @@ def _add_settings_and_restart(args: argparse.Namespace, found: Settings, facts: 
         changing.submit_text(args.config, before.text, None, ())
         raise
     if status := waiting.poll_until_done(
-        args.timeout, lambda: _poll_daemon_restart(args.config, node_here(facts.nodes)), steps.HINT
+        args.timeout, lambda: _poll_daemon_restart(args.config, find_own_node_id(facts.nodes)), steps.HINT
     ):
         return status
     if len(facts.nodes) == 1:
@@ -282,7 +282,7 @@ def _poll_daemon_restart(config: str | None, me: int | None) -> Seen:
 
 def _await_and_print_next_steps(args: argparse.Namespace, facts: Facts, new: bool = False) -> int:
     """Wait until this node is a member, and print the join command for the other nodes and the verdict."""
-    me = node_here(facts.nodes)
+    me = find_own_node_id(facts.nodes)
     assert me is not None, "the caller has checked that this machine is in the nodelist"
     if status := _await_membership(args, facts, me, new):
         return status

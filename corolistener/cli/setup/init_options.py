@@ -21,9 +21,9 @@ from corolistener.effects.disk.formatting import call_with_timeout
 from corolistener.effects.service.probes import network_device_exists
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import storage_probe, systemd, weak_watchdog
-from corolistener.host.local_node import answered, devices_with, own_addresses
-from corolistener.host.resolver import resolved
-from corolistener.host.storage_routes import main_address
+from corolistener.host.local_node import devices_with_address, is_arp_answered, own_addresses
+from corolistener.host.resolver import resolve_ring_addresses
+from corolistener.host.storage_routes import main_local_address
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE, clears
@@ -101,7 +101,7 @@ def read_or_prompt(args: argparse.Namespace, found: Settings) -> Wanted:
     softdog = _ask_softdog_settings(args, found, vms, asks)
     ip = option_or_prompt("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
     cloud = {} if ip == "none" else _cloud_ip_settings(ip, option_or_prompt("device", "Bridge for the cloud IP", BRIDGE))
-    if args.device and not cloud and args.device not in devices_with(addresses[0]):
+    if args.device and not cloud and args.device not in devices_with_address(addresses[0]):
         complain(f"--device {args.device} is not used, because there is no --cloud-ip")
     service = _ask_service_settings(args, found, option_or_prompt, MANAGER if manager else NO_SERVICE)
     timers = option_or_prompt("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
@@ -134,7 +134,7 @@ def _unit_setting(text: str) -> dict[tuple[str, str], Any]:
         unit = str(kinds.SERVICE_UNIT.accept(text))
     except ValueError:
         raise RequestRefused("bad-request", f"--unit: expected {kinds.SERVICE_UNIT.expected}, found {text!r}") from None
-    if unit != NO_SERVICE and not systemd.knows(unit):
+    if unit != NO_SERVICE and not systemd.knows_unit(unit):
         complain(f"this machine has no unit {unit} yet: install it on every node, because a master needs it")
     return {("service", "unit"): text}
 
@@ -164,7 +164,7 @@ def trigger_automounts(storages: Iterable[str]) -> None:
     for path in storages:
         if path.startswith("/") and storage_probe.mount_of(path).idle:
             with contextlib.suppress(EffectError):  # a server that is away may return
-                call_with_timeout(path, partial(storage_probe.reached, path))
+                call_with_timeout(path, partial(storage_probe.resolve_and_automount, path))
 
 
 def _ask_softdog_settings(
@@ -192,12 +192,12 @@ def _default_ring_address(device: str, storages: Iterable[str]) -> str:
         (each for each in own_addresses() if not (each.is_loopback or each.is_link_local)),
         key=lambda each: (each.version, each),
     )
-    devices = {str(each): devices_with(str(each)) for each in own}
+    devices = {str(each): devices_with_address(str(each)) for each in own}
     bridged = [address for address, names in devices.items() if device in names]
     if bridged:
         return bridged[0]
     outward = (address for address, names in devices.items() if not any(map(HOST_ONLY.fullmatch, names)))
-    return main_address(storages) or next(outward, "") or next(iter(devices), "")
+    return main_local_address(storages) or next(outward, "") or next(iter(devices), "")
 
 
 def _parse_ring_addresses(text: str) -> tuple[str, ...]:
@@ -206,7 +206,7 @@ def _parse_ring_addresses(text: str) -> tuple[str, ...]:
     Host names are resolved to IP addresses, so that corosync needs no name server.
     """
     given = split_nonempty_list(text)
-    found, own = resolved(given), own_addresses()
+    found, own = resolve_ring_addresses(given), own_addresses()
     for name in given:
         shown = ", ".join(sorted(map(str, found[name]))) or "no address"
         if not found[name] & own:
@@ -234,11 +234,11 @@ def _cloud_ip_settings(text: str, device: str) -> dict[tuple[str, str], Any]:
         raise RequestRefused(
             "no-device", f"there is no device {device} here for the cloud IP: create it, or choose another with --device"
         )
-    if taken := devices_with(ip):
+    if taken := devices_with_address(ip):
         raise RequestRefused(
             "address-in-use", f"{ip} is on {taken[0]}: remove it from the network settings; corolistener will assign it"
         )
-    if answered(ip):
+    if is_arp_answered(ip):
         raise RequestRefused(
             "address-in-use", f"another machine has {ip}: choose a free address, or remove it from that machine"
         )

@@ -30,8 +30,8 @@ from corolistener.effects.peer.pull import (
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import systemd
-from corolistener.host.local_node import node_here, own_addresses
-from corolistener.host.resolver import address_of, resolved
+from corolistener.host.local_node import find_own_node_id, own_addresses
+from corolistener.host.resolver import parse_ip_address, resolve_ring_addresses
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE
@@ -171,10 +171,10 @@ def _join_imported_cluster(args: argparse.Namespace, found: Settings) -> int:
 def _require_same_cluster(args: argparse.Namespace, conf: Path, present: Facts) -> None:
     """Raise RequestRefused unless the local nodelist contains both this machine and the member at ADDRESS."""
     members = {address for node in present.nodes for address in node.addresses}
-    if node_here(present.nodes) is None:
+    if find_own_node_id(present.nodes) is None:
         raise steps.other_cluster_error(conf, present)
-    source_ips = resolved([args.source])[args.source]
-    if not any(source_ips & ips for ips in resolved(members).values()):
+    source_ips = resolve_ring_addresses([args.source])[args.source]
+    if not any(source_ips & ips for ips in resolve_ring_addresses(members).values()):
         raise steps.other_cluster_error(conf, present)
 
 
@@ -188,13 +188,13 @@ def _start_without_changes(args: argparse.Namespace, present: Facts) -> int:
         complain(f"--vms is not applied, because this node has joined: set [vms] enabled in {steps.settings_file(args)}")
     if args.dry_run:
         return 0
-    if systemd.systemd():
-        systemd.restart(only_start=True)
+    if systemd.is_running():
+        systemd.enable_and_restart(only_start=True)
     return _await_membership(args, present)
 
 
 def _await_membership(args: argparse.Namespace, facts: Facts) -> int:
-    me = node_here(facts.nodes)
+    me = find_own_node_id(facts.nodes)
     assert me is not None, "the file was installed for this node"
     if status := steps.await_membership(
         args, facts.cluster_name, me, others=True, hopeless=lambda: _ask_whether_removed(args, facts, me)
@@ -219,7 +219,7 @@ def _parse_ring_addresses(text: str) -> tuple[str, ...]:
     """Parse the value of --address. Raises RequestRefused if any of the addresses does not belong to this machine."""
     given, own = split_nonempty_list(text) if text.strip() else [], own_addresses()
     for each in given:
-        if address_of(each) not in own:
+        if parse_ip_address(each) not in own:
             raise RequestRefused("bad-address", f"--address: this machine does not have {each!r}")
     return tuple(given)
 

@@ -31,7 +31,7 @@ from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.effects.state import state_lock
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host import files, systemd
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.text import render, vm_text
@@ -93,7 +93,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _disable_units() -> None:
-    if systemd.systemd():
+    if systemd.is_running():
         for unit in systemd.UNITS:
             systemd.disable(unit)
 
@@ -125,10 +125,10 @@ def _dissolve_cluster(args: argparse.Namespace) -> int:
         return 0 if args.dry_run else 1
     with contextlib.suppress(ClientError):
         _disarm_if_vms_run(args)
-        if not systemd.systemd():
+        if not systemd.is_running():
             session.request(args.config, "leave", {"removed": False, "forced": True, "drain": True})
-    if systemd.systemd():
-        systemd.leave()
+    if systemd.is_running():
+        systemd.stop_daemon_and_corosync()
     if status := waiting.poll_until_done(
         args.timeout, lambda: _poll_shutdown(args, found), "stop both, and repeat the command"
     ):
@@ -240,7 +240,7 @@ def rename_aside(places: Sequence[Path]) -> None:
         try:
             place.rename(kept)
         except OSError as error:
-            raise EffectError("forget", files.words(error, place)) from None
+            raise EffectError("forget", files.describe_error(error, place)) from None
         print(f"kept {place} as {kept.name}")
 
 
@@ -251,7 +251,7 @@ def _plan_lines(args: argparse.Namespace, found: Settings, unmanaged: Sequence[s
     lines.append("stop corolistener and corosync")
     if args.remove:
         lines.append("remove this node from the nodelist of all others")
-        lines += ["disable corosync and corolistener"] if systemd.systemd() else []
+        lines += ["disable corosync and corolistener"] if systemd.is_running() else []
         if remains:
             lines.append(remains)
     if args.forget:
@@ -271,7 +271,7 @@ def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: di
 
     If that removal fails on a machine with systemd, corosync and corolistener are started again.
     """
-    before = systemd.observe() if systemd.systemd() else None
+    before = systemd.read_unit_states() if systemd.is_running() else None
     name, word = vm_text.called(names, me), commands.node_argument(me, names)
     later = f"afterwards, type `corolistener node remove {word}` on a member" if args.remove else "see `corolistener status`"
     if not _request_shutdown(args, names):
@@ -280,7 +280,7 @@ def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: di
     if not args.wait:
         return 0
     if before is not None:
-        systemd.leave()
+        systemd.stop_daemon_and_corosync()
     if (status := waiting.poll_until_done(args.timeout, lambda: _poll_shutdown(args, found), later)) or not args.remove:
         return status
     try:
@@ -288,7 +288,7 @@ def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: di
         ask_removal(Pull(conf, keys, found.cluster.pull_port, timeout_s=ADMIT_S + 10), me)
     except BaseException:
         if before is not None:
-            systemd.resume(before)
+            systemd.start_formerly_active(before)
         again = "it is started again" if before is not None else "start corosync and corolistener again"
         complain(f"{name} is still in the nodelist; {again}; `corolistener votes 1` restores its vote")
         raise
@@ -323,7 +323,7 @@ def _poll_shutdown(args: argparse.Namespace, found: Settings) -> Seen:
     with contextlib.suppress(ClientError), session.open_reader(args.config):  # not every file system has locks
         return Seen("corolistener is shutting down")
     try:
-        started(ring.query_corosync).result(steps.COROSYNC_S)
+        start_thread(ring.query_corosync).result(steps.COROSYNC_S)
     except (LibraryUnavailable, NotExist):  # NotExist: libqb is set to use socket files
         return Seen("corolistener and corosync have ended", 0)
     except (CsError, TimeoutError):  # a hung corosync refuses clients once its backlog is full

@@ -47,7 +47,7 @@ def _refuse_inaccessible_share(path: str, user: pwd.struct_passwd) -> None:
     if not os.path.isdir(path) or os.access(path, os.W_OK):
         return
     for group in os.getgrouplist(user.pw_name, user.pw_gid):
-        with storage_probe.as_user(user.pw_uid, group):
+        with storage_probe.act_as_user(user.pw_uid, group):
             if os.access(path, os.X_OK, effective_ids=True):
                 return
     mend = f"on the server, give the directory and the images to uid {user.pw_uid}, or export it with no_root_squash"
@@ -55,7 +55,7 @@ def _refuse_inaccessible_share(path: str, user: pwd.struct_passwd) -> None:
 
 
 def _find_qemu_user() -> pwd.struct_passwd | None:
-    named = libvirt_conf.string(QEMU_CONF, "user").removeprefix("+")
+    named = libvirt_conf.read_string(QEMU_CONF, "user").removeprefix("+")
     for name in [named] if named else storage_probe.QEMU_USERS:
         with contextlib.suppress(KeyError):
             return pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)

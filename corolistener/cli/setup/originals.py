@@ -35,7 +35,7 @@ def save_backups(conf: Path) -> None:
         if names and not listed.exists():
             listed.write_bytes(b"".join(names))
     except OSError as error:
-        raise EffectError("keep", files.words(error, conf)) from None
+        raise EffectError("keep", files.describe_error(error, conf)) from None
 
 
 def restore(found: Settings, last: bool) -> None:
@@ -54,15 +54,15 @@ def restore(found: Settings, last: bool) -> None:
             _restore_autostart(os.fsdecode(listed.read_bytes()).split("\n"))
         listed.unlink(missing_ok=True)
     except OSError as error:
-        raise EffectError("restore", files.words(error, conf)) from None
+        raise EffectError("restore", files.describe_error(error, conf)) from None
     qdevice_client.remove_autostart()
     if lvm_filter.remove():
         print(f"removed the global_filter from {lvm_filter.CONF}")
     earlier_release = libvirt_defaults.has_earlier_setup_lines()
     libvirt_defaults.restore_ownership()
-    if systemd.systemd() and found.vms.uri is not None:
+    if systemd.is_running() and found.vms.uri is not None:
         if earlier_release:
-            systemd.enable(libvirt_defaults.GUESTS)
+            systemd.enable_and_start(libvirt_defaults.GUESTS)
         systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
 
 

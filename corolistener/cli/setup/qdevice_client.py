@@ -14,8 +14,8 @@ from corolistener.coroconf.tree import Document
 from corolistener.errors import EffectError
 from corolistener.host import files, systemd
 from corolistener.host.local_node import own_addresses
-from corolistener.host.resolver import address_of, resolved
-from corolistener.host.threads import started
+from corolistener.host.resolver import parse_ip_address, resolve_ring_addresses
+from corolistener.host.threads import start_thread
 from corolistener.settings.words import clears
 
 PROGRAM = "corosync-qdevice"
@@ -31,14 +31,14 @@ def parse_host_or_none(text: str) -> str | None:
     host = text.strip()
     if clears(host):
         return None
-    if address_of(host) is None and not HOST_NAME.fullmatch(host):
+    if parse_ip_address(host) is None and not HOST_NAME.fullmatch(host):
         raise argparse.ArgumentTypeError(f"expected the address or name of a machine, without a port, found {text!r}")
     return host
 
 
 def why_unusable(host: str, port: int) -> str:
     """Return why this machine cannot use the corosync-qnetd on `host`, or ''."""
-    if is_loopback(host) or resolved([host])[host] & own_addresses():
+    if is_loopback(host) or resolve_ring_addresses([host])[host] & own_addresses():
         return f"{host} is this machine: corosync-qnetd must run on a machine outside the cluster"
     if shutil.which(PROGRAM) is None:
         return f"the quorum device needs {PROGRAM} here: `{modules.install_command(PROGRAM)}`"
@@ -65,7 +65,7 @@ def start(conf: Document) -> None:
         complain(f"the quorum device does not vote here: `{modules.install_command(PROGRAM)}`, and repeat this command")
     elif conf.get("quorum.device.net.tls") != "off" and not CERTIFICATES.is_dir():
         complain(f"the quorum device does not vote here: copy {CERTIFICATES} from a member, and repeat this command")
-    elif not systemd.systemd():
+    elif not systemd.is_running():
         print(f"run {PROGRAM} whenever corosync runs, because systemd does not run here", flush=True)
     else:
         try:
@@ -85,16 +85,16 @@ def has_vote() -> bool:
             return Flag.QDEVICE_CAST_VOTE in handle.getinfo(0).flags
 
     try:
-        return started(query_votequorum).result(CONNECT_S)
+        return start_thread(query_votequorum).result(CONNECT_S)
     except (CsError, TimeoutError):
         return False
 
 
 def stop_and_disable() -> None:
     """Stop the client, also for the next boot. Raises EffectError."""
-    if systemd.systemd():
+    if systemd.is_running():
         remove_autostart()
-        systemd.withdraw(systemd.Before(frozenset(), frozenset()), [UNIT])
+        systemd.stop_and_undo_enable(systemd.Before(frozenset(), frozenset()), [UNIT])
         complain(f"the quorum device has not voted, so {PROGRAM} is stopped: see `journalctl -u {PROGRAM}`, and repeat `init`")
     else:
         complain(f"the quorum device has not voted: stop {PROGRAM}, which can harm another cluster with this name")
@@ -102,7 +102,7 @@ def stop_and_disable() -> None:
 
 def is_withdrawn() -> bool:
     """Return whether the client neither runs nor would be started. Raises EffectError."""
-    return systemd.systemd() and not LINK.is_symlink() and not any(systemd.observe([UNIT]))
+    return systemd.is_running() and not LINK.is_symlink() and not any(systemd.read_unit_states([UNIT]))
 
 
 def remove_autostart() -> None:
@@ -110,4 +110,4 @@ def remove_autostart() -> None:
     try:
         LINK.unlink(missing_ok=True)
     except OSError as error:
-        raise EffectError("forget", files.words(error, LINK)) from None
+        raise EffectError("forget", files.describe_error(error, LINK)) from None

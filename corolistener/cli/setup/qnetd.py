@@ -12,7 +12,7 @@ import struct
 
 from corolistener.coroconf.facts import qnetd_of, read_facts
 from corolistener.coroconf.tree import Document
-from corolistener.host.resolver import resolved
+from corolistener.host.resolver import resolve_ring_addresses
 
 LIMIT_S = 5.0
 REPLY_MOST = 1 << 15
@@ -102,7 +102,7 @@ def objection_to_change(present: Document, server: tuple[str, int] | None) -> st
 def _is_same_server(server: tuple[str, int], other: tuple[str, int] | None) -> bool:
     if other is None or other[1] != server[1]:
         return False
-    addresses = resolved([server[0], other[0]])
+    addresses = resolve_ring_addresses([server[0], other[0]])
     return server == other or bool(addresses[server[0]] & addresses[other[0]])
 
 

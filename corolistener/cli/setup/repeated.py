@@ -11,8 +11,8 @@ from corolistener.cli.setup.init_options import TIMERS, parse_storages
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.errors import RequestRefused
-from corolistener.host.local_node import node_here
-from corolistener.host.resolver import resolved
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.resolver import resolve_ring_addresses
 from corolistener.settings.schema import Settings, shipped
 from corolistener.settings.words import NONE
 
@@ -44,10 +44,10 @@ def warn_of_ignored_options(
 def _check_address_option(text: str, facts: Facts) -> None:
     """Warn if --address differs from this node's ring addresses. A first node is refused another address, because the printed
     `join` would use the wrong network."""
-    me = node_here(facts.nodes)
+    me = find_own_node_id(facts.nodes)
     present = next(node.addresses for node in facts.nodes if node.nodeid == me)
     given = split_nonempty_list(text)
-    ips = resolved([*given, *present])
+    ips = resolve_ring_addresses([*given, *present])
     if all(any(ips[each] & ips[own] for own in present) for each in given):
         return
     why = f"--address is not applied, because this node is in the ring with {', '.join(present)}"

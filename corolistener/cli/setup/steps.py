@@ -34,8 +34,8 @@ from corolistener.effects.vm.settings import QEMU, XEN, hypervisor_kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
 from corolistener.host import files, lvm_filter, systemd, text_files, weak_watchdog
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.threads import started
-from corolistener.host.undo import restorer
+from corolistener.host.threads import start_thread
+from corolistener.host.undo import save_for_restore
 from corolistener.settings import editing, shared
 from corolistener.settings import schema as settings_module
 from corolistener.settings.schema import PATH, Settings, shipped
@@ -112,9 +112,9 @@ def write_settings(args: argparse.Namespace, shared_settings: bytes | None = Non
         try:
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
             text = Path(shipped("conf/corolistener.toml")).read_bytes()
-            files.put(path, text, files.Owner(0o600), path.with_name(f".{path.name}.new"), replace=False)
+            files.write_atomically(path, text, files.Owner(0o600), path.with_name(f".{path.name}.new"), replace=False)
         except OSError as error:
-            raise EffectError("settings", files.words(error, path)) from None
+            raise EffectError("settings", files.describe_error(error, path)) from None
         print(f"wrote {path}")
     for written in settings_files.install_own_and_shared(path, b"", shared_settings) if shared_settings else ():
         print(f"wrote {written}")
@@ -134,7 +134,7 @@ def set_own_settings(args: argparse.Namespace, values: Mapping[str, object]) -> 
     try:
         settings_files.write_private_file(path, after.encode())
     except OSError as error:
-        raise EffectError("settings", files.words(error, path)) from None
+        raise EffectError("settings", files.describe_error(error, path)) from None
 
 
 def key_paths(found: Settings) -> tuple[Path, Path]:
@@ -155,7 +155,7 @@ def is_set_up(args: argparse.Namespace, found: Settings) -> bool:
 def read_local_cluster(conf: Path) -> Facts | None:
     """Read the local corosync.conf. Return None if it is missing or is the distribution's sample file. Raises ConfigError."""
     try:
-        facts = read_facts(parse(Versions(conf).read(), str(conf)))
+        facts = read_facts(parse(Versions(conf).read_bytes(), str(conf)))
     except MissingError:
         return None
     except ConfigError as error:
@@ -222,7 +222,7 @@ def start_plan_lines(vms: str | None, corosync: bool = True) -> list[str]:
     """
     lines = vm_plan_lines() if vms else []
     lines += vmmanager_link.plan_lines()
-    if not systemd.systemd():
+    if not systemd.is_running():
         what = "corosync and corolistener" if corosync else "corolistener"
         return [*lines, f"wait until you have started {what}: systemd does not run here"]
     if missing := [str(place) for place in unpackaged_files() if not place.exists()]:
@@ -250,10 +250,14 @@ def set_up_or_roll_back(
     If anything fails, the previous state is restored, and the exception is re-raised.
     """
     which = systemd.UNITS if corosync else systemd.DAEMON
-    shipped_files = unpackaged_files() if systemd.systemd() else {}
+    shipped_files = unpackaged_files() if systemd.is_running() else {}
     conf = Path(load_settings(args).cluster.corosync_conf)
     replaced = [*originals.backup_paths(conf), *replaced]
-    restorers, before, opened = [restorer(path) for path in (*replaced, *_other_setup_files(shipped_files))], None, False
+    restorers, before, opened = (
+        [save_for_restore(path) for path in (*replaced, *_other_setup_files(shipped_files))],
+        None,
+        False,
+    )
     try:
         originals.save_backups(conf)
         steps()
@@ -263,17 +267,17 @@ def set_up_or_roll_back(
         mirroring.hide_from_lvm(found)
         new_hook = found.vms.uri is not None and hooks.install_libvirt_hook(found, Path(hooks.DIRECTORY))
         opened = tls.set_up_certificates(found, key_paths(found), read_corosync_conf(args))
-        if systemd.systemd():
-            for line in systemd.install(shipped_files):
+        if systemd.is_running():
+            for line in systemd.install_missing_files(shipped_files):
                 print(line)
-            before = systemd.observe(which)
+            before = systemd.read_unit_states(which)
             print("restarting corosync and corolistener" if corosync else f"starting corolistener; {UNTOUCHED}", flush=True)
             _restart_units(Path(found.cluster.corosync_conf), which)
     except BaseException:
         _roll_back(restorers, which, before, opened)
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
-    if systemd.systemd() and new_hook and not opened:
+    if systemd.is_running() and new_hook and not opened:
         systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
         print("restarted libvirt, so that it finds its hook; VMs keep running")
     link_for_vmmanager()
@@ -303,18 +307,18 @@ def _roll_back(
     - `opened`: True if the setup has opened libvirt's TLS port.
     """
     if before is not None:
-        systemd.withdraw(before, which)
+        systemd.stop_and_undo_enable(before, which)
     if opened:
         certificates.disable_libvirt_tls_port()
     for restore in restorers:
         restore()
     if before is not None:
-        systemd.resume(before)
+        systemd.start_formerly_active(before)
 
 
 def _restart_units(conf: Path, which: Sequence[str]) -> None:
     try:
-        systemd.restart(which)
+        systemd.enable_and_restart(which)
     except EffectError as error:
         if systemd.UNITS[0] in error.action and (why := corosync_check.why_config_is_rejected(conf.read_bytes())):
             raise EffectError(error.action, f"corosync does not start with {conf}: {why}") from None
@@ -359,7 +363,7 @@ def print_failover_verdict(args: argparse.Namespace) -> None:
     """Print whether the VMs of a dead node would fail over. Raises ClientError."""
     found = load_settings(args)
     device = watchdog_device.preferred_device_path(found.fencing.watchdog_device, found.fencing.watchdog_module)
-    weak = weak_watchdog.weakness(weak_watchdog.identity(device))
+    weak = weak_watchdog.describe_watchdog_weakness(weak_watchdog.read_driver_identity(device))
     for line in verdict.failover_lines(found, _await_settled_status(args), weak, read_facts(read_corosync_conf(args)).qdevice):
         print(line, flush=True)
 
@@ -368,7 +372,7 @@ def _quorum_wait_hint(args: argparse.Namespace) -> str:
     """Return what the quorum may be waiting for, as text for the progress line, or ""."""
     document = read_corosync_conf(args)
     try:
-        silent = started(lambda: ports.find_silent_ring_ports(document, read_facts(document))).result(COROSYNC_S).values()
+        silent = start_thread(lambda: ports.find_silent_ring_ports(document, read_facts(document))).result(COROSYNC_S).values()
     except TimeoutError:
         return "; corosync does not answer"
     if len(read_facts(document).nodes) == 1 and qnetd_of(document) is not None:
@@ -379,7 +383,7 @@ def _quorum_wait_hint(args: argparse.Namespace) -> str:
 def read_corosync_conf(args: argparse.Namespace) -> Document:
     """Return this machine's corosync.conf. Raises ConfigError."""
     conf = load_settings(args).cluster.corosync_conf
-    return parse(Versions(conf).read(), conf)
+    return parse(Versions(conf).read_bytes(), conf)
 
 
 def poll_status_until_done(args: argparse.Namespace, judge: Callable[[Status], Seen], hint: str) -> int:
@@ -402,7 +406,7 @@ def _poll_status(config: str | None, judge: Callable[[Status], Seen]) -> Seen:
 
 def _manual_start_hint(first: str) -> str:
     """Return the instructions for starting the daemon manually, or "" on a machine with systemd."""
-    return "" if systemd.systemd() else f": {first}, then `corolistener run`, because systemd does not run here"
+    return "" if systemd.is_running() else f": {first}, then `corolistener run`, because systemd does not run here"
 
 
 def print_join_instructions(args: argparse.Namespace) -> None:

@@ -53,6 +53,6 @@ def _choose_mirror_group(given: str | None, terms: Terms) -> str | None:
 def _why_group_is_unusable(group: str, terms: Terms) -> str:
     if why := next(mirror_host.unmet_requirements(None, group, terms.network), "") or mirror_host.why_group_not_own(group):
         return why
-    if terms.fingerprint and terms.fingerprint == volume_groups.fingerprint_of(group):
+    if terms.fingerprint and terms.fingerprint == volume_groups.read_fingerprint(group):
         return same_group_refusal(group, "this machine and the member")
     return ""

@@ -107,7 +107,7 @@ def _test_agents(config: str | None, node: str) -> int:
     from corolistener.effects.fencing.agents import FenceAgents
     from corolistener.effects.peer.hearing import Hearing
     from corolistener.host.corosync_conf import Versions
-    from corolistener.host.local_node import node_here
+    from corolistener.host.local_node import find_own_node_id
 
     settings = session.load_settings(config)
     cluster, text = Versions(settings.cluster.corosync_conf).load()
@@ -120,7 +120,7 @@ def _test_agents(config: str | None, node: str) -> int:
     )
     for each in asked:
         print(f"{each.program}: {node_display_name(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)
-    here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
+    here = node_id == find_own_node_id(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
     off = any(each.ok and each.words == "off" for each in asked)
     findings = list(fencing.fence_test_findings(fencing.fetch_nodes(settings), node_id, here, off))
     for finding in findings:

@@ -161,7 +161,7 @@ class _Call:
     def lock_state_file(self) -> Iterator[None]:
         """Keep the other calls of this host from writing to the state file."""
         Path(self.directory).mkdir(parents=True, exist_ok=True)
-        with files.opened(Path(self.directory, "xapi.lock"), os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW) as lock:
+        with files.open_descriptor(Path(self.directory, "xapi.lock"), os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 

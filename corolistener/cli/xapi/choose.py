@@ -106,7 +106,7 @@ def _read_installed_stacks(root: Path) -> choice.Installed:
         stacks = [each for each in root.iterdir() if each.is_dir()] if root.exists() else []
         return {each.name: _read_supported_sr_types(each / "ha_supported_srs") for each in stacks}
     except OSError as error:
-        raise EffectError("xapi choose", files.words(error, root)) from None
+        raise EffectError("xapi choose", files.describe_error(error, root)) from None
 
 
 def _read_supported_sr_types(path: Path) -> list[str] | None:

@@ -6,7 +6,7 @@ from pathlib import Path
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, split_nonempty_list
 from corolistener.errors import RequestRefused
-from corolistener.host.resolver import address_of
+from corolistener.host.resolver import parse_ip_address
 
 XHAD_CONF = "/etc/xensource/xhad.conf"
 
@@ -22,7 +22,7 @@ def add_subcommand(verbs: "argparse._SubParsersAction[Parser]") -> None:
 
 
 def _parse_addresses(text: str) -> tuple[str, ...]:
-    found = [address_of(each) for each in split_nonempty_list(text)]
+    found = [parse_ip_address(each) for each in split_nonempty_list(text)]
     if None in found or len(set(found)) < len(found) or len(found) > 64:
         raise argparse.ArgumentTypeError(f"expected at most 64 different IP addresses, found {text[:200]!r}")
     return tuple(map(str, found))
@@ -57,10 +57,10 @@ def _install_conf_and_restart(conf: str, text: bytes) -> None:
     from corolistener.effects.keys import keys
     from corolistener.host import systemd
     from corolistener.host.corosync_conf import Versions
-    from corolistener.host.local_node import node_here
+    from corolistener.host.local_node import find_own_node_id
 
     nodes = read_facts(parse(text)).nodes
-    if (me := node_here(nodes)) is None:
+    if (me := find_own_node_id(nodes)) is None:
         raise RequestRefused("bad-address", f"this machine has none of {', '.join(node.addresses[0] for node in nodes)}")
     if not keys.AUTHKEY.exists():
         if len(nodes) > 1:
@@ -68,5 +68,5 @@ def _install_conf_and_restart(conf: str, text: bytes) -> None:
         keys.generate_key(keys.AUTHKEY)
     Versions(conf).install(config_id(text), text, me, force=True)
     print(f"wrote {conf}: this host is {next(node.name for node in nodes if node.nodeid == me)}, one of {len(nodes)}")
-    if systemd.systemd():
-        systemd.restart()
+    if systemd.is_running():
+        systemd.enable_and_restart()

@@ -30,10 +30,10 @@ def _run_install(args: argparse.Namespace) -> int:
             new = directory / f".{name}.{os.getpid()}"
             new.write_bytes(content)
             new.chmod(mode)
-            files.sync(new)
+            files.sync_file_and_entry(new)
             new.replace(directory / name)
         files.sync_directory(directory)
     except OSError as error:
-        raise EffectError("xapi install", files.words(error, directory)) from None
+        raise EffectError("xapi install", files.describe_error(error, directory)) from None
     print(f"wrote {directory}; xapi uses it with `cluster-stack-default = {programs.NAME}` in a file in /etc/xapi.conf.d")
     return 0

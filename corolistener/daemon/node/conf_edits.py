@@ -17,8 +17,8 @@ from corolistener.core.protocol import commands
 from corolistener.daemon.node.node import Node
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Undone, Versions
-from corolistener.host.threads import detached, started
-from corolistener.host.ticks import tick
+from corolistener.host.threads import run_in_thread, start_thread
+from corolistener.host.ticks import sleep_until_tick
 from corolistener.ids import NodeId
 
 LOOK_S, STAT_S = 0.5, 0.8
@@ -36,7 +36,7 @@ async def read_unless_edited(node: Node, path: str) -> Cluster:
     while True:
         before = files().own.id
         try:
-            found, _ = await detached(Versions(path).load)
+            found, _ = await run_in_thread(Versions(path).load)
         except ConfigError as error:
             node.log.say("config-differs", agreed=before.version, why=error)
             return files().own
@@ -57,7 +57,7 @@ async def watch_corosync_conf(node: Node) -> None:
     file = node.config_file
     file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
     with contextlib.suppress(ConfigError):
-        file.undone = next(reversed(await detached(file.versions.undone)), None)
+        file.undone = next(reversed(await run_in_thread(file.versions.read_rollbacks)), None)
     told: object = None
 
     def known_versions() -> object:
@@ -67,13 +67,13 @@ async def watch_corosync_conf(node: Node) -> None:
     with contextlib.closing(_Stamps(str(file.versions.path), node.turned.run_callbacks)) as stamps:
         while True:
             await node.turned.wait_until(lambda: (stamps.last, known_versions()) != told)  # noqa: B023 - it is awaited here
-            if (seen := (await detached(stamps.read_stamp), known_versions())) != told:
+            if (seen := (await run_in_thread(stamps.read_stamp), known_versions())) != told:
                 await asyncio.sleep(SETTLE_S)
-                if await detached(stamps.read_stamp) == seen[0] and not node.core.config_file_states().busy:
+                if await run_in_thread(stamps.read_stamp) == seen[0] and not node.core.config_file_states().busy:
                     await _check_for_manual_edit(node)
                     await _record_rollback(node)
                     told = seen
-            await tick(LOOK_S)
+            await sleep_until_tick(LOOK_S)
 
 
 async def _check_for_manual_edit(node: Node) -> None:
@@ -84,14 +84,14 @@ async def _check_for_manual_edit(node: Node) -> None:
     """
     versions, files = node.config_file.versions, node.core.config_file_states
     with contextlib.suppress(ConfigError):
-        found, text = await detached(versions.load)
+        found, text = await run_in_thread(versions.load)
         if files().busy:
             return
         if found.id == files().own.id:
             versions.in_force = text
             return
     with contextlib.suppress(EffectError):  # the next configuration change retries the save and reports any error
-        await detached(versions.keep_in_force)
+        await run_in_thread(versions.save_unedited_copy)
     if files().agreed:
         await read_unless_edited(node, str(versions.path))
 
@@ -105,7 +105,7 @@ async def _record_rollback(node: Node) -> None:
         return  # the master's rollback is not committed yet
     undone = Undone(last["version"], last["to"], tuple(map(NodeId, last["lost"])), time.time() - last["ms_ago"] / 1000)
     with contextlib.suppress(EffectError):  # a failed write is acceptable, because the rollback is also in the log
-        await detached(partial(file.versions.record, undone))
+        await run_in_thread(partial(file.versions.record, undone))
         file.undone = undone
 
 
@@ -119,7 +119,7 @@ class _Stamps:
         self._path, self._closed = path, queue.SimpleQueue[None]()  # a wait for an Event costs twice as much
         self._changed = partial(asyncio.get_running_loop().call_soon_threadsafe, changed)
         self.last: tuple[int, ...] = ()
-        started(self._poll_until_closed)
+        start_thread(self._poll_until_closed)
 
     def _poll_until_closed(self) -> None:
         while True:

@@ -12,8 +12,8 @@ from corolistener.daemon.process.log import Log
 from corolistener.effects.keeper import ending, process
 from corolistener.errors import EffectError
 from corolistener.host import programs, systemd
-from corolistener.host.threads import detached
-from corolistener.host.ticks import tick
+from corolistener.host.threads import run_in_thread
+from corolistener.host.ticks import sleep_until_tick
 
 OUTDATED = "keeper.outdated"
 """In the unit's RUNTIME_DIRECTORY, because the package does not know `[paths] run`."""
@@ -28,10 +28,10 @@ LOAD = f"import sys; sys.path.append(sys.argv[1]); from {process.__name__} impor
 async def renew_if_outdated(dispensable: Callable[[], bool], log: Log) -> None:
     """Replace an outdated keeper, and then wait until cancelled. `dispensable` returns whether the keeper may be away now."""
     directory = os.environ.get("RUNTIME_DIRECTORY")
-    while directory is not None and await detached(Path(directory, OUTDATED).exists):
+    while directory is not None and await run_in_thread(Path(directory, OUTDATED).exists):
         try:
             await _replace_keeper(dispensable)
-            await detached(Path(directory, OUTDATED).unlink)
+            await run_in_thread(Path(directory, OUTDATED).unlink)
             log.say("keeper-replaced")
         except (EffectError, OSError) as error:
             log.say("keeper-outdated", why=error)
@@ -44,17 +44,17 @@ async def _replace_keeper(dispensable: Callable[[], bool]) -> None:
     because the files may change during a wait of hours."""
     while True:
         await _wait_until_dispensable(dispensable)
-        await _run_trial_start([*programs.own_command(None), "keeper", "--help"])
+        await _run_trial_start([*programs.own_command_line(None), "keeper", "--help"])
         await _run_trial_start([*ending.PYTHON, "-c", LOAD, ending.TOP])
         if dispensable():
-            await detached(systemd.restart_keeper)
+            await run_in_thread(systemd.restart_keeper)
             return
 
 
 async def _wait_until_dispensable(dispensable: Callable[[], bool]) -> None:
     looks = 0
     while looks < CALM_LOOKS:
-        await tick(LOOK_S)
+        await sleep_until_tick(LOOK_S)
         looks = looks + 1 if dispensable() else 0
 
 
@@ -66,4 +66,4 @@ async def _run_trial_start(words: list[str]) -> None:
     except TimeoutError:
         raise EffectError("the new keeper", f"does not load within {TRIAL_S:.0f} s") from None
     if program.code:
-        raise EffectError("the new keeper", program.last_line() or programs.how(program.code))
+        raise EffectError("the new keeper", program.last_stderr_line() or programs.describe_exit(program.code))

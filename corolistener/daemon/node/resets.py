@@ -8,7 +8,7 @@ from corolistener.daemon.process.log import Log
 from corolistener.effects.fencing import watchdog_sysfs
 from corolistener.effects.keeper import hold_files, resets
 from corolistener.effects.keeper.hold_files import Feeding, Reset
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.ids import Instant
 
 ASK_MS = 1000
@@ -29,7 +29,7 @@ class Resets:
     def start(self, rounds: int) -> None:
         """Begin to load the last reset in a thread. Call this when the watchdog is open, so that its driver is loaded."""
         self._rounds = rounds
-        started(self.load_last_reset)
+        start_thread(self.load_last_reset)
 
     def load_last_reset(self) -> None:
         """Set `last`. Only the first daemon of a boot logs the reset. Blocks."""

@@ -21,7 +21,7 @@ from corolistener.effects.vm.settings import has_libvirt
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.settings import schema, shared
 from corolistener.settings.schema import Settings
 from corolistener.settings.shared_store import SharedStore
@@ -42,16 +42,16 @@ class SettingsEffect:
     async def perform(self, action: StageSettings | InstallSettings) -> Outcome:
         """Carry out one action. Raises EffectError."""
         try:
-            text = await detached(partial(self.store.find, action.config.sha256)) or await self._fetch_from_peers(action)
+            text = await run_in_thread(partial(self.store.find, action.config.sha256)) or await self._fetch_from_peers(action)
             if isinstance(action, StageSettings):
-                await detached(partial(self.validate_and_stage, text))
+                await run_in_thread(partial(self.validate_and_stage, text))
                 return Outcome(Result.DONE)
-            fresh = await detached(partial(self._validate_settings, text))
-            aside = await detached(partial(self.store.install, text))
+            fresh = await run_in_thread(partial(self._validate_settings, text))
+            aside = await run_in_thread(partial(self.store.install, text))
         except ConfigError as error:
             raise EffectError("settings", str(error)) from None
         except OSError as error:
-            raise EffectError("settings", files.words(error, self.store.path)) from None
+            raise EffectError("settings", files.describe_error(error, self.store.path)) from None
         assert self.apply is not None
         await self.apply(fresh)
         return Outcome(Result.DONE, facts=(("kept", str(aside)),) if aside else ())
@@ -78,17 +78,17 @@ class SettingsEffect:
         examined = schema.examine(self._settings().path or None, text)
         if examined.settings is None:
             raise examined.problems[0]
-        for problem in trust.objections(examined.settings.programs()):
+        for problem in trust.untrusted_program_errors(examined.settings.programs()):
             raise problem
         return examined.settings
 
     async def _fetch_from_peers(self, action: StageSettings | InstallSettings) -> bytes:
         asking, until = self._asking(), time.monotonic() + FETCH_S
-        facts = await detached(lambda: read_facts(parse(Versions(asking.conf).read(), str(asking.conf))))
+        facts = await run_in_thread(lambda: read_facts(parse(Versions(asking.conf).read_bytes(), str(asking.conf))))
         nodes = tuple(node.addresses for node in facts.nodes if node.nodeid in action.sources and node.nodeid != asking.me)
         failures: tuple[tuple[str, str], ...] = ()
         while nodes and time.monotonic() < until:
-            found = await detached(
+            found = await run_in_thread(
                 partial(query_other_nodes, replace(asking, nodes=nodes, shared=action.config.sha256, timeout_s=ASK_S))
             )
             if text := next((each.shared for each in found.answers if shared.identity(each.shared) == action.config), b""):

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from corolistener.core.protocol.actions import StartVm, TicketedAction
 from corolistener.core.protocol.events import Outcome
 from corolistener.effects.vm.drivers import leftovers
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import Ticket
 
 EVERY_S = 5.0
@@ -88,7 +88,7 @@ class SlowStarts:
         self._ends_at[action.ticket] = clock() + STILL_S
         while True:
             await asyncio.sleep(EVERY_S)
-            if (work := await detached(partial(read_qemu_work, action.vm.uuid))) is not None:
+            if (work := await run_in_thread(partial(read_qemu_work, action.vm.uuid))) is not None:
                 if work.has_progressed_since(before):
                     self._ends_at[action.ticket] = min(clock() + STILL_S, latest)
                 before = work

@@ -11,9 +11,9 @@ from corolistener.core.model.view import NO_RING
 from corolistener.daemon.node.node import Node
 from corolistener.effects.peer.pull import TIMEOUT_S, Answered, PullResult, query_other_nodes
 from corolistener.errors import CorolistenerError
-from corolistener.host.programs import Programs, how, own_command
-from corolistener.host.threads import detached
-from corolistener.host.ticks import tick
+from corolistener.host.programs import Programs, describe_exit, own_command_line
+from corolistener.host.threads import run_in_thread
+from corolistener.host.ticks import sleep_until_tick
 
 LOOK_S = 2.0
 ASK_AGAIN_S = 15.0
@@ -34,9 +34,9 @@ async def keep_fetching_newer_config(node: Node) -> None:
     """While corosync is unreachable, fetch a newer corosync.conf of another node, and log that. Runs until cancelled."""
     while True:
         await node.turned.wait_until(lambda: node.core.ring == NO_RING)
-        await tick(LOOK_S)
+        await sleep_until_tick(LOOK_S)
         if node.core.ring == NO_RING:
-            behind = await detached(lambda: _compare_with_peers(node, TIMEOUT_S))
+            behind = await run_in_thread(lambda: _compare_with_peers(node, TIMEOUT_S))
             if node.core.ring != NO_RING:
                 continue  # the ring brings the file
             if behind is None or behind.chosen is None or behind.local is None:
@@ -55,15 +55,15 @@ async def _run_config_pull(node: Node, version: int) -> str:
     """Run `config pull`, which also renews certificates. Return why the file is still older than `version`, or ''."""
     try:
         async with asyncio.timeout(FETCH_S):
-            program = await Programs().run([*own_command(node.settings.path), "config", "pull"], {}, b"")
-            present = await detached(node.config_file.versions.present)
+            program = await Programs().run([*own_command_line(node.settings.path), "config", "pull"], {}, b"")
+            present = await run_in_thread(node.config_file.versions.read_current_version)
             if present.id.version >= version:
                 return ""
     except TimeoutError:
         return f"`config pull` has not ended within {FETCH_S:g} s"
     except (OSError, CorolistenerError) as error:
         return str(error)
-    return program.last_line().removeprefix("corolistener: ") or how(program.code)
+    return program.last_stderr_line().removeprefix("corolistener: ") or describe_exit(program.code)
 
 
 def _compare_with_peers(node: Node, timeout_s: float) -> PullResult | None:

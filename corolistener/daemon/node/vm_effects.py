@@ -61,8 +61,8 @@ from corolistener.effects.vm.storages import (
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import storage_probe
-from corolistener.host.threads import detached
-from corolistener.host.weak_watchdog import weakness
+from corolistener.host.threads import run_in_thread
+from corolistener.host.weak_watchdog import describe_watchdog_weakness
 from corolistener.ids import NeedsId, NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
 
@@ -185,7 +185,7 @@ class VmEffects:
 
     async def _fetch_belongings_copy(self, action: FetchCopy) -> bytes:
         assert self.asking is not None
-        return await detached(partial(copies.fetch_copy, self.asking(), action))
+        return await run_in_thread(partial(copies.fetch_copy, self.asking(), action))
 
     def _log_entry(self, code: str, fields: Mapping[str, object]) -> None:
         self._log.say(code, **dict(fields))
@@ -314,7 +314,7 @@ class VmEffects:
             timeout_ms = await self.watchdog.open()
             found = dict(self.watchdog.found)
             self._log.say("watchdog", **found)
-            self.weak = weakness(found.get("identity", "") if timeout_ms else "")
+            self.weak = describe_watchdog_weakness(found.get("identity", "") if timeout_ms else "")
             if self.weak and self.settings.fencing.weak_watchdogs:
                 self._log.say("watchdog-accepted", why=self.weak)
             elif self.weak:

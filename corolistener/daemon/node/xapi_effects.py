@@ -13,9 +13,9 @@ from corolistener.effects.disk.heartbeat import Heartbeat
 from corolistener.effects.xapi import snapshot, state_file, xhad_conf
 from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.errors import EffectError
-from corolistener.host.programs import Programs, how
+from corolistener.host.programs import Programs, describe_exit
 from corolistener.host.rawdevice import RawDevice
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
@@ -52,7 +52,7 @@ class XapiEffects:
     async def read_pool(self) -> Pool:
         """Read xhad.conf. Raises XapiError."""
         path, conf = self._settings.xapi.config or "", self._settings.cluster.corosync_conf
-        pool = await detached(lambda: xhad_conf.load_pool(path, conf))
+        pool = await run_in_thread(lambda: xhad_conf.load_pool(path, conf))
         if (self._me, pool.local) not in pool.hosts:
             raise XapiError(ExitCode.INVALID_CONFIG, f"{path}: <HostID> {pool.local} of <localhost> has another node's address")
         return pool
@@ -110,9 +110,13 @@ class XapiEffects:
             why = error.strerror if isinstance(error, OSError) else None
             return self._report_not_run(argv[0], why or repr(error))
         if done.code < 0 or done.code in NOT_RUN:
-            return self._report_not_run(argv[0], done.last_line() or how(done.code))
+            return self._report_not_run(argv[0], done.last_stderr_line() or describe_exit(done.code))
         self._unable.discard(argv[0])
-        return Outcome(Result.FAILED, done.last_line() or f"{argv[0]}: {how(done.code)}") if done.code else Outcome(Result.DONE)
+        return (
+            Outcome(Result.FAILED, done.last_stderr_line() or f"{argv[0]}: {describe_exit(done.code)}")
+            if done.code
+            else Outcome(Result.DONE)
+        )
 
     def _report_not_run(self, path: str, why: str) -> Outcome:
         if path not in self._unable:

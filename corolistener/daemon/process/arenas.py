@@ -16,4 +16,4 @@ M_ARENA_MAX = -8
 def limit_to_one_arena() -> None:
     """Let all later threads allocate from the first arena. Hooks would inherit the variable MALLOC_ARENA_MAX, but not this."""
     with contextlib.suppress(OSError):  # another C library
-        kernel.call("mallopt", M_ARENA_MAX, 1)
+        kernel.system_call("mallopt", M_ARENA_MAX, 1)

@@ -75,7 +75,7 @@ class Holder:
             for _, _, credentials in line.recvmsg(1, socket.CMSG_LEN(CREDENTIALS.size))[1]:
                 pid, _, _ = CREDENTIALS.unpack(credentials)
                 if pid:
-                    realtime.assign(pid, realtime.KEEPER_PRIORITY)
+                    realtime.try_set_priority(pid, realtime.KEEPER_PRIORITY)
 
     def _connect_and_send(self, request: bytes) -> socket.socket:
         line = socket.socket(socket.AF_UNIX)
@@ -92,7 +92,7 @@ class Holder:
 def _spawn_holder(listening: int, descriptor: int) -> subprocess.Popen[bytes]:
     """Start Python under the holder's name. At the end of a shutdown, systemd spares a process whose name begins with `@`."""
     state = watchdog_sysfs.device_directory(os.fstat(descriptor).st_rdev) / "state"
-    with open(kernel.memory_file(NAME), "rb") as program:
+    with open(kernel.create_memory_file(NAME), "rb") as program:
         os.pwrite(program.fileno(), PROGRAM, 0)
         return subprocess.Popen(
             [f"@{NAME}", "-S", "-P", "-B", "-", str(listening), str(descriptor), state],

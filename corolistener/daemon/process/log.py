@@ -168,7 +168,7 @@ class _File(logging.handlers.WatchedFileHandler):
         descriptor = os.open(self.baseFilename, flags, 0o640)
         try:
             look = os.fstat(descriptor)
-            if (why := directories.why_stat_is_suspicious(look, Path(self.baseFilename))) is not None and not trust.is_null(
+            if (why := directories.why_stat_is_suspicious(look, Path(self.baseFilename))) is not None and not trust.is_dev_null(
                 look
             ):
                 raise OSError(errno.EPERM, why)

@@ -23,9 +23,9 @@ from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
 from corolistener.history.memory import Findings
-from corolistener.host.programs import Programs, how, own_command
-from corolistener.host.threads import detached
-from corolistener.host.ticks import tick
+from corolistener.host.programs import Programs, describe_exit, own_command_line
+from corolistener.host.threads import run_in_thread
+from corolistener.host.ticks import sleep_until_tick
 from corolistener.wire import notices
 from corolistener.wire.control.arguments import choice_in
 from corolistener.wire.notices import Job, Notice, Outcome
@@ -57,7 +57,7 @@ class Notifications:
             await node.turned.wait_until(lambda: self._findings.ended or node.settings.notify.channels())
             self._findings.ended.clear()
         self._findings.wanted = True
-        data, written = await detached(lambda: read_words_file(node.settings.paths.state, outbox.MEMORY))
+        data, written = await run_in_thread(lambda: read_words_file(node.settings.paths.state, outbox.MEMORY))
         kept = outbox.load_kept_state(data, time.time() - written)
         self._outbox = outbox.Outbox(node.config.me, node.config.cluster.name, node.incarnation, kept)
         file = WordsFile(node.settings.paths.state, lambda why: node.log.say("notifications-not-kept", why=why), outbox.MEMORY)
@@ -110,7 +110,7 @@ class Notifications:
             )
             if (kept := self._outbox.state_to_keep(alerts.ended)) != saved:
                 file.write_in_background(msgspec.to_builtins(saved := kept))
-            await tick(TICK_S)
+            await sleep_until_tick(TICK_S)
 
     def _on_group_event(self, value: cpg.Value) -> None:
         if isinstance(value, cpg.GroupChanged):
@@ -141,13 +141,13 @@ class Notifications:
         settings = self._node.settings
         try:
             async with asyncio.timeout(outbox.ATTEMPT_MS / 1000):
-                words = [*own_command(settings.path), "notify", "deliver"]
+                words = [*own_command_line(settings.path), "notify", "deliver"]
                 order = msgspec.json.encode((job, settings.notify))
-                program, answer = await self._programs.output(words, order)
+                program, answer = await self._programs.run_with_output(words, order)
             return msgspec.json.decode(answer, type=Outcome)
         except TimeoutError:
             return Outcome(False, f"not delivered within {outbox.ATTEMPT_MS // 1000} s")
         except OSError as error:
             return Outcome(False, f"the sending process cannot be started: {error.strerror}")
         except msgspec.DecodeError:  # its error output is not shown, because it may have secrets
-            return Outcome(False, f"the sending process has ended with {how(program.code)}")
+            return Outcome(False, f"the sending process has ended with {describe_exit(program.code)}")

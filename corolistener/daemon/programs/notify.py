@@ -7,8 +7,8 @@ from pathlib import Path
 
 from corolistener.daemon.control.sessions import Frame
 from corolistener.host import trust
-from corolistener.host.programs import Programs, how, remedy
-from corolistener.host.threads import detached
+from corolistener.host.programs import Programs, describe_exit, explain_start_error
+from corolistener.host.threads import run_in_thread
 
 DEADLINE_S = 30.0
 REST_S = 0.02
@@ -44,7 +44,7 @@ class Notify:
             while True:
                 event = await self._events.get()
                 await asyncio.sleep(REST_S)
-                found = await detached(self._list_programs)
+                found = await run_in_thread(self._list_programs)
                 for path, objection in found:
                     await self._run_program_and_log(path, objection, event)
                     await asyncio.sleep(REST_S)
@@ -69,11 +69,11 @@ class Notify:
             try:
                 async with asyncio.timeout(self._deadline_s):
                     program = await self._programs.run([str(path)], event_environment(event), b"")
-                why = f"{how(program.code)} {program.last_line()}".strip() if program.code else ""
+                why = f"{describe_exit(program.code)} {program.last_stderr_line()}".strip() if program.code else ""
             except TimeoutError:
                 why = f"ended after {self._deadline_s:g} s"
             except OSError as error:
-                why = remedy(error, "notify.d")
+                why = explain_start_error(error, "notify.d")
         if why:
             self._say("notify-failed", program=path, event=event["event"], why=why)
         else:
@@ -81,7 +81,7 @@ class Notify:
 
 
 def _why_untrusted(path: Path) -> str | None:
-    return next((error.why for error in trust.objections([str(path)])), None)
+    return next((error.why for error in trust.untrusted_program_errors([str(path)])), None)
 
 
 def event_environment(event: Frame) -> dict[str, str]:

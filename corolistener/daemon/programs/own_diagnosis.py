@@ -17,8 +17,8 @@ from corolistener.daemon.node.node import Node
 from corolistener.diagnosis.problems import fetch_answers, with_problems
 from corolistener.errors import RequestRefused
 from corolistener.history.outbox import ATTEMPT_MS
-from corolistener.host.programs import Programs, how, own_command
-from corolistener.host.threads import detached
+from corolistener.host.programs import Programs, describe_exit, own_command_line
+from corolistener.host.threads import run_in_thread
 
 
 class Search(NamedTuple):
@@ -40,13 +40,13 @@ class OwnDiagnosis:
     async def diagnose(self) -> Diagnosed | None:
         """Return the daemon's answers with their problems, or None if they are not to be had now."""
         try:
-            answers, layout = await detached(self._query_daemon)
+            answers, layout = await run_in_thread(self._query_daemon)
             if layout is not None:
                 tolerance = await self._refresh_tolerance(layout)
                 if tolerance is None:
                     return None  # a look without it would end the problems about room
                 answers["tolerance"] = tolerance
-            return await detached(lambda: with_problems(answers))
+            return await run_in_thread(lambda: with_problems(answers))
         except (OSError, ClientError, RequestRefused):
             return None
         except Exception as error:  # noqa: BLE001 - a fault in one rule would end all notifications
@@ -69,15 +69,15 @@ class OwnDiagnosis:
 
     async def _run_tolerance_search(self, layout: Layout) -> str:
         """Return why the search has failed, or ''."""
-        words = [*own_command(self._node.settings.path), "notify", "tolerance"]
+        words = [*own_command_line(self._node.settings.path), "notify", "tolerance"]
         try:
             async with asyncio.timeout(ATTEMPT_MS / 1000):
-                program, answer = await self._programs.output(words, msgspec.json.encode(layout))
+                program, answer = await self._programs.run_with_output(words, msgspec.json.encode(layout))
             self._search = Search(layout, msgspec.json.decode(answer))
         except TimeoutError:
             return f"it has not ended within {ATTEMPT_MS // 1000} s"
         except OSError as error:
             return f"it cannot be started: {error.strerror}"
         except msgspec.DecodeError:
-            return f"it has ended with {how(program.code)}"
+            return f"it has ended with {describe_exit(program.code)}"
         return ""

@@ -21,7 +21,7 @@ from corolistener.daemon.programs.port_table import Outcome, PortTable
 from corolistener.daemon.ring import side_group
 from corolistener.daemon.ring.sender import Sender
 from corolistener.errors import RequestRefused
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.wire import ports
 from corolistener.wire.ports import Item, Messages, Packet, Reached, Withdrawn
 
@@ -137,7 +137,7 @@ class PortRing:
             await self._wanted.wait()
             self._lost = asyncio.Event()
             with contextlib.suppress(CsError):  # daemon/ring/membership logs the loss of corosync
-                await self._serve_until_lost(await detached(partial(side_group.connect_and_join, ports.GROUP)))
+                await self._serve_until_lost(await run_in_thread(partial(side_group.connect_and_join, ports.GROUP)))
             await asyncio.sleep(AGAIN_S)
 
     async def _serve_until_lost(self, handle: cpg.Cpg) -> None:
@@ -164,8 +164,8 @@ class PortRing:
         self.table = PortTable(self.me)
         while self._in_flight:
             self._finish_oldest_packet(no_corosync_error())
-        await detached(sender.stop)
-        await detached(handle.close)
+        await run_in_thread(sender.stop)
+        await run_in_thread(handle.close)
 
     # Sending to the ring
 

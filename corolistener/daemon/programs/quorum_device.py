@@ -42,7 +42,7 @@ class QuorumDevice:
         """Run `call` in a thread, one call at a time."""
         try:
             async with asyncio.timeout(CALL_S):
-                result = await self._threads.detached(partial(_call_on_new_connection, call))
+                result = await self._threads.run_in_thread(partial(_call_on_new_connection, call))
         except TimeoutError:
             raise RequestRefused("no-corosync", f"corosync has not answered for {CALL_S:g} s") from None
         if isinstance(result, RequestRefused):

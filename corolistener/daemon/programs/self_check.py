@@ -16,8 +16,8 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.diagnosis.rounds import Rounds
 from corolistener.errors import RequestRefused
-from corolistener.host.programs import Programs, how, own_command
-from corolistener.host.ticks import tick
+from corolistener.host.programs import Programs, describe_exit, own_command_line
+from corolistener.host.ticks import sleep_until_tick
 from corolistener.settings.schema import PATH
 from corolistener.wire.control.self_check import CheckReport
 
@@ -52,7 +52,7 @@ class SelfCheck:
         """Run the check whenever it is due, and report its findings, until cancelled."""
         try:
             while True:
-                await tick(TICK_S)
+                await sleep_until_tick(TICK_S)
                 every_ms = self._node.settings.cluster.self_check_s * 1000
                 if not every_ms:
                     self._rounds.on_manual_check(CheckReport("", ()), now())
@@ -78,19 +78,19 @@ class SelfCheck:
             self._rounds.on_round_result(report, agents, began, now())
 
     async def _run_check_process(self, agents: bool) -> CheckReport:
-        words = [*own_command(self._node.settings.path), "check", "--for-daemon"]
+        words = [*own_command_line(self._node.settings.path), "check", "--for-daemon"]
         if not agents:
             words.append("--no-agents")
         try:
             async with asyncio.timeout(LIMIT_S):
-                program, answer = await self._programs.output(words, b"")
+                program, answer = await self._programs.run_with_output(words, b"")
             return msgspec.json.decode(answer, type=CheckReport)
         except TimeoutError:
             why = f"has not ended within {LIMIT_S} s"
         except OSError as error:
             why = f"cannot be started: {error.strerror}"
         except msgspec.DecodeError:
-            why = f"has ended with {how(program.code)}"
+            why = f"has ended with {describe_exit(program.code)}"
         return CheckReport("", (NodeFinding(findings.OTHER, "check", f"`corolistener check` {why}"),), complete=False)
 
     def _report_changed_findings(self) -> bool:

@@ -13,7 +13,7 @@ from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode
 from corolistener.daemon.node.node import Node
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import files
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.settings import shared
 from corolistener.wire.control.arguments import one_line
 
@@ -51,11 +51,13 @@ async def stage_next_settings(local: Node, text: str, current: ConfigId) -> Conf
     """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
     try:
         offered = shared.stamped(text, current.version + 1, one_line(local.core.nodes_and_votes().node_name(local.config.me)))
-        await detached(partial(local.shared.validate_and_stage, offered))
+        await run_in_thread(partial(local.shared.validate_and_stage, offered))
     except ConfigError as error:
         raise RequestRefused("refused", f"{error}; nothing was changed") from None
     except OSError as error:
-        raise RequestRefused("refused", f"{files.words(error, local.shared.store.path)}; nothing was changed") from None
+        raise RequestRefused(
+            "refused", f"{files.describe_error(error, local.shared.store.path)}; nothing was changed"
+        ) from None
     return shared.identity(offered)
 
 
@@ -75,12 +77,12 @@ async def retire_fence_agents_after(
     yield
     for _ in range(TRIES):
         with contextlib.suppress(RequestRefused, ConfigError, OSError):
-            base = await detached(local.shared.store.installed)
+            base = await run_in_thread(local.shared.store.installed)
             current = local.core.shared_settings_reports()[0]
             if shared.identity(base) != current:
                 raise RequestRefused("conflict", "this node lacks the shared settings in force")
             text = shared.body(base, str(local.shared.store.path))
-            edited = await detached(partial(_without_fence_agents_of, text, change.id, name))
+            edited = await run_in_thread(partial(_without_fence_agents_of, text, change.id, name))
             if edited != text:
                 await change_settings(await stage_next_settings(local, edited, current), current)
             return

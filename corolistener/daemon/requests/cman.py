@@ -15,6 +15,6 @@ def register_verbs(operators: Operators, sessions: Sessions) -> Shutdown:
     """
     node = operators.node
     shutdown = Shutdown(node, sessions, VoteRequests(node, sessions, operators.change_corosync_conf))
-    RosterRequests(node, sessions, node.config_file.versions.read, shutdown.has_begun)
+    RosterRequests(node, sessions, node.config_file.versions.read_bytes, shutdown.has_begun)
     Debugging(node, sessions)
     return shutdown

@@ -14,7 +14,7 @@ from corolistener.daemon.control.sessions import Frame, Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.errors import RequestRefused
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.logs.levels import LEVELS, ROOMS
 from corolistener.wire import values
 from corolistener.wire.control.arguments import choice_in
@@ -41,7 +41,7 @@ class Debugging:
         """Set the log level of `room` (core, daemon or corosync) to `level` (debug, info, warning or error)."""
         room, level = choice_in(request.args, "room", list(ROOMS)), choice_in(request.args, "level", list(LEVELS))
         if room == "corosync":
-            await detached(partial(_set_corosync_log_level, level))
+            await run_in_thread(partial(_set_corosync_log_level, level))
         self._levels[room] = LEVELS[level]
         if self._tracing is None or self._tracing.done():
             self._tracing = asyncio.create_task(self._log_core_steps())

@@ -15,7 +15,7 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.requests.operators import Operators, utc_timestamp
 from corolistener.host.share_lock import HELD, ShareLock
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.wire.control.arguments import choice_in, line_in, node_in, yes_in
 
 
@@ -65,8 +65,8 @@ class Drills:
             locks = [
                 held.enter_context(ShareLock(each, self._node.config.me)) for each in self._node.vms.lockable_share_paths()
             ]
-            await detached(os.sync)
-            states = [await detached(each.first_state) for each in locks]
+            await run_in_thread(os.sync)
+            states = [await run_in_thread(each.wait_for_first_state) for each in locks]
             locked = (each.directory for each, state in zip(locks, states, strict=True) if state == HELD)
             self._node.process_events([DrillPrepared(tuple(locked))])
             await asyncio.Future()

@@ -17,8 +17,8 @@ from corolistener.effects.store.record import escape_for_database
 from corolistener.effects.store.sharing import Newest, run_query
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.history.incidents import ID, event_key
-from corolistener.host.programs import Programs, own_command
-from corolistener.host.threads import shielded, started
+from corolistener.host.programs import Programs, own_command_line
+from corolistener.host.threads import await_shielded, start_thread
 from corolistener.ids import VmName
 from corolistener.wire.control.arguments import node_in, shown
 from corolistener.wire.control.frames import CLIENT, MOST
@@ -36,7 +36,7 @@ class Past:
         self._node, self._programs = node, Programs()
         self._reading, self._running = asyncio.Lock(), asyncio.Lock()
         self._thread: concurrent.futures.Future[list[Event] | None] | None = None
-        self._program = own_command(node.settings.path)
+        self._program = own_command_line(node.settings.path)
         self._basis: vm_changes.Sources | None = None
         self._newest = self._known_since = int(node.started_ms)
         self._changed: dict[VmName, int] = {}
@@ -73,8 +73,8 @@ class Past:
             async with asyncio.timeout(READ_S), self._reading:
                 if self._thread is not None:  # the thread of a request that has timed out may still hang
                     await asyncio.wait([asyncio.wrap_future(self._thread)])
-                self._thread = started(read)
-                events = await shielded(asyncio.wrap_future(self._thread))
+                self._thread = start_thread(read)
+                events = await await_shielded(asyncio.wrap_future(self._thread))
         except TimeoutError:
             raise RequestRefused("timeout", f"the store did not answer within {READ_S:g} s") from None
         if events is None:
@@ -112,13 +112,13 @@ class Past:
         try:
             async with asyncio.timeout(RUN_S), self._running:
                 await asyncio.sleep(PAUSE_S)
-                program, output = await self._programs.output(("nice", *self._program, *words), b"")
+                program, output = await self._programs.run_with_output(("nice", *self._program, *words), b"")
         except TimeoutError:
             raise RequestRefused("timeout", f"the stores did not answer within {RUN_S:g} s") from None
         except OSError as error:
             raise RequestRefused("failed", f"`corolistener {words[0]}` cannot be run: {error.strerror}") from None
         if program.code:
-            raise RequestRefused("failed", program.last_line().removeprefix("corolistener: "))
+            raise RequestRefused("failed", program.last_stderr_line().removeprefix("corolistener: "))
         if len(output) > MOST - 8192:
             raise RequestRefused("failed", f"the answer is larger than 1 MiB; see `corolistener {words[0]}`")
         return output

@@ -18,9 +18,9 @@ from corolistener.daemon.process.waiting import wait_until
 from corolistener.effects.config import corosync_check
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import volume_groups
-from corolistener.host.local_node import node_here
-from corolistener.host.resolver import address_of
-from corolistener.host.threads import detached
+from corolistener.host.local_node import find_own_node_id
+from corolistener.host.resolver import parse_ip_address
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire.pull import Newcomer, Terms
 
@@ -62,12 +62,12 @@ class Newcomers:
         if not vms.has_mirrors():
             return None
         try:
-            document = parse(self._node.config_file.versions.read())
+            document = parse(self._node.config_file.versions.read_bytes())
             facts = read_facts(document)
         except ConfigError as error:
             raise RequestRefused("no-file", str(error)) from None
         others = [node for node in facts.nodes if set(node.addresses).isdisjoint(newcomer.own)]
-        fingerprint = volume_groups.fingerprint_of(vms.mirror_group)
+        fingerprint = volume_groups.read_fingerprint(vms.mirror_group)
         return Terms(qnetd_of(document), vms.mirror_group, vms.mirror_network, second=len(others) == 1, fingerprint=fingerprint)
 
     async def admit_machine(self, newcomer: Newcomer, adds: bool) -> None:
@@ -75,7 +75,9 @@ class Newcomers:
 
         Raises RequestRefused if the machine cannot join.
         """
-        if why := describe_clock_skew(newcomer, time.time()) or await detached(partial(describe_version_mismatch, newcomer)):
+        if why := describe_clock_skew(newcomer, time.time()) or await run_in_thread(
+            partial(describe_version_mismatch, newcomer)
+        ):
             raise RequestRefused("unfit", why)
         if await self._find_in_nodelist(newcomer) is not None:
             return
@@ -101,7 +103,7 @@ class Newcomers:
             )
         await wait_until(self._node.stepped, lambda: not self._is_in_ring(node), LEFT_S)
         async with self._turn:
-            if (await detached(self._read_conf_facts)).node(node) is not None:
+            if (await run_in_thread(self._read_conf_facts)).node(node) is not None:
                 await self._change(RemoveNode(node))
             self._added.discard(node)
             if self._coming is not None and self._coming[0] == node:
@@ -133,9 +135,9 @@ class Newcomers:
 
         Raises RequestRefused if the machine's addresses or name conflict with the nodelist.
         """
-        facts = await detached(self._read_conf_facts)
-        own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
-        place = await detached(partial(node_here, facts.nodes, own))
+        facts = await run_in_thread(self._read_conf_facts)
+        own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := parse_ip_address(text)) is not None)
+        place = await run_in_thread(partial(find_own_node_id, facts.nodes, own))
         if place is not None and self._is_in_ring(place):
             name = self._node.core.nodes_and_votes().node_name(place)
             why = f"{name} has an address of this machine, and is running: give this machine an address of its own"
@@ -146,7 +148,7 @@ class Newcomers:
 
     def _read_conf_facts(self) -> Facts:
         try:
-            return read_facts(parse(self._node.config_file.versions.read()))
+            return read_facts(parse(self._node.config_file.versions.read_bytes()))
         except ConfigError as error:
             raise RequestRefused("no-file", str(error)) from None
 

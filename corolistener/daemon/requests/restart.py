@@ -4,7 +4,7 @@ from corolistener.answers.status import Status
 from corolistener.daemon.node.node import Node
 from corolistener.errors import RequestRefused
 from corolistener.host import systemd
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.text import settings_text
 
 
@@ -13,14 +13,14 @@ async def restart_if_harmless(node: Node, now: bool) -> None:
 
     systemd's restart job tells this process that another one follows, so it releases nothing (daemon/process/restart_job).
     """
-    if not await detached(systemd.runs_this_process):
+    if not await run_in_thread(systemd.runs_this_process):
         raise RequestRefused("by-hand", "systemd does not run its daemon")
     if node.unusable:
         raise RequestRefused("not-now", "its settings file cannot be used")
     if why := why_not_to_restart(node.status()):
         raise RequestRefused("not-now", why)
     if now and settings_text.by_restart(node.config.shared.restart):
-        await detached(systemd.restart_soon)
+        await run_in_thread(systemd.request_daemon_restart)
 
 
 def why_not_to_restart(status: Status) -> str:

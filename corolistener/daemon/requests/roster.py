@@ -14,7 +14,7 @@ from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.errors import CorolistenerError
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire.control.frames import CLIENT
 
@@ -41,7 +41,7 @@ class RosterRequests:
         if file != self._read_for:
             self._read_for = file
             with contextlib.suppress(CorolistenerError):
-                await detached(self._load_link_addresses)
+                await run_in_thread(self._load_link_addresses)
 
     def _load_link_addresses(self) -> None:
         self._links = {each.nodeid: each.addresses for each in read_facts(parse(self._read())).nodes}

@@ -24,7 +24,7 @@ from corolistener.daemon.requests.votes import VoteRequests
 from corolistener.daemon.ring import shutdown_tracker
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.host import systemd
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.wire.control.cman import leave_in
 
 VOTE_SHARE = 0.6
@@ -118,9 +118,9 @@ class Shutdown:
         self._start_tracked_task(self._answer_corosync_shutdown(forced))
 
     async def _answer_corosync_shutdown(self, forced: bool) -> None:
-        if not await detached(shutdown_tracker.is_vote_open):
+        if not await run_in_thread(shutdown_tracker.is_vote_open):
             return
-        if forced and await detached(systemd.stops_corosync):
+        if forced and await run_in_thread(systemd.is_stopping_corosync):
             # systemd is stopping corosync's unit, which runs `corosync-cfgtool -H --force`. Agree to the shutdown, but keep the
             # daemon running: if the daemon itself stopped corosync because of a missing link, the daemon must start corosync
             # again later.
@@ -130,7 +130,7 @@ class Shutdown:
             await self.tracker.send_vote(False)
             return
         async with self._turn:
-            limit_ms = await detached(shutdown_tracker.read_vote_timeout_ms)
+            limit_ms = await run_in_thread(shutdown_tracker.read_vote_timeout_ms)
             try:
                 await self._hold_vote(min(self._node.settings.control.shutdown_timeout_ms, int(limit_ms * VOTE_SHARE)), forced)
             except RequestRefused as refused:
@@ -142,7 +142,7 @@ class Shutdown:
 
     async def _leave_and_agree(self, limit_ms: int) -> None:
         """Leave the cluster gracefully, then agree to corosync's shutdown."""
-        if not await detached(shutdown_tracker.is_vote_open):
+        if not await run_in_thread(shutdown_tracker.is_vote_open):
             self._announce_cancellation("corosync has cancelled the shutdown")
             return
         if self._veto_for_local_vms(drain=False) or self._node.pump.broken is not None:
@@ -205,7 +205,7 @@ class Shutdown:
     async def _stop_systemd_units(self) -> None:
         """Stop the systemd units of corosync and the daemon. Otherwise systemd would restart both programs when they exit."""
         try:
-            if is_started_by_systemd() and await detached(systemd.systemd):
-                await detached(systemd.stop_soon)
+            if is_started_by_systemd() and await run_in_thread(systemd.is_running):
+                await run_in_thread(systemd.request_stop)
         except EffectError as error:
             self._node.log.say("closing", why=error)

@@ -21,7 +21,7 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.waiting import wait_until
 from corolistener.daemon.ring import membership
 from corolistener.errors import RequestRefused
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.wire.control.arguments import node_in, yes_in
 from corolistener.wire.control.cman import kill_reason_in, votes_in
 
@@ -93,7 +93,7 @@ class VoteRequests:
             why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
             raise RequestRefused("busy", why)
         roster, file = self.require_changeable_roster(), self._node.config_file.versions
-        cluster, text = await detached(file.load)
+        cluster, text = await run_in_thread(file.load)
         if cluster.id != roster.config:
             if await wait_until(
                 self._node.stepped, lambda: self._node.core.nodes_and_votes().config != roster.config, STORED_S
@@ -137,7 +137,7 @@ class VoteRequests:
     async def _handle_reload(self, request: Request) -> Changed:
         """Distribute this node's corosync.conf, which must have a higher config_version."""
         file = self._node.config_file.versions
-        cluster, text = await detached(file.load)
+        cluster, text = await run_in_thread(file.load)
         if cluster.id.version <= (version := self._node.core.config_file_states().in_force.version):
             why = f"{file.path} has config_version {cluster.id.version}, and {version} is in force"
             raise RequestRefused("not-newer", f"{why}: edit it, and write config_version: {version + 1}")
@@ -165,6 +165,6 @@ class VoteRequests:
 
 async def _call_corosync(call: Callable[[], None]) -> None:
     try:
-        await detached(call)
+        await run_in_thread(call)
     except CsError as error:
         raise RequestRefused("no-corosync", f"{error}; see `corolistener nodes`, and try again") from None

@@ -31,7 +31,7 @@ from corolistener.effects.keeper import groups
 from corolistener.engine.transport import Heard, decode_delivery
 from corolistener.errors import CorolistenerError, EffectError
 from corolistener.host import systemd
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 
 GROUP = groups.DAEMONS
@@ -412,7 +412,7 @@ class Membership:
         if self._handles is not None:
             self._stop_dispatching()
             with contextlib.suppress(CsError, TimeoutError):  # the members then wait only for restart_ms
-                await asyncio.wait_for(detached(self._handles.leave_group), ANNOUNCE_S)
+                await asyncio.wait_for(run_in_thread(self._handles.leave_group), ANNOUNCE_S)
 
     def leave_group_for_good(self) -> None:
         """Leave the CPG group permanently, to signal to the other nodes that this node has stopped making decisions.
@@ -441,7 +441,7 @@ class Membership:
 
     async def reread_local_config(self, restart: bool) -> None:
         """Restart the local corosync, or request one reload. Raises CsError or OSError."""
-        await detached(systemd.end_corosync if restart else reloading.reload_once)
+        await run_in_thread(systemd.sigterm_corosync if restart else reloading.reload_once)
 
     def _cast_arbiter_vote(self, action: CastVote) -> None:
         if self._voter is None:
@@ -467,9 +467,9 @@ class Membership:
                 case CastVote():
                     self._cast_arbiter_vote(action)
                 case StopCorosync():
-                    await detached(systemd.stop_corosync)
+                    await run_in_thread(systemd.stop_corosync)
                 case StartCorosync():
-                    await detached(systemd.start_corosync)
+                    await run_in_thread(systemd.start_corosync)
         except (CorolistenerError, CsError) as error:
             raise EffectError(type(action).__name__, str(error)) from error
         return Outcome(Result.DONE)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from corolistener.corosync import cfg, cmap
 from corolistener.corosync.errors import TryAgain
 from corolistener.errors import EffectError
-from corolistener.host.resolver import unresolved
+from corolistener.host.resolver import find_unresolvable_names
 
 AGAIN_S = 0.01
 RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
@@ -39,7 +39,7 @@ def reload_until_version_runs(version: int, names: Sequence[str]) -> None:
         key = f"runtime.members.{handle.local_get()}.config_version"
         if _is_version_run_by_all(values, version):
             return
-        if lost := unresolved(names):
+        if lost := find_unresolvable_names(names):
             why = f"the resolver does not find {', '.join(lost)}, and corosync would hang on all nodes during the lookup"
             raise EffectError("reload", f"{why}: add the names to /etc/hosts, or use IP addresses in corosync.conf")
         while time.monotonic() < until:

@@ -35,7 +35,7 @@ class Sender(threading.Thread):
     def run(self) -> None:
         if self._urgent:
             with contextlib.suppress(OSError):  # the main thread already logs a failure to get real-time priority
-                realtime.enter()
+                realtime.raise_thread_priority()
         try:
             while (data := self._unsent.get()) is not None and self._send_with_retry(data):
                 pass

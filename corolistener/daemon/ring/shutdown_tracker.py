@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.corosync import cfg, cmap
 from corolistener.corosync.errors import CsError, LibraryUnavailable, TryAgain
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 AGAIN_S = 0.5
 TIMEOUT_MS = 5000
@@ -32,7 +32,7 @@ class Tracker:
         loop = asyncio.get_running_loop()
         while True:
             with contextlib.suppress(CsError):
-                handle = self._handle = await detached(_open_tracking_handle)
+                handle = self._handle = await run_in_thread(_open_tracking_handle)
                 self.gone.clear()
                 loop.add_reader(handle.fileno(), self._on_readable, handle)
                 try:
@@ -40,7 +40,7 @@ class Tracker:
                 finally:
                     loop.remove_reader(handle.fileno())
                     self._handle = None
-                await detached(handle.close)
+                await run_in_thread(handle.close)
             await asyncio.sleep(AGAIN_S)
 
     def _on_readable(self, handle: cfg.Cfg) -> None:
@@ -54,7 +54,7 @@ class Tracker:
         """Send the daemon's vote on the shutdown. Does nothing if corosync has exited."""
         if (handle := self._handle) is not None:
             with contextlib.suppress(CsError):
-                await detached(lambda: handle.reply_to_shutdown(yes))
+                await run_in_thread(lambda: handle.reply_to_shutdown(yes))
 
     async def stop_corosync(self, forced: bool) -> None:
         """Ask corosync to shut down. corosync first asks all other shutdown trackers for consent.
@@ -67,7 +67,7 @@ class Tracker:
         while (handle := self._handle) is not None:
             try:
                 with contextlib.suppress(LibraryUnavailable):  # corosync may exit before it answers
-                    await detached(partial(handle.try_shutdown, flags))
+                    await run_in_thread(partial(handle.try_shutdown, flags))
             except TryAgain:  # the ring is changing
                 await asyncio.sleep(AGAIN_S)
             else:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.ring.sender import Sender
-from corolistener.host.threads import detached, started
+from corolistener.host.threads import run_in_thread, start_thread
 
 AGAIN_S = 1.0
 REST_S = 0.02
@@ -30,7 +30,7 @@ class SideGroup:
         """Stay in the group until cancelled."""
         while True:
             with contextlib.suppress(CsError):  # daemon/ring/membership logs the loss of corosync
-                await self._serve_until_lost(await detached(lambda: connect_and_join(self._name)))
+                await self._serve_until_lost(await run_in_thread(lambda: connect_and_join(self._name)))
             await asyncio.sleep(AGAIN_S)
 
     async def _serve_until_lost(self, handle: cpg.Cpg) -> None:
@@ -50,7 +50,7 @@ class SideGroup:
             loop.remove_reader(descriptor)
             self._sender = None
             self._heard(cpg.GroupChanged(self._name, (), (), ()))
-            started(lambda: _stop_sender_and_close(sender, handle))
+            start_thread(lambda: _stop_sender_and_close(sender, handle))
 
 
 def connect_and_join(name: str) -> cpg.Cpg:

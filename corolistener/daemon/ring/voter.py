@@ -39,7 +39,7 @@ class Voter:
 
     def _keep_connected(self) -> None:
         with contextlib.suppress(OSError):  # the main thread already logs a failure to get real-time priority
-            realtime.enter()
+            realtime.raise_thread_priority()
         while True:
             try:
                 with VoteQuorum() as handle:

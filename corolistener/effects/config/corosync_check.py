@@ -72,7 +72,7 @@ def why_config_is_rejected(text: bytes, limit_s: float | None = None) -> str | N
     while found := document.sections("logging"):
         document = remove_section(document, found[-1])
     document = add_section(document, document.root, "logging", SILENT)
-    with open(kernel.memory_file("corosync.conf"), "wb") as file:
+    with open(kernel.create_memory_file("corosync.conf"), "wb") as file:
         file.write(document.to_bytes())
         file.flush()
         command = [path, "-t", "-c", f"/proc/self/fd/{file.fileno()}"]

@@ -27,7 +27,7 @@ from corolistener.effects.config import corosync_check, outvoted
 from corolistener.effects.peer.pull import Pull
 from corolistener.errors import ConfigError, CorolistenerError, EffectError
 from corolistener.host.corosync_conf import EDITED, Undone, Versions
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 
 
@@ -88,14 +88,16 @@ class ConfigFile:
         if isinstance(action, MendConfig):
             return await self._replace_outvoted_file(action)
         try:
-            before = await detached(self._read_file_or_empty) if isinstance(action, InstallConfig | WithdrawConfig) else b""
+            before = (
+                await run_in_thread(self._read_file_or_empty) if isinstance(action, InstallConfig | WithdrawConfig) else b""
+            )
             if (
                 isinstance(action, InstallConfig)
                 and before
-                and (why := await detached(partial(self._worse, before, action.text)))
+                and (why := await run_in_thread(partial(self._worse, before, action.text)))
             ):
                 return Outcome(Result.REFUSED, why=f"corosync would not start with this file here: {why}")
-            outcome = await detached(lambda: perform_config_action(self.versions, self._me, action))
+            outcome = await run_in_thread(lambda: perform_config_action(self.versions, self._me, action))
         except ConfigError as error:
             return Outcome(Result.FAILED, why=str(error))
         if isinstance(action, ReloadConfig) and outcome.result is Result.DONE:
@@ -109,13 +111,13 @@ class ConfigFile:
 
     async def _replace_outvoted_file(self, action: MendConfig) -> Outcome:
         """Replace an edited local file with the file of most nodes, and make corosync read it."""
-        if hashlib.sha256(await detached(self._read_file_or_empty)).hexdigest() == action.in_force.sha256:
+        if hashlib.sha256(await run_in_thread(self._read_file_or_empty)).hexdigest() == action.in_force.sha256:
             return Outcome(Result.DONE)
         try:
-            lost = await detached(partial(outvoted.install_majority_file, self.asking(), self.versions, action.known))
+            lost = await run_in_thread(partial(outvoted.install_majority_file, self.asking(), self.versions, action.known))
             if lost is None:
                 return Outcome(Result.DONE)
-            cluster, _ = await detached(self.load)
+            cluster, _ = await run_in_thread(self.load)
         except ConfigError as error:
             return Outcome(Result.FAILED, why=str(error))
         how = "restarted" if lost.cut else "reloaded"
@@ -129,13 +131,13 @@ class ConfigFile:
 
     def _read_file_or_empty(self) -> bytes:
         with contextlib.suppress(ConfigError):
-            return self.versions.read()
+            return self.versions.read_bytes()
         return b""
 
     async def _renumber_without_reload(self, before: bytes) -> None:
         """Set the new version number in the running corosync, if the change needs no reload. `before` is the old file."""
         with contextlib.suppress(ConfigError, EffectError, CsError):  # if renumbering fails, corosync reloads the file instead
-            after = await detached(self.versions.read)
+            after = await run_in_thread(self.versions.read_bytes)
             old, new, ours = config_id(before), config_id(after), self._ours
             self._ours = new
             if old == ours and old.version != new.version and same_for_corosync(before, after):

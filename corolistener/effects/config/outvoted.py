@@ -38,13 +38,13 @@ def install_majority_file(wanted: Pull, versions: Versions, known: ConfigId | No
 
     `known` is the file that the daemon last stored or accepted.
     """
-    own = versions.read()
+    own = versions.read_bytes()
     answers = _fetch_files_of_nodes(wanted, [own, versions.in_force])
     me = wanted.me or next((each.here for each in answers.values() if each.here is not None), None)
     if me is None:
         return None
     nodes = majority.nodes_with_prevailing_file(own, {node: each.text for node, each in answers.items()}, me, known)
-    if not nodes or versions.read() != own:
+    if not nodes or versions.read_bytes() != own:
         return None
     theirs = answers[nodes[0]]
     versions.in_force = theirs.text  # the old file is then saved as a manual edit, and not as the copy of a valid version

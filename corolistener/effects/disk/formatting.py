@@ -16,10 +16,10 @@ from corolistener.effects.disk import slots
 from corolistener.effects.disk.layout import MAGIC, TABLES, TITLE, Layout, Table, decode_cell, parse_header
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import shares, storage_probe
-from corolistener.host.programs import Programs, how
+from corolistener.host.programs import Programs, describe_exit
 from corolistener.host.rawdevice import CELLS_MOST, EMPTY, RawDevice
 from corolistener.host.rawworker import CELL
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 
 T = TypeVar("T")
 LIMIT_S = 60.0
@@ -37,7 +37,7 @@ def new_heartbeat_path(directory: str) -> str:
 def call_with_timeout(path: str, function: Callable[[], T]) -> T:
     """Call a function that touches a share, which may hang. Raises EffectError, and what the function raises."""
     try:
-        return started(function).result(LIMIT_S)
+        return start_thread(function).result(LIMIT_S)
     except TimeoutError:
         raise EffectError(path, f"no answer within {LIMIT_S:g} s") from None
     except OSError as error:
@@ -66,12 +66,12 @@ class Formatting:
 
     def require_formattable(self, force: bool, look_s: float = LOOK_S) -> None:
         """Raise RequestRefused or EffectError unless the device may be formatted. `force` accepts signatures."""
-        if not call_with_timeout(self.path, self._path_exists) and not storage_probe.names_devices(self.path):
+        if not call_with_timeout(self.path, self._path_exists) and not storage_probe.is_device_path(self.path):
             self.new = self._file = True
             if why := call_with_timeout(self.path, lambda: self._why_not_creatable(force)):
                 raise RequestRefused("bad-request", why)
             return
-        image = asyncio.run(self._device.exchange())
+        image = asyncio.run(self._device.write_then_read())
         self._file = image.file
         if image.size < self.layout.size and not self._file:
             needed = f"{self.layout.slots} slots need {self.layout.size * CELL // 1024} KiB"
@@ -79,7 +79,7 @@ class Formatting:
         self._examine_content(image.size, force, look_s)
 
     def _path_exists(self) -> bool:
-        return os.path.lexists(self.path) or shares.permits(self.path, os.F_OK)
+        return os.path.lexists(self.path) or shares.is_accessible(self.path, os.F_OK)
 
     def _examine_content(self, size: int, force: bool, look_s: float) -> None:
         self._seen = self._read_first_cells(min(size, CELLS_MOST))
@@ -107,14 +107,14 @@ class Formatting:
             self._run_wipefs("--all", "--force")
         used = []
         if self._file:
-            call_with_timeout(self.path, lambda: storage_probe.as_owner(self.path, self._fill_with_zeros))
+            call_with_timeout(self.path, lambda: storage_probe.call_as_owner_if_denied(self.path, self._fill_with_zeros))
         else:
             used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
-        image = asyncio.run(self._device.exchange(used, [range(self.layout.size)]))
+        image = asyncio.run(self._device.write_then_read(used, [range(self.layout.size)]))
         empty = Table(0, cluster.name, inode=image.inode)
         table = slots.table_for_nodelist(empty, self.layout, cluster, "")
         writes = slots.plan_table_writes(image, self.layout, empty, table, cluster, time.time())
-        asyncio.run(self._device.exchange([*writes, (MAGIC, self.layout.header)]))
+        asyncio.run(self._device.write_then_read([*writes, (MAGIC, self.layout.header)]))
 
     def delete_created_file(self) -> None:
         """Delete a file that this attempt has created, and its hidden directory if that is empty."""
@@ -123,22 +123,24 @@ class Formatting:
         self._device.close()
         path = Path(self.path)
         with contextlib.suppress(EffectError):
-            call_with_timeout(self.path, lambda: storage_probe.as_owner(self.path, lambda: path.unlink(missing_ok=True)))
+            call_with_timeout(
+                self.path, lambda: storage_probe.call_as_owner_if_denied(self.path, lambda: path.unlink(missing_ok=True))
+            )
             if path.parent.name == HIDDEN:
-                call_with_timeout(self.path, lambda: storage_probe.as_owner(self.path, path.parent.rmdir))
+                call_with_timeout(self.path, lambda: storage_probe.call_as_owner_if_denied(self.path, path.parent.rmdir))
 
     def _why_not_creatable(self, force: bool) -> str:
         """Return why the file must not be created, or ''. Blocks."""
         parent = Path(os.path.realpath(self.path)).parent
         directory = parent.parent if parent.name == HIDDEN else parent
-        if why := shares.refusal(self.path):
+        if why := shares.why_unfit_for_heartbeat(self.path):
             return why
         if not directory.is_dir():
             return f"there is no directory {directory}"
         mount = storage_probe.mount_of(str(directory))
         if not (force or mount.remote or mount.point == str(directory)):
             return f"{directory} is a local directory: mount the share there, or give --force if other nodes reach it"
-        if not shares.permits(str(parent if os.path.exists(parent) else directory), os.W_OK):
+        if not shares.is_accessible(str(parent if os.path.exists(parent) else directory), os.W_OK):
             return f"root may not write to {directory}: if the export squashes root, give it to QEMU's user on the server"
         room = os.statvfs(directory)
         return f"{directory} is full" if room.f_blocks and room.f_bavail * room.f_frsize < self.layout.size * CELL else ""
@@ -155,7 +157,7 @@ class Formatting:
                 zeros = zeros[os.write(file.fileno(), zeros) :]
 
     def _read_first_cells(self, cells: int) -> list[bytes]:
-        image = asyncio.run(self._device.exchange(reads=[range(cells)]))
+        image = asyncio.run(self._device.write_then_read(reads=[range(cells)]))
         return [image[index] for index in range(cells)]
 
     def _require_unchanged_content(self) -> None:
@@ -180,6 +182,6 @@ class Formatting:
             except OSError as error:
                 raise EffectError(self.path, f"wipefs of util-linux: {error.strerror or 'no answer'}") from None
             if done.code:
-                raise EffectError(self.path, done.last_line() or f"wipefs: {how(done.code)}")
+                raise EffectError(self.path, done.last_stderr_line() or f"wipefs: {describe_exit(done.code)}")
             output.seek(0)
             return sorted(set(output.read().decode(errors="replace").split()))

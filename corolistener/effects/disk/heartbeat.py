@@ -64,7 +64,7 @@ class Heartbeat:
                 raise EffectError(self._device.path, "this node has no ledger yet, so it cannot tell whose disk this is")
             table = await self._update_slot_table(device, layout, table, cell.cluster)
             writes = self._record_and_mail_writes(layout, table, cell, action)
-        image = await device.exchange(writes, layout.cell_ranges(len(table.nodes)))
+        image = await device.write_then_read(writes, layout.cell_ranges(len(table.nodes)))
         return Outcome(Result.DONE, disk=decode_slots(image, layout, table))
 
     def close(self) -> None:
@@ -78,8 +78,8 @@ class Heartbeat:
             return table
         wanted = slots.table_for_nodelist(table, layout, cluster, owner)
         if self._master():
-            image = await device.exchange(reads=layout.cell_ranges(max(len(table.nodes), len(wanted.nodes))))
-            await device.exchange(slots.plan_table_writes(image, layout, table, wanted, cluster, time.time()))
+            image = await device.write_then_read(reads=layout.cell_ranges(max(len(table.nodes), len(wanted.nodes))))
+            await device.write_then_read(slots.plan_table_writes(image, layout, table, wanted, cluster, time.time()))
             table = wanted
         self._tidy = (table, cluster, owner) if table is wanted else None
         return table
@@ -103,12 +103,12 @@ def decode_slots(image: Image, layout: Layout, table: Table) -> Reading:
     """Return what the slots contain."""
     cells, unreadable, mail = [], [], []
     for slot, node in sorted(table.used_slots(), key=lambda each: each[1]):
-        cell, damaged = newest_record(map(image.sealed, layout.record_cells(slot)), node, table)
+        cell, damaged = newest_record(map(image.sealed_cell, layout.record_cells(slot)), node, table)
         if cell is not None:
             cells.append(cell)
         elif damaged:
             unreadable.append(node)
-        request = decode_cell(MAILS, image.sealed(layout.mail_cell(slot)))
+        request = decode_cell(MAILS, image.sealed_cell(layout.mail_cell(slot)))
         if request is not None and request.token and request.node == node:
             mail.append(request)
     return Reading(tuple(cells), tuple(unreadable), tuple(mail), image.file)

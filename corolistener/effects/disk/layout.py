@@ -15,7 +15,7 @@ import msgspec
 
 from corolistener.core.model.disk import Cell, Mail
 from corolistener.errors import EffectError
-from corolistener.host.rawdevice import Cells, Image, padded, seal, unseal
+from corolistener.host.rawdevice import Cells, Image, pad_to_cell, seal_cell, unseal_cell
 from corolistener.ids import NodeId
 from corolistener.wire.codec import Codec
 from corolistener.wire.names import NAMES
@@ -67,7 +67,7 @@ class Layout:
     @property
     def header(self) -> bytes:
         """The content of the cell MAGIC."""
-        return padded(b"%s, format 1, %d slots" % (TITLE, self.slots))
+        return pad_to_cell(b"%s, format 1, %d slots" % (TITLE, self.slots))
 
     def name_cell(self, slot: int) -> int:
         return 2 + 2 * slot
@@ -100,12 +100,12 @@ class Layout:
 
 def encode_cell(codec: Codec[T], value: T, now_s: float) -> bytes:
     """Return the cell for a record: the time for people, and the record as JSON. Raises ValueError if it does not fit."""
-    return seal(b"%d\0%s" % (now_s, codec.encode(value)))
+    return seal_cell(b"%d\0%s" % (now_s, codec.encode(value)))
 
 
 def decode_cell(codec: Codec[T], cell: bytes) -> T | None:
     """Return the record in a cell; None if the cell is empty, damaged, or holds something else."""
-    payload = unseal(cell) if cell else None
+    payload = unseal_cell(cell) if cell else None
     try:
         return None if payload is None else codec.decode(payload.partition(b"\0")[2])
     except (ValueError, RecursionError):
@@ -127,18 +127,18 @@ def _newest_intact_table(copies: tuple[bytes, ...]) -> Table | None:
 
 async def read_layout_and_table(device: Cells, expected: Layout | None = None) -> tuple[Layout, Image]:
     """Read the header and the table. The layout that was found before saves one call. Raises EffectError."""
-    image = await device.exchange(reads=[range(MAGIC + 1), *([expected.table] if expected else [])], anew=True)
+    image = await device.write_then_read(reads=[range(MAGIC + 1), *([expected.table] if expected else [])], anew=True)
     layout = parse_header(image[MAGIC])
     if layout is None:
         if image[MAGIC].startswith(TITLE):
             raise EffectError(device.path, "its header is damaged, or is from a later version of corolistener")
         raise EffectError(device.path, "it is not a heartbeat disk: check the path, or run `corolistener disk format DEVICE`")
-    return layout, image if layout == expected else await device.exchange(reads=[layout.table])
+    return layout, image if layout == expected else await device.write_then_read(reads=[layout.table])
 
 
 def decode_slot_table(image: Image, layout: Layout, path: str) -> Table:
     """Return the newest table of slots. Raises EffectError."""
-    table = _newest_intact_table(tuple(map(image.sealed, layout.table)))
+    table = _newest_intact_table(tuple(map(image.sealed_cell, layout.table)))
     if table is None or len(table.nodes) > layout.slots:
         raise EffectError(path, "its table of slots is damaged: `corolistener disk format DEVICE --force` makes a new one")
     if image.inode and table.inode not in (0, image.inode):  # on a copy, each half could win the arbiter's vote
@@ -148,7 +148,7 @@ def decode_slot_table(image: Image, layout: Layout, path: str) -> Table:
 
 
 def newest_record(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[Cell | None, int]:
-    """Return a node's newest record, and the number of copies that are damaged or foreign. `copies`: from `Image.sealed`.
+    """Return a node's newest record, and the number of copies that are damaged or foreign. `copies`: from `Image.sealed_cell`.
 
     If most copies are damaged, the last one may be a late write, so there is no record.
     """

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from corolistener.core.model.config import Cluster
 from corolistener.effects.disk.layout import COUNT, FREE, TABLES, Layout, Table, decode_cell, encode_cell
-from corolistener.host.rawdevice import EMPTY, Image, padded
+from corolistener.host.rawdevice import EMPTY, Image, pad_to_cell
 
 NAME_MOST = 255
 ADDRESSES = 3
@@ -42,12 +42,12 @@ def plan_table_writes(
     The table comes last, so that a slot is empty before its new node learns of it.
     """
     names = {node.id: (node.name or node.address).encode("ascii", "backslashreplace")[:NAME_MOST] for node in cluster.nodes}
-    wanted = {COUNT: padded(b"%d" % len(list(new.used_slots())))}
+    wanted = {COUNT: pad_to_cell(b"%d" % len(list(new.used_slots())))}
     before, after = dict(old.used_slots()), dict(new.used_slots())
     for slot in sorted({*before, *after}):
         if before.get(slot) != after.get(slot):
             wanted |= dict.fromkeys((*layout.record_cells(slot), layout.mail_cell(slot)), EMPTY)
-        wanted[layout.name_cell(slot)] = padded(names.get(after.get(slot, FREE), b""))
+        wanted[layout.name_cell(slot)] = pad_to_cell(names.get(after.get(slot, FREE), b""))
     return [
         *((index, content) for index, content in wanted.items() if image[index] != content),
         *((index, encode_cell(TABLES, new, now_s)) for index in layout.table if decode_cell(TABLES, image[index]) != new),

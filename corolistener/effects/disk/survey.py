@@ -19,7 +19,7 @@ from corolistener.effects.disk.layout import (
     newest_record,
     read_layout_and_table,
 )
-from corolistener.host.rawdevice import EMPTY, Image, RawDevice, unseal
+from corolistener.host.rawdevice import EMPTY, Image, RawDevice, unseal_cell
 from corolistener.ids import NodeId
 
 LOOKS = 12
@@ -93,16 +93,16 @@ def dump_cells(device: RawDevice) -> Iterator[Dumped]:
         sealed[layout.mail_cell(slot)] = f"slot {slot}: mail"
     for index, purpose in sorted((plain | sealed).items()):
         if (cell := image[index]) != EMPTY:
-            yield Dumped(index, purpose, unseal(cell) is not None if index in sealed else None, _printable_text(cell))
+            yield Dumped(index, purpose, unseal_cell(cell) is not None if index in sealed else None, _printable_text(cell))
 
 
 def _read_whole_disk(device: RawDevice) -> tuple[Layout, Image]:
     layout, _ = asyncio.run(read_layout_and_table(device))
-    return layout, asyncio.run(device.exchange(reads=[range(layout.size)]))
+    return layout, asyncio.run(device.write_then_read(reads=[range(layout.size)]))
 
 
 def _decode_slot(image: Image, layout: Layout, table: Table, number: int, node: NodeId) -> Slot:
-    copies = [image.sealed(index) for index in layout.record_cells(number)]
+    copies = [image.sealed_cell(index) for index in layout.record_cells(number)]
     cell, damaged = newest_record(copies, node, table)
     stamps = (copy.partition(b"\0")[0] for copy in copies if cell is not None and newest_record([copy], node, table)[0] == cell)
     stamp = next((int(each) for each in stamps if each.isdigit() and len(each) < 12), None)

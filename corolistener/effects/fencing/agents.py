@@ -26,7 +26,7 @@ from corolistener.coroconf.powerless import is_powerless
 from corolistener.effects.fencing import agent_facts
 from corolistener.effects.fencing.agent_facts import Facts
 from corolistener.errors import EffectError
-from corolistener.host.programs import Programs, how, remedy
+from corolistener.host.programs import Programs, describe_exit, explain_start_error
 from corolistener.ids import NodeId
 
 LINK_S, LOOK_S = 5.0, 0.02
@@ -308,15 +308,15 @@ class FenceAgents:
             raise EffectError("Fence", f"{agent.program} {wanted}: has not ended after {agent.timeout_s:g} s") from None
         except OSError as error:
             raise EffectError(
-                "Fence", f"{agent.program} {remedy(error, '`corolistener fence agent add NODE PROGRAM`')}"
+                "Fence", f"{agent.program} {explain_start_error(error, '`corolistener fence agent add NODE PROGRAM`')}"
             ) from error
         if program.code == ON or (wanted == "status" and program.code == OFF):
             return program.code
         # fencing.py ends with a hint at -h, after one line for each mistake in the options.
-        mistakes = [line.partition(MISTAKE)[2] for line in program.lines() if MISTAKE in line]
-        said = "; ".join(mistakes) if mistakes and USAGE in program.last_line() else program.last_line()
+        mistakes = [line.partition(MISTAKE)[2] for line in program.stderr_lines() if MISTAKE in line]
+        said = "; ".join(mistakes) if mistakes and USAGE in program.last_stderr_line() else program.last_stderr_line()
         last = _mask_secrets(said, options)[-SHOWN:]
-        raise EffectError("Fence", f"{agent.program} {wanted}: {how(program.code)}" + (f": {last}" if last else ""))
+        raise EffectError("Fence", f"{agent.program} {wanted}: {describe_exit(program.code)}" + (f": {last}" if last else ""))
 
     def _node_label(self, node: NodeId) -> str:
         return self._names.get(node) or f"node {node}"

@@ -12,10 +12,10 @@ from corolistener.errors import EffectError
 from corolistener.host import storage_probe
 from corolistener.host.nfs.cells import NfsCells
 from corolistener.host.nfs.client import Client, Server
-from corolistener.host.nfs.mounts import Share, share_of
-from corolistener.host.nfs.trial import Unsafe, try_server
+from corolistener.host.nfs.mounts import Share, require_isolatable_share
+from corolistener.host.nfs.trial import Unsafe, require_safe_server
 from corolistener.host.nfs.xdr import User
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 CALL_S = 8.0
 
@@ -61,7 +61,7 @@ async def examine_ability(
     to_block = {each: path for each, path in storages.items() if not (mirrored and each == mirrors.DIRECTORY)}
     for storage, path in to_block.items():
         try:
-            share = await detached(partial(share_of, path))
+            share = await run_in_thread(partial(require_isolatable_share, path))
             if share != before.shares.get(storage):
                 if share not in before.tried:
                     await _try_server_unless_unsafe(share.server, before.unsafe | unsafe)
@@ -82,11 +82,11 @@ async def examine_ability(
     try:
         heartbeat = await _find_heartbeat_access(before, disk, addresses)
         if shares:
-            await detached(block.refuse_earlier_rules)
-        await detached(partial(_require_freezable_vms, uuids, addresses))
+            await run_in_thread(block.refuse_earlier_rules)
+        await run_in_thread(partial(_require_freezable_vms, uuids, addresses))
     except OSError as error:
         obstacle = error.strerror or str(error)
-    sources = await detached(partial(_nfs_client_addresses, [storages[each] for each in shares]))
+    sources = await run_in_thread(partial(_nfs_client_addresses, [storages[each] for each in shares]))
     return Ability(shares, heartbeat, obstacle, unsafe, sources, tried)
 
 
@@ -98,35 +98,35 @@ def _nfs_client_addresses(paths: Collection[str]) -> tuple[str, ...]:
 async def _try_server_unless_unsafe(server: Server, unsafe: Collection[Server]) -> None:
     if server in unsafe:
         raise Unsafe(server)
-    await try_server(server, CALL_S)
+    await require_safe_server(server, CALL_S)
 
 
 async def _verify_share(share: Share) -> None:
-    await detached(block.refuse_earlier_rules)
+    await run_in_thread(block.refuse_earlier_rules)
     with contextlib.closing(Client(share.server, CALL_S)) as client:
-        if not await client.knows(share.client):
+        if not await client.server_knows_client(share.client):
             raise OSError(f"{share.server.address} has no client {share.client!r}: after a rename, reboot this host")
-    await detached(partial(block.rehearse_on_unused_port, share.server))
+    await run_in_thread(partial(block.rehearse_on_unused_port, share.server))
 
 
 async def _find_heartbeat_access(before: Ability, disk: str, addresses: Collection[str]) -> tuple[Share, User] | None:
     """Return the heartbeat file's share and a user that may write to it, or None if no block cuts it off. Raises OSError."""
-    options = (await detached(partial(storage_probe.mount_of, disk))).options
+    options = (await run_in_thread(partial(storage_probe.mount_of, disk))).options
     if not disk or not any(f"addr={each}" in options for each in addresses):
         return None
-    share = await detached(partial(share_of, disk))
+    share = await run_in_thread(partial(require_isolatable_share, disk))
     if before.heartbeat is not None and before.heartbeat[0] == share:
         return before.heartbeat
     why = ""
-    for user in await detached(lambda: list(_candidate_users())):
+    for user in await run_in_thread(lambda: list(_candidate_users())):
         cells = NfsCells(disk, share, user, CALL_S)
         try:
-            await cells.try_access()
+            await cells.check_access()
             return share, user
         except EffectError as error:
             why = error.why
         finally:
-            await cells.end()
+            await cells.end_session()
     raise OSError(f"an isolated node would not reach {disk}: {why}")
 
 

@@ -87,7 +87,7 @@ class IsolationEffect:
         if self.record is not None and heartbeat is not None and heartbeat[0].server in self.record.servers:
             self._bypass = self._bypass or NfsCells(disk, *heartbeat, CALL_S)
         elif self._bypass is not None:
-            await self._bypass.end()
+            await self._bypass.end_session()
             self._bypass = None
         return self._bypass
 
@@ -120,7 +120,7 @@ class IsolationEffect:
             finally:
                 self._working.release()
 
-        await threads.shielded(asyncio.wrap_future(threads.started(work_and_unlock, urgent=True)))
+        await threads.await_shielded(asyncio.wrap_future(threads.start_thread(work_and_unlock, urgent=True)))
 
     def _server_of(self, storage: str) -> Server:
         if storage not in self.ability.shares:
@@ -154,7 +154,7 @@ class IsolationEffect:
             self._recovery.enable()
         for server in record.servers:
             block.remove_rule(server)
-        threads.started(partial(reconnection.reconnect_nfs_now, record.servers))
+        threads.start_thread(partial(reconnection.reconnect_nfs_now, record.servers))
         for pid in freezer.qemu_pids(dict(record.vms.generations)):
             freezer.thaw(pid)
         self._record_file.unlink(missing_ok=True)
@@ -176,9 +176,9 @@ class IsolationEffect:
         """End the NFS locks of a lost node, by presenting its client's name to each server as a restarted client."""
         for server, name in sorted({(self._server_of(storage), name) for storage, name in action.clients}):
             with contextlib.closing(Client(server, CALL_S)) as client:
-                if await client.knows(name):  # else another survivor was faster
-                    await client.begin(name)
-                    await client.end()
+                if await client.server_knows_client(name):  # else another survivor was faster
+                    await client.begin_session(name)
+                    await client.end_session()
 
 
 def _wait_until_or_raise(condition: Callable[[], bool], failure: str) -> None:
@@ -190,7 +190,7 @@ def _wait_until_or_raise(condition: Callable[[], bool], failure: str) -> None:
 
 
 def _write_json_file(file: Path, value: object) -> None:
-    files.put(file, msgspec.json.encode(value), files.Owner(0o600), file.with_suffix(".new"))
+    files.write_atomically(file, msgspec.json.encode(value), files.Owner(0o600), file.with_suffix(".new"))
 
 
 def _read_json_file(file: Path, kind: type[T]) -> T | None:

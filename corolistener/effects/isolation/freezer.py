@@ -14,7 +14,7 @@ from pathlib import Path
 from corolistener.core.model import mirrors
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.host import storage_probe
-from corolistener.host.mounts.tables import printable
+from corolistener.host.mounts.tables import escape_unprintable
 
 CGROUPS = Path("/sys/fs/cgroup")
 OF_A_VM = re.compile(r"^0::/(?P<group>.*(machine-qemu[^/]*\.scope(/libvirt)?|\.libvirt-qemu))(/emulator)?$", re.MULTILINE)
@@ -69,8 +69,8 @@ def refuse_other_writes(pid: int, addresses: Collection[str]) -> None:
     for path in set(_paths_open_for_writing(pid)) - _mirror_devices():
         mount = storage_probe.mount_of(path)
         blocked = mount.kind in storage_probe.NFS and any(f"addr={each}" in mount.options for each in addresses)
-        if (mount.remote and not blocked) or (storage_probe.names_devices(path) and Path(path).is_block_device()):
-            raise OSError(f"QEMU (pid {pid}) writes to {printable(path)}, which cannot be blocked")
+        if (mount.remote and not blocked) or (storage_probe.is_device_path(path) and Path(path).is_block_device()):
+            raise OSError(f"QEMU (pid {pid}) writes to {escape_unprintable(path)}, which cannot be blocked")
 
 
 def _mirror_devices() -> set[str]:

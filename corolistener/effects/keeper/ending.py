@@ -32,7 +32,7 @@ def end_service_and_exit(run: str, held: bytes, deadline: int) -> None:
     try:
         os.closerange(3, DESCRIPTORS_MOST)  # the watchdog, corosync and the lock of the beats
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # only the keeper itself may hold its lock
-        realtime.assign(0, realtime.PRIORITY)  # hooks and `let-go` must be on time, but must not delay a feed
+        realtime.try_set_priority(0, realtime.PRIORITY)  # hooks and `let-go` must be on time, but must not delay a feed
         _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGIO,))
         processes.kill_marked(run, KILL_S / 8)
         plan = json.loads(held)
@@ -82,7 +82,7 @@ def _run_hooks_in_parallel(calls: list[dict[str, Any]]) -> list[int | None]:
 
 def _start_hook(call: dict[str, Any]) -> subprocess.Popen[bytes] | None:
     try:
-        text = kernel.memory_file("input")
+        text = kernel.create_memory_file("input")
         os.pwrite(text, call["input"].encode(), 0)
         return subprocess.Popen(call["command"], env=call["environment"], stdin=text, cwd="/")
     except OSError as error:

@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Event, KeeperActed, KeeperSeen, Ou
 from corolistener.effects.keeper import files, hold_files, process
 from corolistener.errors import EffectError
 from corolistener.host import realtime
-from corolistener.host.ticks import tick
+from corolistener.host.ticks import sleep_until_tick
 from corolistener.ids import Instant
 
 LOOK_S, IDLE_S = 0.5, 2.0
@@ -110,7 +110,7 @@ class Keeper:
         while True:
             keeper_beats = self._permit is not None and self._permit.beat_ms > 0
             if self.deadline or self._misses or keeper_beats or await self._wait_for_new_deadline():
-                await tick(LOOK_S)
+                await sleep_until_tick(LOOK_S)
             if self._unwritten:
                 self.set_deadline(self.deadline)
             self._ensure_keeper_runs()
@@ -159,7 +159,7 @@ class Keeper:
         except OSError as error:
             self._unstarted = f"keeper: cannot be started: {error}"
             return
-        realtime.assign(self._child.pid, realtime.PRIORITY)  # on a busy host, even the start of Python takes seconds
+        realtime.try_set_priority(self._child.pid, realtime.PRIORITY)  # on a busy host, even the start of Python takes seconds
 
     def _report_problem_if_changed(self) -> None:
         silent = f"keeper: the process {process.NAME} hangs or keeps failing" if self._misses > MISSES_MOST else ""

@@ -14,10 +14,10 @@ MADV_DONTNEED = 4
 def lock_used_pages() -> None:
     """Lock the code that the keeper runs, and every other page from its next use on. Raises OSError."""
     for start, length in _executable_mappings(used=False):
-        kernel.call("madvise", start, length, MADV_DONTNEED)
-    kernel.call("mlockall", LOCK_USED_PAGES)
+        kernel.system_call("madvise", start, length, MADV_DONTNEED)
+    kernel.system_call("mlockall", LOCK_USED_PAGES)
     for start, length in _executable_mappings(used=True):
-        kernel.call("mlock", start, length)
+        kernel.system_call("mlock", start, length)
 
 
 def _executable_mappings(used: bool) -> list[tuple[ctypes.c_void_p, ctypes.c_size_t]]:

@@ -182,7 +182,7 @@ def _may_exit(watch: Watch, daemon: int, holds: bool) -> bool:
 
 def _set_name_and_priority() -> None:
     """Name the process, and take the real-time priority that its threads inherit."""
-    realtime.assign(0, realtime.KEEPER_PRIORITY)
+    realtime.try_set_priority(0, realtime.KEEPER_PRIORITY)
     try:
         with open("/proc/self/comm", "wb") as name:
             name.write(NAME.encode())

@@ -68,7 +68,7 @@ class Surveyor:
         while self._idle.acquire():
             began = time.thread_time()
             if (survey := self._survey) is not None:
-                survey.found = survey.comparison.drift(survey.before)
+                survey.found = survey.comparison.measure_drift(survey.before)
                 survey.at = files.now_ms()
             time.sleep(max(REST_S, REST_FACTOR * (time.thread_time() - began)))
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from corolistener.host.resolver import address_of
+from corolistener.host.resolver import parse_ip_address
 
 BEGIN, END = datetime.datetime(1970, 1, 1, 0, 0, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
 """The validity period of certificates. The end date means "never expires" (RFC 5280, 4.1.2.5). With a shorter period, a wrong
@@ -43,7 +43,7 @@ class Authority:
         The certificate is valid for both a TLS server and a TLS client.
         """
         key = ec.generate_private_key(ec.SECP256R1())
-        names = [x509.DNSName(each) if (ip := address_of(each)) is None else x509.IPAddress(ip) for each in addresses]
+        names = [x509.DNSName(each) if (ip := parse_ip_address(each)) is None else x509.IPAddress(ip) for each in addresses]
         uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
         builder = self._certificate_builder(_x509_name(addresses[0]), key, ca=False)
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False).add_extension(uses, critical=False)

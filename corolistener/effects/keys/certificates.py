@@ -89,7 +89,7 @@ def enable_libvirt_tls_port() -> str:
     """
     daemon = _tls_daemon_name()
     unit = f"{daemon}-tls.socket"
-    before = systemd.observe([unit])
+    before = systemd.read_unit_states([unit])
     if before.active and before.enabled:
         reload_in_libvirt()
         return ""
@@ -102,11 +102,11 @@ def reload_in_libvirt() -> None:
 
     Only the server needs a reload: QEMU and the libvirt client read their certificates for each migration.
     """
-    if not systemd.systemd():
+    if not systemd.is_running():
         return
     daemon = _tls_daemon_name()
     needed = {f"{daemon}.service", f"{daemon}-tls.socket"}
-    if systemd.observe(sorted(needed)).active != needed:
+    if systemd.read_unit_states(sorted(needed)).active != needed:
         return
     words = ["virt-admin", "--connect", f"{daemon}:///system", "server-update-tls", daemon]
     try:
@@ -129,14 +129,14 @@ def remove_tls_files() -> list[Path]:
     The other nodes then have no access to this node's libvirt.
     """
     made = managed_credentials()
-    if LIBVIRT in made and systemd.systemd():
+    if LIBVIRT in made and systemd.is_running():
         disable_libvirt_tls_port()
     paths = [path for each in made for path in each.paths()]
     try:
         for path in paths:
             path.unlink(missing_ok=True)
     except OSError as error:
-        raise EffectError("certificates", files.words(error, PKI)) from None
+        raise EffectError("certificates", files.describe_error(error, PKI)) from None
     return paths
 
 
@@ -172,7 +172,7 @@ def _try_handshake(plain: socket.socket, address: str) -> str:
 
 def _tls_daemon_name() -> str:
     proxy, whole = LISTENERS
-    return proxy if systemd.observe(["virtqemud.socket", "virtxend.socket"]).active else whole
+    return proxy if systemd.read_unit_states(["virtqemud.socket", "virtxend.socket"]).active else whole
 
 
 def _is_foreign(path: Path) -> bool:
@@ -186,7 +186,7 @@ def _is_foreign(path: Path) -> bool:
 
 def _qemu_key_owner() -> files.Owner:
     """Return the mode and owner for a private key that QEMU must read. QEMU does not run as root."""
-    named = libvirt_conf.string(QEMU_CONF, "group").removeprefix("+")
+    named = libvirt_conf.read_string(QEMU_CONF, "group").removeprefix("+")
     for name in (named, *QEMU_GROUPS):
         with contextlib.suppress(KeyError):
             return files.Owner(0o640, 0, int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid)
@@ -199,6 +199,6 @@ def _write_marked_pem(path: Path, pem: bytes, owner: files.Owner) -> None:
             if not directory.exists():
                 directory.mkdir()
                 directory.chmod(0o755)  # set the mode regardless of the umask, because QEMU must enter the directory
-        files.put(path, MARK + pem, owner, path.with_name(f".{path.name}.new"))
+        files.write_atomically(path, MARK + pem, owner, path.with_name(f".{path.name}.new"))
     except OSError as error:
-        raise EffectError("certificates", files.words(error, path)) from None
+        raise EffectError("certificates", files.describe_error(error, path)) from None

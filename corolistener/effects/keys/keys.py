@@ -59,7 +59,7 @@ def generate_key(path: Path = OWN_KEY, force: bool = False) -> None:
             "exists", f"{path}: there is a key already; --rotate replaces it on all nodes, --force only here"
         ) from None
     except OSError as error:
-        raise EffectError("keygen", files.words(error, path)) from None
+        raise EffectError("keygen", files.describe_error(error, path)) from None
 
 
 def install_keys(keys: Sequence[Key], paths: Sequence[Path] = KEY_PATHS) -> tuple[Path, ...]:
@@ -141,13 +141,13 @@ def _translate_os_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise EffectError("key", files.words(error, path)) from None
+        raise EffectError("key", files.describe_error(error, path)) from None
 
 
 def _install_if_different(path: Path, key: Key) -> bool:
     """Install the key and keep the former one as `.old`. Return False if the file has this key already."""
     with contextlib.suppress(FileNotFoundError):
-        if files.read(path, KEY_MOST)[0] == key.secret:
+        if files.read_limited(path, KEY_MOST)[0] == key.secret:
             return False
         old = path.with_name(f"{path.name}.old")
         with contextlib.suppress(FileNotFoundError):
@@ -160,7 +160,7 @@ def _install_if_different(path: Path, key: Key) -> bool:
 
 def _write_key_file(path: Path, key: bytes, mode: int, replace: bool) -> None:
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    files.put(path, key, files.Owner(mode), temporary, replace)
+    files.write_atomically(path, key, files.Owner(mode), temporary, replace)
 
 
 def key_role(path: Path) -> str:
@@ -171,7 +171,7 @@ def key_role(path: Path) -> str:
 def _read_checked_key(path: Path) -> bytes | None:
     """Return the key, or None if the file is missing. Raises ConfigError if it is too short, or open to other users."""
     try:
-        key, look = files.read(path, KEY_MOST)
+        key, look = files.read_limited(path, KEY_MOST)
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -179,7 +179,7 @@ def _read_checked_key(path: Path) -> bytes | None:
     mode = stat.S_IMODE(look.st_mode)
     if mode & 0o077:
         raise ConfigError(str(path), 0, f"others may read or write this key (mode {mode:04o}): chmod 0400, or create a new key")
-    trust.require(path)
+    trust.require_trusted(path)
     if len(key) < KEY_LEAST:
         mend = "remove it, and create one with `corolistener config keygen`"
         raise ConfigError(str(path), 0, f"{len(key)} bytes are too few for a key: {mend}")

@@ -58,7 +58,7 @@ class Keyring:
                 self._load_keys()
 
     def _check_and_apply_step(self, rotation: Rotation) -> None:
-        document, made = parse(Versions(self._conf).read(), str(self._conf)), certificates.managed_credentials()
+        document, made = parse(Versions(self._conf).read_bytes(), str(self._conf)), certificates.managed_credentials()
         new = {path: key for path in self._paths for key in rotation.keys if key.name == keys.key_role(path) and path.exists()}
         for path, key in new.items():
             if why := _why_step_is_rejected(rotation.step, path, key, corosync_key_path(document)):

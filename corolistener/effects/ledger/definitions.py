@@ -62,9 +62,9 @@ class Definitions:
         """Return the text of a definition. Raises EffectError if the definition is missing or damaged."""
         path = self._definition_path(name, definition)
         try:
-            text, _ = files.read(path, TEXT_MOST, follow=False)
+            text, _ = files.read_limited(path, TEXT_MOST, follow=False)
         except OSError as error:
-            raise EffectError("definition", files.words(error, path)) from None
+            raise EffectError("definition", files.describe_error(error, path)) from None
         if checksum(text) != definition:
             raise EffectError("definition", f"{path}: damaged")
         return text
@@ -81,7 +81,7 @@ class Definitions:
                     name = _vm_name_of_directory(vm)
                     found += [(name, each.stem) for each in sorted(vm.iterdir()) if each.suffix == SUFFIX]
         except OSError as error:
-            raise EffectError("definitions", files.words(error, self._directory)) from None
+            raise EffectError("definitions", files.describe_error(error, self._directory)) from None
         return DefinitionsListed(tuple(key for key in found if self._is_intact(key)))
 
     def _is_intact(self, key: Key) -> bool:
@@ -113,11 +113,11 @@ class Definitions:
             for directory in new:
                 files.sync_directory(directory.parent)
             if path.parent.name != PREFIX + quote(name, safe=""):
-                files.put(path.parent / NAME, name.encode(), files.Owner(0o600), path.parent / f"{NAME}.new")
+                files.write_atomically(path.parent / NAME, name.encode(), files.Owner(0o600), path.parent / f"{NAME}.new")
             forgetting.mark_in_use(path.parent)
-            files.put(path, text, files.Owner(0o600), path.with_suffix(".new"))
+            files.write_atomically(path, text, files.Owner(0o600), path.with_suffix(".new"))
         except OSError as error:
-            raise EffectError("definition", files.words(error, path)) from None
+            raise EffectError("definition", files.describe_error(error, path)) from None
 
     def _delete_unneeded(self, needed: Collection[Key]) -> None:
         """Delete all but the KEPT newest definitions of each VM that are not `needed`, and the folders of long-forgotten

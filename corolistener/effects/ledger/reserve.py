@@ -26,7 +26,10 @@ class Reserve:
 
     def refill(self) -> None:
         """Bring the reserve to its size if the disk has room. Errors are ignored, because the ledger works without it."""
-        with contextlib.suppress(OSError), files.opened(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CREAT) as descriptor:
+        with (
+            contextlib.suppress(OSError),
+            files.open_descriptor(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CREAT) as descriptor,
+        ):
             size = max(SIZE, 2 * self._ledger.stat().st_size)
             missing = size - os.fstat(descriptor).st_size
             if missing > 0:
@@ -38,7 +41,7 @@ class Reserve:
 
     def free_one_step(self) -> bool:
         """Free one step. Return False if the reserve is used up, or cannot be changed."""
-        with contextlib.suppress(OSError), files.opened(self._path, os.O_WRONLY | os.O_NOFOLLOW) as descriptor:
+        with contextlib.suppress(OSError), files.open_descriptor(self._path, os.O_WRONLY | os.O_NOFOLLOW) as descriptor:
             if size := os.fstat(descriptor).st_size:
                 os.ftruncate(descriptor, max(0, size - STEP))
                 self.in_use = True

@@ -225,7 +225,7 @@ class LedgerFile:
             self.close()
             if isinstance(error, EffectError | ConfigError):
                 raise
-            why = files.words(error, self.path) if isinstance(error, OSError) else f"{self.path}: {error}"
+            why = files.describe_error(error, self.path) if isinstance(error, OSError) else f"{self.path}: {error}"
             raise EffectError(action, why) from error
 
     def _ensure_open(self) -> sqlite3.Connection:
@@ -273,7 +273,7 @@ class LedgerFile:
 
         If the creation fails, the file is removed. So a file that exists but lacks the ledger table must be damaged.
         """
-        with files.opened(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
+        with files.open_descriptor(self.path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
             pass
         try:
             made = f"PRAGMA user_version = {SCHEMA}; PRAGMA application_id = {APPLICATION}; {TABLE}"

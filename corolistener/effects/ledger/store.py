@@ -51,7 +51,7 @@ class Memory:
             else:
                 self._note.unlink(missing_ok=True)
         except OSError as error:
-            raise EffectError("NoteAbstention", files.words(error, self._note)) from None
+            raise EffectError("NoteAbstention", files.describe_error(error, self._note)) from None
 
     async def close(self) -> None:
         """Complete the current write, then close the file and stop the thread."""

@@ -41,7 +41,7 @@ class MirrorEffect:
             run_files.remove_stale_permits()
             watch.records = run_files.read_records()
         except OSError as error:
-            raise mirror_error(files.words(error, names.RUN)) from None
+            raise mirror_error(files.describe_error(error, names.RUN)) from None
         self._inherited = set(watch.records)
         watching = (
             watch.post_listings_forever,
@@ -86,7 +86,7 @@ class MirrorEffect:
             except EffectError as error:
                 outcome = Outcome(Result.FAILED, error.why)
             except OSError as error:
-                outcome = Outcome(Result.FAILED, files.words(error, names.RUN))
+                outcome = Outcome(Result.FAILED, files.describe_error(error, names.RUN))
             await self._watch.await_fresh_listing()
             return outcome
 

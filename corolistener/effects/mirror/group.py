@@ -139,7 +139,7 @@ class Group:
             if summary != self._summary:
                 reports = [await self.run_lvm(verb, *REPORT, fields, self.name) for verb, fields in volume_groups.IDENTIFYING]
                 self.volumes = parse_volumes(await self.run_lvm("lvs", *REPORT, "name,size,origin,tags", self.name))
-                self.fingerprint = volume_groups.fingerprint(*reports)
+                self.fingerprint = volume_groups.fingerprint_from_reports(*reports)
                 self._summary = summary
         except EffectError as error:
             self.why = error.why

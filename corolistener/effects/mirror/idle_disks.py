@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.effects.mirror import idle_disk_worker, names, run_files
 from corolistener.host import workers
-from corolistener.host.threads import detached, started
+from corolistener.host.threads import run_in_thread, start_thread
 
 EVERY_S = 1.0
 SILENCE_S = 5.0
@@ -62,8 +62,8 @@ class IdleDisks:
     async def _test_with_new_worker(self) -> None:
         """Start a worker, and run tests until no mirror needs one. The worker stays while a read hangs, so each mirror has at
         most one in flight."""
-        line, worker = await detached(partial(workers.spawn, [idle_disk_worker.__file__], ()))
-        started(worker.wait)
+        line, worker = await run_in_thread(partial(workers.spawn, [idle_disk_worker.__file__], ()))
+        start_thread(worker.wait)
         with line:
             while self._idle or self._bad or self._asked_at:
                 await self._send_test_requests(line)

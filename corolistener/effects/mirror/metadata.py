@@ -7,7 +7,7 @@ from corolistener.core.mirrors.trust import Metadata
 from corolistener.core.model.mirrors import SECTOR, Disk, Mirror
 from corolistener.effects.mirror import names
 from corolistener.effects.mirror.tools import Tools, mirror_error
-from corolistener.host.drbd_kernel import is_nine
+from corolistener.host.drbd_kernel import is_drbd_9_loaded
 
 BITMAP_UUID = 1
 CONSISTENT = 4
@@ -40,7 +40,7 @@ async def read_state(tools: Tools, group: str, row: Mirror) -> Metadata:
 
 async def read_size(tools: Tools, group: str, row: Mirror) -> int:
     """Return the bytes that the device last had, or 0 if it was never attached."""
-    options = ["--node-id=0"] if is_nine() else []  # the size is the same for each id
+    options = ["--node-id=0"] if is_drbd_9_loaded() else []  # the size is the same for each id
     found = re.search(r"last agreed size: [^(:]*\((\d+) sectors\)", await _run_drbdmeta(tools, group, row, "show-gi", *options))
     return 0 if found is None else int(found[1]) * SECTOR
 
@@ -62,5 +62,5 @@ async def write_changes(tools: Tools, group: str, row: Mirror, found: Metadata, 
 
 async def _run_drbdmeta(tools: Tools, group: str, row: Mirror, *words: str) -> str:
     minor = str(names.drbd_minor(row.slot))
-    version = "v09" if is_nine() else "v08"
+    version = "v09" if is_drbd_9_loaded() else "v08"
     return await tools.run("drbdmeta", minor, version, names.meta_path(group, row.name), "flex-external", *words)

@@ -15,8 +15,8 @@ LISTENING = "0A"
 
 def find_mirror_address(network: str, ring: str, cloud: str) -> str:
     """Return this host's address in `network`, or else that of its ring. The cloud IP never counts. Raises EffectError."""
-    own = local_node.own_addresses() - {resolver.address_of(cloud)}
-    of_ring = resolver.resolved([ring])[ring]
+    own = local_node.own_addresses() - {resolver.parse_ip_address(cloud)}
+    of_ring = resolver.resolve_ring_addresses([ring])[ring]
     if network:
         found = [each for each in own if each in ipaddress.ip_network(network, strict=False)]
         why = f"no interface has an address in [vms] mirror_network, {network}; add one"
@@ -30,7 +30,7 @@ def find_mirror_address(network: str, ring: str, cloud: str) -> str:
 
 def interface_name_and_mtu(own: str) -> tuple[str, int]:
     """Return the name and the MTU of the interface that has this address; '' and 0 if there is none."""
-    for device in local_node.devices_with(own):
+    for device in local_node.devices_with_address(own):
         name = device.partition(":")[0]  # an alias has no directory
         with contextlib.suppress(OSError):
             return name, int(Path("/sys/class/net", name, "mtu").read_text())

@@ -15,7 +15,7 @@ from corolistener.effects.mirror import names, resource_file
 from corolistener.effects.mirror.tools import Tools
 from corolistener.effects.mirror.watch import AGAIN_S, Watch
 from corolistener.errors import EffectError
-from corolistener.host.drbd_kernel import is_nine
+from corolistener.host.drbd_kernel import is_drbd_9_loaded
 
 EVERY_S = 1.0
 LEAST_KIB = 250
@@ -111,7 +111,7 @@ class Pace:
         mark = names.RUN / "paced"
         if self._watch.no_listing or (limit is None and not mark.exists()):
             return
-        if is_nine():
+        if is_drbd_9_loaded():
             return  # DRBD 9 has these options for each peer
         mark.touch()
         wishes = self._wanted_shares(limit)

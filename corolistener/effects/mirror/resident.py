@@ -56,7 +56,7 @@ def install(handler: str) -> None:
         return
     DIRECTORY.mkdir(exist_ok=True)
     if not os.path.ismount(DIRECTORY):
-        kernel.call("mount", b"corolistener", os.fsencode(DIRECTORY), b"ramfs", MS_NOSUID | MS_NODEV, b"mode=755")
+        kernel.system_call("mount", b"corolistener", os.fsencode(DIRECTORY), b"ramfs", MS_NOSUID | MS_NODEV, b"mode=755")
     if present != str(_wrapper_path()):
         _write_executable("original", f"{present}\n".encode())
     elif not (DIRECTORY / "original").exists():  # the directory was unmounted
@@ -68,4 +68,4 @@ def install(handler: str) -> None:
 
 
 def _write_executable(name: str, data: bytes) -> None:
-    files.put(DIRECTORY / name, data, files.Owner(0o700), DIRECTORY / "new")
+    files.write_atomically(DIRECTORY / name, data, files.Owner(0o700), DIRECTORY / "new")

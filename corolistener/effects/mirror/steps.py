@@ -16,8 +16,8 @@ from corolistener.effects.mirror.tools import Tools, mirror_error
 from corolistener.effects.mirror.watch import Watch
 from corolistener.errors import EffectError
 from corolistener.host import device_holders
-from corolistener.host.drbd_kernel import is_nine
-from corolistener.host.threads import detached
+from corolistener.host.drbd_kernel import is_drbd_9_loaded
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 
 TOO_SMALL = "(111)"
@@ -123,11 +123,11 @@ class Steps:
         if state.disk is Disk.DOWN:
             await self._run_drbdadm(row, "new-resource")
             await self._run_drbdadm(row, "new-minor")
-        if await detached(names.failed_source_path(row.name).exists):
+        if await run_in_thread(names.failed_source_path(row.name).exists):
             raise mirror_error(trust.FAILED_SOURCE)
         record = await self._with_stored_size(row, record)  # only now: a failure must leave a device without a disk
         self._save_record_and_config(record)
-        if not is_nine():
+        if not is_drbd_9_loaded():
             await self._install_handler()
             await self._prepare_metadata(row)
         try:
@@ -147,14 +147,14 @@ class Steps:
         return replace(record, size=trust.size_at_attach(record.size, stored))
 
     async def remove_failed_source_note(self, row: Mirror) -> None:
-        await detached(partial(names.failed_source_path(row.name).unlink, missing_ok=True))
+        await run_in_thread(partial(names.failed_source_path(row.name).unlink, missing_ok=True))
 
     async def _install_handler(self) -> None:
         """Each daemon installs its own handler. A mirror also works without that, so only `check` reports a failure."""
         async with self._installing:
             if not (self._installed and resident.is_installed()):
                 with contextlib.suppress(OSError):
-                    await detached(partial(resident.install, self._site.handler))
+                    await run_in_thread(partial(resident.install, self._site.handler))
                     self._installed = True
 
     async def _prepare_metadata(self, row: Mirror) -> None:
@@ -188,7 +188,7 @@ class Steps:
     async def adopt_resource(self, record: Record) -> None:
         """Give a resource of an earlier daemon the present handlers and options, and finish an interrupted attach."""
         self._save_record_and_config(record)
-        if self._watch.resource_state(record.name).disk in ATTACHED and not is_nine():
+        if self._watch.resource_state(record.name).disk in ATTACHED and not is_drbd_9_loaded():
             option = f"--on-io-error={resource_file.ON_IO_ERROR}"
             await self._tools.run("drbdsetup", "disk-options", str(names.drbd_minor(record.slot)), option)
             await self._release_queued_requests(record)
@@ -200,17 +200,17 @@ class Steps:
             return
         if why := helper.why_loaded_helper_is_unusable():
             raise mirror_error(why)
-        if row.slot in await detached(network.slots_with_busy_port):
+        if row.slot in await run_in_thread(network.slots_with_busy_port):
             raise mirror_error(f"another program has the TCP port {names.tcp_port(row.slot)}; find it with `ss -tanp`")
         await self._release_queued_requests(self._require_record(row))
         await self._end_fencing_without_disk(row)
-        secret = resource_file.derive_shared_secret(await detached(self._site.key), row.id)
+        secret = resource_file.derive_shared_secret(await run_in_thread(self._site.key), row.id)
         first, second = (side.address for side in row.sides)
         if (":" in first) != (":" in second):
             raise mirror_error(f"DRBD cannot connect {first} and {second}; set [vms] mirror_network")
         await self._raise_size_limit(row)
         self._save_record_and_config(replace(self._require_record(row), route=row.route))
-        if is_nine():
+        if is_drbd_9_loaded():
             if state.has_peer:
                 await self._run_drbdadm(row, "del-peer")
             for verb in ("new-peer", "new-path", "peer-device-options"):
@@ -235,7 +235,7 @@ class Steps:
         A primary without a disk gives the fencing up when it would call the handler.
         """
         state = self._resource_state(row)
-        if is_nine() or not (state.primary and state.awaits_handler and state.disk is Disk.DISKLESS):
+        if is_drbd_9_loaded() or not (state.primary and state.awaits_handler and state.disk is Disk.DISKLESS):
             return
         await self.trigger_fence_handler(self._require_record(row))
         await self._watch.await_fresh_listing()
@@ -277,7 +277,9 @@ class Steps:
             try:
                 await self._run_drbdadm(row, "secondary")
             except EffectError as error:
-                if HELD in error.why and (holders := await detached(partial(device_holders.of, names.device(row.slot)))):
+                if HELD in error.why and (
+                    holders := await run_in_thread(partial(device_holders.find_by_path, names.device(row.slot)))
+                ):
                     raise mirror_error(f"the mirror is {HELD} by {holders[0].words}") from None
                 raise
         if self._is_ours(row):
@@ -289,7 +291,7 @@ class Steps:
         for _ in range(SIZE_LOOKS):
             await self._watch.await_fresh_listing()
             if self._resource_state(row).size >= row.size:
-                await detached(partial(self._site.grown, self._device_paths(row), row.size))
+                await run_in_thread(partial(self._site.grown, self._device_paths(row), row.size))
                 return
         raise mirror_error("the other host has not agreed to the new size")
 
@@ -299,7 +301,7 @@ class Steps:
     async def verify(self, row: Mirror, offset: int) -> None:
         """Let DRBD compare one slice of both copies from `offset` on, and wait for the end. The hash is set on the live
         connection, and the peer adopts it (mirroring.md#drbd)."""
-        if is_nine():
+        if is_drbd_9_loaded():
             raise mirror_error("only DRBD 8.4 is scrubbed")
         await self._await_verify(row)  # an earlier daemon may have begun a slice
         record = self._require_record(row)
@@ -317,7 +319,7 @@ class Steps:
             raise mirror_error("a disk or the link has failed")
 
     async def close(self, row: Mirror) -> None:
-        if users := await detached(partial(self._site.users, self._device_paths(row))):
+        if users := await run_in_thread(partial(self._site.users, self._device_paths(row))):
             raise mirror_error(f"the VM {users[0]} names it; detach the disk, or undefine the VM")
         await self.demote(row)
 
@@ -338,7 +340,7 @@ class Steps:
     async def trigger_fence_handler(self, record: Record) -> None:
         """Make a frozen primary call its handler again. DRBD does that whenever it gives a connection up."""
         if self._watch.resource_state(record.name).link is Link.ALONE:
-            if is_nine():
+            if is_drbd_9_loaded():
                 return  # it would connect to the peer that it knows
             record = replace(record, route=NOWHERE)
             self._save_record_and_config(record)
@@ -392,7 +394,7 @@ class Steps:
         await self._tools.run("drbdsetup", "resize", str(names.drbd_minor(row.slot)), f"--size={row.size >> 10}K", *options)
 
     def _render_config(self, record: Record, secret: str = "") -> str:
-        return resource_file.render_config(record, self._site.group, self._site.handler, secret, is_nine())
+        return resource_file.render_config(record, self._site.group, self._site.handler, secret, is_drbd_9_loaded())
 
     async def _run_drbdadm(self, row: Mirror, verb: str, *options: str) -> None:
         """Run drbdadm with the mirror's file. drbdadm remembers that file for the calls of the kernel."""

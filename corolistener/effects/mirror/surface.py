@@ -27,7 +27,7 @@ MEDIUM_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.ETIMEDOUT, errno.
 
 def find_unreadable_sectors(path: Path, sector: int, progress: Progress, stop: Event) -> Sectors:
     """Return the first unreadable sectors. `sector`: the disk's logical sector size."""
-    with files.naming(path), files.opened(path, os.O_RDONLY | os.O_DIRECT) as descriptor:
+    with files.add_path_to_errors(path), files.open_descriptor(path, os.O_RDONLY | os.O_DIRECT) as descriptor:
         offsets = list(islice(_scan_for_bad_offsets(descriptor, sector, progress, stop), UNREADABLE_MOST))
     return _merge_into_sector_runs(offsets, sector)
 
@@ -35,7 +35,7 @@ def find_unreadable_sectors(path: Path, sector: int, progress: Progress, stop: E
 def zero_unreadable_sectors(path: Path, sector: int, sectors: Sectors) -> int:
     """Write zeros to those of these sectors that are still unreadable. Return how many bytes that were."""
     written = 0
-    with files.naming(path), files.opened(path, os.O_RDWR | os.O_DIRECT) as descriptor:
+    with files.add_path_to_errors(path), files.open_descriptor(path, os.O_RDWR | os.O_DIRECT) as descriptor:
         for first, count in sectors:
             still = list(_bad_offsets(descriptor, first * SECTOR, count * SECTOR, sector))
             # a disk cannot rewrite a part of a bad physical sector

@@ -7,13 +7,13 @@ from corolistener.effects.mirror import names, run_files
 from corolistener.effects.mirror.run_files import Record
 from corolistener.effects.mirror.tools import Tools
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 
 async def take_resource_down(tools: Tools, record: Record) -> None:
     """DRBD refuses while the device is open. Raises EffectError and OSError."""
     await tools.run("drbdsetup", "down", names.drbd_resource(record.name))
-    await detached(partial((names.STATE / f"drbd-minor-{names.drbd_minor(record.slot)}.lkbd").unlink, missing_ok=True))
+    await run_in_thread(partial((names.STATE / f"drbd-minor-{names.drbd_minor(record.slot)}.lkbd").unlink, missing_ok=True))
     run_files.remove_resource_files(record.name)
 
 

@@ -3,7 +3,7 @@
 import asyncio
 
 from corolistener.errors import EffectError
-from corolistener.host.programs import Programs, how
+from corolistener.host.programs import Programs, describe_exit
 
 PACKAGES = {
     "drbdadm": "drbd-utils",
@@ -36,7 +36,7 @@ class Tools:
             await asyncio.sleep(SPACING_S)
         try:
             async with asyncio.timeout(LIMIT_S):
-                ended, output = await self._programs.output((program, verb, *words), stdin.encode())
+                ended, output = await self._programs.run_with_output((program, verb, *words), stdin.encode())
         except TimeoutError:
             raise mirror_error(f"`{program} {verb}` hangs; look for a failing disk in `dmesg`") from None
         except FileNotFoundError:
@@ -44,8 +44,8 @@ class Tools:
         except OSError as error:
             raise mirror_error(f"{program} cannot be run: {error.strerror}") from None
         if ended.code:
-            lines = [line for line in ended.lines() if not line.startswith(NOISE)]
-            raise mirror_error(f"{program} {verb}: {' '.join(lines[:2]) or how(ended.code)}")
+            lines = [line for line in ended.stderr_lines() if not line.startswith(NOISE)]
+            raise mirror_error(f"{program} {verb}: {' '.join(lines[:2]) or describe_exit(ended.code)}")
         return output
 
     def close(self) -> None:

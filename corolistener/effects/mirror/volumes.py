@@ -17,7 +17,7 @@ from corolistener.effects.mirror.group import ID_TAG, REPORT, SERIAL_TAG, Group,
 from corolistener.effects.mirror.progress import Progress
 from corolistener.effects.mirror.tools import Tools, mirror_error
 from corolistener.host import files
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 BLKZEROOUT = 0x127F
 CHUNK = 16 << 20
@@ -119,7 +119,7 @@ class Volumes:
             async with self._reader, self._preempt_and_lock(row, READING) as stop:
                 if row.id not in self._group.complete_volumes() or row.id in self._abandoned:
                     raise mirror_error(f"the volume {self._qualified_name(names.data_volume(row.name))} is missing")
-                self.unreadable[row.id] = await detached(
+                self.unreadable[row.id] = await run_in_thread(
                     lambda: surface.find_unreadable_sectors(path, row.sector, progress, stop)
                 )
         finally:
@@ -202,14 +202,14 @@ class Volumes:
         self.zeroing[row.id] = progress
         self._changed()
         try:
-            await detached(lambda: _write_zeros(Path("/dev", self._qualified_name(name)), start, progress, stop))
+            await run_in_thread(lambda: _write_zeros(Path("/dev", self._qualified_name(name)), start, progress, stop))
         finally:
             del self.zeroing[row.id]
 
 
 def _write_zeros(path: Path, start: int, progress: Progress, stop: Event) -> None:
     """Zero a device up to its end. O_EXCL fails if DRBD has it. Blocks."""
-    with files.naming(path), files.opened(path, os.O_WRONLY | os.O_EXCL) as descriptor:
+    with files.add_path_to_errors(path), files.open_descriptor(path, os.O_WRONLY | os.O_EXCL) as descriptor:
         end = os.lseek(descriptor, 0, os.SEEK_END)
         for offset in range(start, end, CHUNK):
             if stop.is_set():

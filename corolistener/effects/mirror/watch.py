@@ -28,7 +28,7 @@ from corolistener.effects.mirror.volumes import Volumes
 from corolistener.errors import EffectError
 from corolistener.host import drbd_kernel, files
 from corolistener.host.programs import Programs
-from corolistener.host.threads import detached, shielded
+from corolistener.host.threads import await_shielded, run_in_thread
 
 MODULE = Path("/sys/module/drbd")
 BACKUPS = Path("/etc/lvm/backup")
@@ -81,7 +81,7 @@ class Watch:
         done: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._waiting.append(done)
         self._due.set()
-        if why := await shielded(done):
+        if why := await await_shielded(done):
             raise mirror_error(why)
 
     # -- tasks
@@ -122,22 +122,22 @@ class Watch:
 
     async def poll_volume_group(self) -> None:
         while True:
-            stamp = await detached(self._lvm_backup_mtime)
+            stamp = await run_in_thread(self._lvm_backup_mtime)
             with contextlib.suppress(EffectError):  # the group keeps the reason
                 await self.group.refresh()
             self._group_known.set()
             looked = time.monotonic()
             while time.monotonic() < looked + (AGAIN_S if self.group.why else LOOK_S):  # a step may find the group gone
                 await asyncio.sleep(EVERY_S)
-                if stamp != await detached(self._lvm_backup_mtime):
+                if stamp != await run_in_thread(self._lvm_backup_mtime):
                     break
 
     async def poll_address_and_ports(self) -> None:
         while True:
-            self._ports = await detached(network.slots_with_busy_port) - {each.slot for each in self.records.values()}
+            self._ports = await run_in_thread(network.slots_with_busy_port) - {each.slot for each in self.records.values()}
             try:
-                self._address = await detached(self._find_address)
-                self._interface = await detached(partial(network.interface_name_and_mtu, self._address))
+                self._address = await run_in_thread(self._find_address)
+                self._interface = await run_in_thread(partial(network.interface_name_and_mtu, self._address))
                 self._no_address = ""
             except EffectError as error:
                 self._no_address = error.why
@@ -198,7 +198,7 @@ class Watch:
         except EffectError as error:
             self.no_listing = error.why
         except OSError as error:
-            self.no_listing = files.words(error, names.RUN)
+            self.no_listing = files.describe_error(error, names.RUN)
         else:
             self.no_listing = ""
             self._update_resync_progress()

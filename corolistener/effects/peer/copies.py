@@ -16,7 +16,7 @@ def fetch_copy(asking: Pull, action: FetchCopy) -> bytes:
     why = "no member has it"
     asking = replace(asking, copy=(action.uuid, action.sha256), connect_s=REACH_S)
     try:
-        nodes = read_facts(parse(Versions(asking.conf).read(), str(asking.conf))).nodes
+        nodes = read_facts(parse(Versions(asking.conf).read_bytes(), str(asking.conf))).nodes
         for addresses in (node.addresses for source in action.sources for node in nodes if node.nodeid == source):
             found = query_other_nodes(replace(asking, nodes=(addresses,)))
             for answer in found.answers:

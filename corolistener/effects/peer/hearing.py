@@ -63,7 +63,7 @@ class Hearing:
 
     async def is_node_heard(self, node: NodeId) -> bool:
         """Return False if the node's links are down or silent. Raises EffectError if corosync does not report their state."""
-        last = await self._threads.detached(partial(retry_while_corosync_busy, partial(read_traffic_counters, node)))
+        last = await self._threads.run_in_thread(partial(retry_while_corosync_busy, partial(read_traffic_counters, node)))
         if node not in self._first or self._first[node].received != last.received:
             self._first[node] = last
         return last.connected and not was_silent_between(self._first[node], last)

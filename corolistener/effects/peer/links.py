@@ -18,8 +18,8 @@ from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError, NotExist, TryAgain
 from corolistener.effects.peer.pull import Answered
 from corolistener.errors import EffectError
-from corolistener.host.threads import ThreadLimit, detached, started
-from corolistener.host.ticks import When, tick
+from corolistener.host.threads import ThreadLimit, run_in_thread, start_thread
+from corolistener.host.ticks import When, sleep_until_tick
 from corolistener.ids import NodeId
 
 BUSY_S, AGAIN_S = 1.0, 0.01
@@ -80,9 +80,9 @@ async def find_living_nodes(answers: Callable[[], Iterable[Answered]], threads: 
 
     `answers` queries the other nodes, and blocks. `threads` bounds the queries of corosync.
     """
-    found = {node for each in await detached(answers) for node in (each.node, *each.hears)}
+    found = {node for each in await run_in_thread(answers) for node in (each.node, *each.hears)}
     with contextlib.suppress(EffectError):  # corosync is down or forms a ring, and then the core refuses by itself
-        found.update(await threads.detached(linked_nodes))
+        found.update(await threads.run_in_thread(linked_nodes))
     return tuple(sorted(found))
 
 
@@ -102,7 +102,7 @@ class RecentLinks:
         """Return the links, or the last known ones if corosync takes longer than FRESH_S. Raises EffectError if it is down."""
         with self._lock:
             if self._query is None or self._query.done():
-                self._query = started(self._query_and_cache_links)
+                self._query = start_thread(self._query_and_cache_links)
             query = self._query
         try:
             return query.result(FRESH_S)
@@ -135,7 +135,7 @@ class Links:
         """Poll the links until cancelled. If the query to corosync fails, all nodes are treated as having no link."""
         while True:
             await when(lambda: self._told or self._awaited())
-            await tick(LOOK_S)
+            await sleep_until_tick(LOOK_S)
             await self.poll_and_report()
 
     async def poll_and_report(self) -> None:
@@ -143,7 +143,7 @@ class Links:
         found: tuple[NodeId, ...] = ()
         if awaited := set(self._awaited()):
             with contextlib.suppress(EffectError):
-                found = tuple(node for node in await detached(linked_nodes) if node in awaited)
+                found = tuple(node for node in await run_in_thread(linked_nodes) if node in awaited)
         if found != self._told:
             self._told = found
             self._observe(Linked(found))
@@ -170,7 +170,7 @@ class Survey:
     async def poll_forever(self, when: When) -> None:
         """Check the links periodically until cancelled."""
         while True:
-            await tick(LOOK_S)
+            await sleep_until_tick(LOOK_S)
             if self._wanted():
                 await self.poll_and_report()
             else:
@@ -179,9 +179,9 @@ class Survey:
 
     async def poll_and_report(self) -> None:
         """Poll the links once. If the local corosync is down, every node that answers counts as linked to this node."""
-        links = {each.node: each.hears for each in await detached(self._answers)}
+        links = {each.node: each.hears for each in await run_in_thread(self._answers)}
         try:
-            links[self._me] = await detached(linked_nodes)
+            links[self._me] = await run_in_thread(linked_nodes)
         except EffectError:
             links[self._me] = tuple(sorted(links))
         found = LinksSurveyed(tuple(sorted(links.items())))
@@ -224,7 +224,7 @@ class RingLinks:
         """Poll until cancelled. A change must be seen twice, because the links of a node never come or go all at once."""
         told = before = RingLinksChanged()
         while True:
-            await tick(LOOK_S)
+            await sleep_until_tick(LOOK_S)
             with contextlib.suppress(CsError):  # corosync is down or busy
                 found = await self._poll_degraded_links()
                 if found == before != told:
@@ -242,7 +242,7 @@ class RingLinks:
     async def _poll_degraded_links(self) -> RingLinksChanged:
         if self._are_addresses_stale():
             version, now = self._version(), time.monotonic()
-            self._addresses, self._read = await detached(read_ring_addresses), (version, now)
+            self._addresses, self._read = await run_in_thread(read_ring_addresses), (version, now)
         if not self._has_several_links():
             return RingLinksChanged()
-        return await detached(lambda: find_degraded_links(self._addresses, self._me))
+        return await run_in_thread(lambda: find_degraded_links(self._addresses, self._me))

@@ -29,9 +29,9 @@ from corolistener.effects.keys.keys import KEY_PATHS, install_keys, load_key
 from corolistener.effects.peer import removal, settings_files
 from corolistener.errors import ConfigError, PeerError, RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import node_here, own_addresses
-from corolistener.host.resolver import resolved
-from corolistener.host.threads import detached
+from corolistener.host.local_node import find_own_node_id, own_addresses
+from corolistener.host.resolver import resolve_ring_addresses
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 
@@ -275,7 +275,7 @@ def _collect_answers(wanted: Pull) -> tuple[PullResult, Local | None]:
 def _read_local_config(wanted: Pull) -> Local | None:
     """Read the local corosync.conf. An unusable file raises ConfigError, or gives None if `wanted` names the addresses."""
     try:
-        text = Versions(wanted.conf).read()
+        text = Versions(wanted.conf).read_bytes()
         facts = read_facts(parse(text, str(wanted.conf)))
     except ConfigError as error:
         if wanted.source or wanted.nodes:
@@ -290,7 +290,7 @@ def _addresses_to_ask(wanted: Pull, local: Local | None) -> list[tuple[str, ...]
         return list(wanted.nodes)
     if wanted.source or local is None:
         return [(wanted.source,)]
-    here = wanted.me or node_here(local.facts.nodes)
+    here = wanted.me or find_own_node_id(local.facts.nodes)
     return [node.addresses for node in local.facts.nodes if node.nodeid != here and node.addresses]
 
 
@@ -302,7 +302,7 @@ async def _ask_all_nodes(
     failures = {"nodelist": "its names were not resolved in time"}
     try:
         async with asyncio.timeout(timeout_s):
-            nodes = await detached(find)
+            nodes = await run_in_thread(find)
             failures.clear()
             await asyncio.gather(*(_ask_node(addresses, asker, answers, failures) for addresses in nodes))
     except TimeoutError:
@@ -364,7 +364,7 @@ async def _request_and_verify_answer(address: str, asker: Asker) -> Answered:
         raise TermsFirst(reply)
     file = reply.file
     facts = _parse_received_config(address, file, asker)
-    here = asker.wanted.me or await detached(lambda: node_here(facts.nodes))
+    here = asker.wanted.me or await run_in_thread(lambda: find_own_node_id(facts.nodes))
     ahead_s = _minimum_clock_offset_s(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
     which, hears = cluster_from_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
     sent = (reply.keys, ahead_s, reply.settings, hears, reply.events, reply.shared)
@@ -394,7 +394,7 @@ def _minimum_clock_offset_s(theirs: float, asked: float, answered: float) -> flo
 
 async def _resolve_and_connect(address: str, port: int, limit_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Resolve `address` and try each of its IP addresses in turn. Returns the first successful connection. Raises OSError."""
-    found = sorted(map(str, (await detached(lambda: resolved([address])))[address]))
+    found = sorted(map(str, (await run_in_thread(lambda: resolve_ring_addresses([address])))[address]))
     if not found:
         raise OSError("the name is not known")
     for ip in found[:-1]:
@@ -441,7 +441,7 @@ def _install_newest_config(found: PullResult, wanted: Pull, local: Local | None)
         return replace(found, result=Pulled.CURRENT, keys=install_keys(best.keys, wanted.key_paths))
     if local is not None and best.id.version <= local.id.version and not regardless:
         return replace(found, result=Pulled.CURRENT, warnings=(*warnings, *_local_file_warnings(local, best)))
-    if local is not None and best.here is None and not regardless and node_here(local.facts.nodes) is not None:
+    if local is not None and best.here is None and not regardless and find_own_node_id(local.facts.nodes) is not None:
         removal.write_note(wanted.conf, local.text)
     try:
         Versions(wanted.conf).install(best.id, best.text, _require_own_node_id(best), regardless)

@@ -24,8 +24,8 @@ from corolistener.effects.keys.rotation import AGAIN, Keyring
 from corolistener.effects.peer.join_tokens import Token, Tokens
 from corolistener.effects.peer.pull import receive_frame, replace_unprintable
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, PeerError, RequestRefused
-from corolistener.host.resolver import Address, resolved
-from corolistener.host.threads import detached
+from corolistener.host.resolver import Address, resolve_ring_addresses
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 
@@ -109,7 +109,7 @@ class PullServer:
         """
         places: list[tuple[str, int]] = []
         try:
-            for ip in sorted(await detached(lambda: _resolve_all(tuple(addresses))), key=str):
+            for ip in sorted(await run_in_thread(lambda: _resolve_all(tuple(addresses))), key=str):
                 listening = _open_listening_socket(ip, port)
                 self._servers.append(await asyncio.start_server(self._serve_client, sock=listening))
                 places.append((str(ip), listening.getsockname()[1]))
@@ -172,7 +172,7 @@ class PullServer:
         try:
             token = self._check_token(sent)
             with _suspend_timeout(limit):  # the first decryption loads the cipher
-                request, seal = await detached(partial(self._authenticate_request, greeting, sent, token))
+                request, seal = await run_in_thread(partial(self._authenticate_request, greeting, sent, token))
             with _suspend_timeout(limit):  # LVM may be slow
                 reply = await self._join_terms_if_asked(request, token)
             if reply is None:
@@ -182,7 +182,7 @@ class PullServer:
             code, why = refused.args
             reply = wire.Refusal(code, why[:200])
             self._record_failure(writer, why)
-        writer.write(wire.frame(await detached(partial(seal, reply))))
+        writer.write(wire.frame(await run_in_thread(partial(seal, reply))))
         await writer.drain()
 
     def _check_token(self, sent: wire.SealedRequest) -> Token | None:
@@ -208,7 +208,7 @@ class PullServer:
         if token is None or not isinstance(request, wire.Join) or request.newcomer is None or not request.asks_terms:
             return None
         try:
-            return await detached(partial(self.terms, request.newcomer))
+            return await run_in_thread(partial(self.terms, request.newcomer))
         except RequestRefused as refused:
             raise Refused(refused.code, refused.why) from None
 
@@ -234,7 +234,7 @@ class PullServer:
 
     async def _build_reply_and_spend_token(self, request: wire.Request, token_id: bytes) -> wire.Reply:
         """Return the reply to a request that is carried out. A join spends its token. Raises Refused."""
-        file = await detached(self._read_config_for_reply)
+        file = await run_in_thread(self._read_config_for_reply)
         if request.cluster and request.cluster != file.cluster:
             raise Refused("other-cluster", "this node belongs to another cluster")
         joins = isinstance(request, wire.Join)
@@ -262,7 +262,7 @@ class PullServer:
         if self._keyring is None or token is not None:
             raise Refused("rotation", "only a node of the cluster may rotate its key")
         try:
-            await detached(partial(self._keyring.perform_rotation_step, rotation))
+            await run_in_thread(partial(self._keyring.perform_rotation_step, rotation))
         finally:
             self._keys = self._keyring.keys
         if rotation.step is wire.Step.RETIRE:
@@ -309,14 +309,14 @@ async def _await_change(change: Awaitable[None], limit: asyncio.Timeout) -> None
 async def _read_or_empty(read: Callable[[], bytes], most: int) -> bytes:
     """Call `read` in a thread. Returns b"" if it fails, or if the result is longer than `most`."""
     with contextlib.suppress(CorolistenerError, OSError):
-        found = await detached(read)
+        found = await run_in_thread(read)
         return found if len(found) <= most else b""
     return b""
 
 
 def _resolve_all(addresses: tuple[str, ...]) -> frozenset[Address]:
     """The IP addresses of all names. Raises OSError for an unknown name."""
-    found = resolved(addresses)
+    found = resolve_ring_addresses(addresses)
     unknown = [address for address, ips in found.items() if not ips]
     if unknown:
         raise OSError(0, f"the name {unknown[0]} is not known")

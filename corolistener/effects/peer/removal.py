@@ -27,9 +27,9 @@ def write_note(conf: Path, text: bytes) -> None:
     """Write the note for the file's present `text`. Raises EffectError."""
     path = note_path(conf)
     try:
-        files.put(path, _note_content(text), files.Owner(0o644), path.with_name(f".{path.name}.new"))
+        files.write_atomically(path, _note_content(text), files.Owner(0o644), path.with_name(f".{path.name}.new"))
     except OSError as error:
-        raise EffectError("removal", files.words(error, path)) from None
+        raise EffectError("removal", files.describe_error(error, path)) from None
 
 
 def why_ledger_is_untrusted(conf: Path) -> str:

@@ -24,7 +24,7 @@ def install_own_and_shared(own: Path, text: bytes, shared: bytes) -> tuple[Path,
 
 def write_private_file(path: Path, text: bytes) -> None:
     """Write a file that only root may read, because settings contain passwords. Raises OSError."""
-    files.put(path, text, files.Owner(0o600), path.with_name(f".{path.name}.new"))
+    files.write_atomically(path, text, files.Owner(0o600), path.with_name(f".{path.name}.new"))
 
 
 def _replace_with_backup(path: Path, text: bytes) -> bool:
@@ -40,5 +40,5 @@ def _replace_with_backup(path: Path, text: bytes) -> bool:
         else:
             path.unlink(missing_ok=True)
     except OSError as error:
-        raise EffectError("settings", files.words(error, path)) from None
+        raise EffectError("settings", files.describe_error(error, path)) from None
     return bool(text)

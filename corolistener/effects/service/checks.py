@@ -19,7 +19,7 @@ from corolistener.effects.service.service import NOT_RUNNING, RUNNING, STATUS_S,
 from corolistener.errors import EffectError
 from corolistener.host import kernel
 from corolistener.host.programs import Programs
-from corolistener.host.threads import ThreadLimit, detached
+from corolistener.host.threads import ThreadLimit, run_in_thread
 
 USAGE = 2
 """The exit status of a hook that does not know a verb."""
@@ -120,16 +120,16 @@ class Checks:
         if code != RUNNING:
             return Seen(None if code == USAGE or code < 0 else False, why)
         with contextlib.suppress(OSError, ValueError, TimeoutError):
-            reading = self._pid_reads.detached(Path(self._service.data, "postmaster.pid").read_bytes)
+            reading = self._pid_reads.run_in_thread(Path(self._service.data, "postmaster.pid").read_bytes)
             text = await asyncio.wait_for(reading, self.every_s)
             pid, _, _, port, directory, *_ = map(str.strip, os.fsdecode(text).splitlines())
             return Seen(True, pid=int(pid), socket=f"{directory}/.s.PGSQL.{port}" if directory.startswith("/") else "")
         return Seen(True)
 
     async def _read_unit_properties(self, unit: str) -> dict[str, str]:
-        if said := await detached(lambda: unit_properties_from_bus(unit, PROPERTIES.split(","))):
+        if said := await run_in_thread(lambda: unit_properties_from_bus(unit, PROPERTIES.split(","))):
             return said
-        with os.fdopen(kernel.memory_file("unit"), "rb") as output:
+        with os.fdopen(kernel.create_memory_file("unit"), "rb") as output:
             try:
                 async with asyncio.timeout(STATUS_S):
                     words = ("systemctl", "show", f"--property={PROPERTIES}", "--", unit)
@@ -161,7 +161,7 @@ async def _wait_for_exit(pid: int, within_s: float) -> bool:
         return False
     ended = asyncio.Event()
     with process, contextlib.suppress(TimeoutError):
-        process.watch(asyncio.get_running_loop(), ended.set)
+        process.call_on_exit(asyncio.get_running_loop(), ended.set)
         async with asyncio.timeout(within_s):
             await ended.wait()
     return ended.is_set()

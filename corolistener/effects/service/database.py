@@ -55,7 +55,7 @@ class DatabaseReports:
         facts = self._service.database
         environment, stdin = self._service.hook_environment_and_stdin("status", {**facts, "report": 1})
         try:
-            with os.fdopen(kernel.memory_file("report"), "rb") as output:
+            with os.fdopen(kernel.create_memory_file("report"), "rb") as output:
                 async with asyncio.timeout(STATUS_S):
                     await self._running.run(
                         (facts["database_hook"], "status"), environment, stdin.encode(), stdout=output.fileno()

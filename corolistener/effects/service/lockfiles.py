@@ -194,6 +194,6 @@ def _swap_in_new_lock(path: str, aside: str, content: bytes) -> Facts | None:
 def _exchange_paths(one: str, other: str) -> int:
     """Call renameat2(2) with RENAME_EXCHANGE, which Python does not offer. Returns 0 or the error number."""
     try:
-        return kernel.call("renameat2", AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE)
+        return kernel.system_call("renameat2", AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE)
     except OSError as error:
         return error.errno or errno.EIO

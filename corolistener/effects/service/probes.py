@@ -15,8 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from corolistener.core.protocol.events import Event, Probed
-from corolistener.host.threads import shielded
-from corolistener.host.ticks import tick
+from corolistener.host.threads import await_shielded
+from corolistener.host.ticks import sleep_until_tick
 
 EVERY_S = 5.0
 ASKING_S = 2.0
@@ -66,7 +66,7 @@ class Probes:
         """Repeat the check periodically until cancelled."""
         told = None
         while True:
-            await tick(EVERY_S)
+            await sleep_until_tick(EVERY_S)
             found = await self._probe_with_timeout()
             found = replace(found, problems=found.problems + self._known())
             if found != told:
@@ -79,7 +79,7 @@ class Probes:
     async def _probe_with_timeout(self) -> Probed:
         looking = asyncio.get_running_loop().run_in_executor(self._thread, _probe_needs, self.needs)
         try:
-            return await asyncio.wait_for(shielded(looking), HANGS_S)
+            return await asyncio.wait_for(await_shielded(looking), HANGS_S)
         except TimeoutError:
             return Probed((f"the directory check did not finish within {HANGS_S:.0f} s",))
 

@@ -79,6 +79,6 @@ def _kill_unless_pid_reused(pid: int, started: int) -> None:
     try:
         with kernel.Process(pid) as found:
             if (process := _read_process_stat(pid)) is not None and process.started == started:
-                found.signal(_signal.SIGKILL)
+                found.send_signal(_signal.SIGKILL)
     except OSError:
         pass  # the process has just ended

@@ -29,7 +29,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.service import processes
 from corolistener.effects.service.held import Call
 from corolistener.errors import EffectError
-from corolistener.host.programs import ENVIRONMENT, how, remedy
+from corolistener.host.programs import ENVIRONMENT, describe_exit, explain_start_error
 from corolistener.host.programs import Programs as Running
 
 STATUS_S = 10.0
@@ -267,7 +267,9 @@ class Service:
             raise EffectError(verb, f"{hook} {verb}: no answer for {STATUS_S:.0f} s") from None
         down = not database and ended.code == NOT_RUNNING
         why = (
-            (ended.last_line() or "it does not run") if down else _describe_hook_exit(hook, verb, ended.code, ended.last_line())
+            (ended.last_stderr_line() or "it does not run")
+            if down
+            else _describe_hook_exit(hook, verb, ended.code, ended.last_stderr_line())
         )
         return ended.code, why
 
@@ -313,13 +315,13 @@ class Service:
                 (program, verb),
                 environment | dict(mark),
                 stdin.encode(),
-                lambda ended: log_hook_result(ended.code, ended.lines()),
+                lambda ended: log_hook_result(ended.code, ended.stderr_lines()),
             )
         except OSError as error:
-            why = f"hook {program} {remedy(error, '[database]' if 'database_hook' in more else '[service]')}"
+            why = f"hook {program} {explain_start_error(error, '[database]' if 'database_hook' in more else '[service]')}"
             log_hook_result(CANNOT_RUN, [why])
             raise EffectError(action, why) from error
-        return hook.code, hook.last_line()
+        return hook.code, hook.last_stderr_line()
 
     def hook_environment_and_stdin(self, verb: str, more: Mapping[str, Fact]) -> tuple[dict[str, str], str]:
         """Return the environment variables and the standard input for a hook. `more` has the values specific to this call."""
@@ -334,7 +336,7 @@ class Service:
 
 
 def _describe_hook_exit(program: str, verb: str, code: int, last: str) -> str:
-    return f"{program} {verb}: {how(code)}" + (f": {last}" if last else "")
+    return f"{program} {verb}: {describe_exit(code)}" + (f": {last}" if last else "")
 
 
 def _format_for_environment(fact: Fact) -> str:

@@ -15,7 +15,7 @@ from corolistener.core.protocol.actions import Lock
 from corolistener.effects.service.lockfiles import PREFIX
 from corolistener.errors import ConfigError, MissingError
 from corolistener.host import trust
-from corolistener.host.files import words
+from corolistener.host.files import describe_error
 
 PRIVATE = 0o700
 """Mode of the state directory, which contains VM definitions with console passwords."""
@@ -39,7 +39,7 @@ def prepare_state_directory(directory: str) -> str | None:
     created.
     """
     path = Path(directory)
-    trust.require(path)
+    trust.require_trusted(path)
     try:
         path.mkdir(mode=PRIVATE, parents=True, exist_ok=True)
         mode = stat.S_IMODE(os.stat(path).st_mode)
@@ -56,13 +56,13 @@ def prepare_state_directory(directory: str) -> str | None:
         raise ConfigError(directory, 0, "this is not a directory: remove it, or change the setting [paths] state") from None
     except OSError as error:
         if not path.is_dir():
-            raise MissingError(directory, 0, words(error, path).removeprefix(f"{path}: ")) from None
+            raise MissingError(directory, 0, describe_error(error, path).removeprefix(f"{path}: ")) from None
     return None
 
 
 def require_safe_run_directory(directory: str) -> None:
     """Raise ConfigError if other users could replace the daemon's sockets in the run directory. Blocks."""
-    trust.require(directory)
+    trust.require_trusted(directory)
     try:
         look = os.stat(directory)
     except OSError:
@@ -75,7 +75,7 @@ def require_safe_run_directory(directory: str) -> None:
 def find_planted_files(state: str, locks: str) -> Iterator[tuple[str, str]]:
     """Yield (path, problem and remedy) for each state or lock file that another user may have planted. Blocks."""
     yield from _suspicious_entries(Path(state))
-    if (why := trust.objection(locks)) is not None:
+    if (why := trust.why_untrusted(locks)) is not None:
         yield locks, why
     for lock in Lock:
         path = Path(locks, PREFIX + lock.value)
@@ -92,7 +92,7 @@ def _suspicious_entries(directory: Path) -> Iterator[tuple[str, str]]:
         return
     for path in entries:
         own = path.is_dir() and not path.is_symlink()
-        why = trust.objection(path) if own else why_file_may_be_planted(path)
+        why = trust.why_untrusted(path) if own else why_file_may_be_planted(path)
         if why is not None and told < LISTED:
             told += 1
             yield str(path), why
@@ -114,9 +114,9 @@ def why_stat_is_suspicious(look: os.stat_result, path: Path) -> str | None:
     """Return why the file with this `lstat` result may be planted, or None. Hard links are suspect, because we create none."""
     if not stat.S_ISREG(look.st_mode):
         kind = KINDS.get(stat.S_IFMT(look.st_mode), "no file")
-        return f"there is {kind} in its place, owned by {trust.user(look.st_uid)}: remove {path}"
+        return f"there is {kind} in its place, owned by {trust.describe_user(look.st_uid)}: remove {path}"
     if look.st_uid not in (0, os.geteuid()):
-        return f"it belongs to {trust.user(look.st_uid)}: remove {path}"
+        return f"it belongs to {trust.describe_user(look.st_uid)}: remove {path}"
     if look.st_nlink > 1:
         return f"it has {look.st_nlink} names (hard links): remove {path}"
     if look.st_mode & trust.OTHERS_WRITE:

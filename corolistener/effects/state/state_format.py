@@ -19,10 +19,10 @@ def check_and_record_format(directory: str) -> None:
     """Record the format in the state directory. Raises ConfigError if a newer version wrote the directory. Blocks."""
     path, found = Path(directory, NAME), 0
     with contextlib.suppress(OSError, ValueError):
-        found = int(files.read(path, SIZE_MOST, follow=False)[0])
+        found = int(files.read_limited(path, SIZE_MOST, follow=False)[0])
     if found > FORMAT:
         why = f"a newer corolistener wrote this directory (format {found}, this one knows {FORMAT}): upgrade corolistener"
         raise ConfigError(directory, 0, why)
     if found != FORMAT:
         with contextlib.suppress(OSError):  # a daemon starts on a full or read-only disk too
-            files.put(path, b"%d\n" % FORMAT, files.Owner(0o600), path.with_suffix(".new"))
+            files.write_atomically(path, b"%d\n" % FORMAT, files.Owner(0o600), path.with_suffix(".new"))

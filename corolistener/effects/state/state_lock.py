@@ -23,7 +23,9 @@ def hold_directory_lock(directory: str) -> Iterator[None]:
     """
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # continue without a lock if the file system does not support locks
-            _lock_with_retries(stack.enter_context(files.opened(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory)
+            _lock_with_retries(
+                stack.enter_context(files.open_descriptor(Path(directory), os.O_RDONLY | os.O_DIRECTORY)), directory
+            )
         yield
 
 

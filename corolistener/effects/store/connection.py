@@ -46,9 +46,9 @@ class SqliteFile:
     """The SQLite file, which is created with mode 0600. SQLite gives its companion files the same mode."""
 
     def __init__(self, path: Path) -> None:
-        trust.require(path)
+        trust.require_trusted(path)
         if not os.path.lexists(path):
-            with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
+            with files.add_path_to_errors(path), files.open_descriptor(path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
                 pass
         self._path = path
         self._file = SqliteProcess(path)

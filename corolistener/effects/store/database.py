@@ -84,7 +84,7 @@ class Database:
         except Exception as error:  # catch everything, to avoid importing SQLAlchemy's exception classes
             self.close()
             why = (
-                files.words(error, Path(self._place))
+                files.describe_error(error, Path(self._place))
                 if isinstance(error, OSError)
                 else f"{self._place}: {_database_error_message(error)}"
             )

@@ -51,7 +51,7 @@ class Intake:
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) as descriptor:
+        with files.add_path_to_errors(path), files.open_descriptor(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) as descriptor:
             fcntl.fcntl(descriptor, kernel.F_GET_SEALS)  # fails unless the file is on tmpfs
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the lock lasts as long as the mapping
             os.posix_fallocate(descriptor, 0, SIZE)  # reserve space now: a later write to a full tmpfs would cause SIGBUS

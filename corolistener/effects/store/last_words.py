@@ -30,7 +30,7 @@ def read_words_file(directory: str, name: str) -> tuple[dict[str, object], float
     damaged. Blocks."""
     path = Path(directory, name)
     with contextlib.suppress(OSError, ValueError, AttributeError):
-        return dict(json.loads(files.read(path, SIZE_MOST, follow=False)[0]).items()), path.stat().st_mtime
+        return dict(json.loads(files.read_limited(path, SIZE_MOST, follow=False)[0]).items()), path.stat().st_mtime
     return {}, 0.0
 
 
@@ -65,12 +65,14 @@ class WordsFile:
                 if (words := self._words) and words == written and not failing:
                     os.utime(self._path, follow_symlinks=False)
                 elif words:
-                    files.put(self._path, json.dumps(words).encode(), files.Owner(0o600), self._path.with_suffix(".new"))
+                    files.write_atomically(
+                        self._path, json.dumps(words).encode(), files.Owner(0o600), self._path.with_suffix(".new")
+                    )
                 else:
                     self._path.unlink(missing_ok=True)
                     files.sync_directory(self._path.parent)
                 failing, written = False, words
             except OSError as error:
                 if not failing:
-                    self._failed(files.words(error, self._path))
+                    self._failed(files.describe_error(error, self._path))
                 failing = True

@@ -211,7 +211,7 @@ class Reader:
         try:
             yield
         except OSError as error:
-            raise EffectError("store", files.words(error, Path(self._place))) from None
+            raise EffectError("store", files.describe_error(error, Path(self._place))) from None
         except ImportError as error:
             raise EffectError("store", f"{self._place}: {error}: install python3-psycopg2") from None
         except Exception as error:
@@ -236,7 +236,7 @@ def _connect_to_sqlite(place: str) -> Any:
         raise EffectError("store", f"{place}: {EMPTY}") from None
     if not os.access(path, os.R_OK | os.W_OK):  # even a reader needs write access, for SQLite's companion files
         raise OSError(errno.EACCES, os.strerror(errno.EACCES), place)
-    trust.require(path)
+    trust.require_trusted(path)
     return SqliteProcess(path)
 
 

@@ -73,7 +73,7 @@ class Recorder:
             try:
                 self._intake = Intake(intake)
             except OSError as error:
-                self._unprotected = files.words(error, intake) if error.errno != errno.EINVAL else ""
+                self._unprotected = files.describe_error(error, intake) if error.errno != errno.EINVAL else ""
         while self._intake is not None and self._intake.left:
             self._waiting.put(self._intake.left.pop(0))
 

@@ -32,7 +32,7 @@ from corolistener.effects.vm.storage_watch import MONITOR_PORTS
 from corolistener.effects.vm.storages import Disk, find_shared_storage
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.host import files
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
 T = TypeVar("T")
@@ -108,22 +108,22 @@ class Autostart:
     async def _start_all_of_kind(self, kind: Kind, has_booted: bool) -> None:
         file = Path(self._settings.locks, f"autostart-{kind.name}s")
         pending = await self._load_or_list_pending(kind, file, has_booted)
-        await detached(partial(_write_pending_list, file, self._boot, pending))
+        await run_in_thread(partial(_write_pending_list, file, self._boot, pending))
 
         async def start_and_unlist(uuid: str) -> None:
             await self._retry_until_started(kind, uuid)
             async with self._storing:
                 pending.remove(uuid)
-                await detached(partial(_write_pending_list, file, self._boot, pending))
+                await run_in_thread(partial(_write_pending_list, file, self._boot, pending))
 
         await asyncio.gather(*map(start_and_unlist, sorted(pending)))
 
     async def _load_or_list_pending(self, kind: Kind, file: Path, has_booted: bool) -> set[str]:
-        if (stored := await detached(partial(_read_pending_list, file, self._boot))) is not None:
+        if (stored := await run_in_thread(partial(_read_pending_list, file, self._boot))) is not None:
             return stored
         if has_booted:
-            await detached(partial(_write_pending_list, file, UNLISTED + self._boot, set()))
-        elif await detached(partial(_read_pending_list, file, UNLISTED + self._boot)) is None:
+            await run_in_thread(partial(_write_pending_list, file, UNLISTED + self._boot, set()))
+        elif await run_in_thread(partial(_read_pending_list, file, UNLISTED + self._boot)) is None:
             return set()
         while True:
             with contextlib.suppress(Fault):
@@ -156,7 +156,7 @@ class Autostart:
         await self._ready.wait()
         if (lines := self._lines()) is None:
             raise Fault("libvirt does not answer")
-        return await detached(wrap_errors_as_fault(partial(work, lines)))
+        return await run_in_thread(wrap_errors_as_fault(partial(work, lines)))
 
     async def _sleep_before_retry(self) -> None:
         """Sleep for CALM_S, or for URGENT_S while this node lacks something that VMs need. One more quick attempt follows the
@@ -181,7 +181,7 @@ def _write_pending_list(file: Path, boot: str, uuids: set[str]) -> None:
     """A failure is ignored, because this daemon has the list in its memory."""
     text = "\n".join([boot, *sorted(uuids)])
     with contextlib.suppress(OSError):
-        files.put(file, text.encode(), files.Owner(0o600), file.with_suffix(".new"))
+        files.write_atomically(file, text.encode(), files.Owner(0o600), file.with_suffix(".new"))
 
 
 def _awaits_autostart(thing: Any) -> bool:

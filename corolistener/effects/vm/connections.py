@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 import libvirt
 
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 KEEPALIVE_S, KEEPALIVES = 1, 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""
@@ -122,7 +122,7 @@ async def call_libvirt_with_timeout(limit_s: float, work: Callable[[], T]) -> T:
     Raises Fault, or TimeoutError after `limit_s` (the thread keeps running).
     """
     async with asyncio.timeout(limit_s):  # wait_for is avoided because it may swallow a cancellation
-        return await detached(wrap_errors_as_fault(work))
+        return await run_in_thread(wrap_errors_as_fault(work))
 
 
 class Lines:

@@ -35,7 +35,7 @@ def vms_that_would_harm_qcow2(uri: str, paths: set[str]) -> list[tuple[str, str,
             disks = (disk for text in read_xml_texts(domain) for disk in ElementTree.fromstring(text).iterfind("devices/disk"))
             for disk in disks:
                 source = disk.find("source")
-                if source is not None and (harm := image_use.harm(disk)):
+                if source is not None and (harm := image_use.describe_harm(disk)):
                     found |= {(domain.name(), path, harm) for path in paths if _source_names_any_path(domain, source, {path})}
     return sorted(found)
 

@@ -15,8 +15,8 @@ import libvirt
 from corolistener.core.protocol.events import AddressesSeen, Event
 from corolistener.effects.vm.connections import AGENTS_MOST, Domain, Fault, wrap_errors_as_fault
 from corolistener.effects.vm.inspection import find_domain, read_xml_texts
-from corolistener.host.threads import detached
-from corolistener.host.vm_addresses import usable
+from corolistener.host.threads import run_in_thread
+from corolistener.host.vm_addresses import pingable_addresses
 from corolistener.ids import VmName
 
 PING = "urn:corolistener:ping:1"
@@ -65,7 +65,7 @@ class GuestAddresses:
                     await self._due.wait()
 
     async def _collect_addresses(self) -> AddressesSeen:
-        found = await detached(wrap_errors_as_fault(partial(_read_metadata_addresses, self._uri, self._names)))
+        found = await run_in_thread(wrap_errors_as_fault(partial(_read_metadata_addresses, self._uri, self._names)))
         agents = {name for name, addresses in found.items() if addresses is None}
         new = {name: asyncio.create_task(self._ask_agent_and_store(name)) for name in sorted(agents - self._asking.keys())}
         self._asking |= new
@@ -77,7 +77,9 @@ class GuestAddresses:
     async def _ask_agent_and_store(self, name: VmName) -> None:
         try:
             async with self._agents:
-                self._answers[name] = await detached(wrap_errors_as_fault(partial(_query_agent_addresses, self._uri, name)))
+                self._answers[name] = await run_in_thread(
+                    wrap_errors_as_fault(partial(_query_agent_addresses, self._uri, name))
+                )
         except Fault:  # the VM is suspended or gone, or its agent does not answer
             self._answers[name] = ()
         finally:
@@ -94,7 +96,7 @@ def _read_metadata_addresses(uri: str, names: Collection[VmName]) -> dict[VmName
 def _metadata_addresses_of(domain: Domain) -> tuple[str, ...] | None:
     """Return the addresses in the VM's metadata; None if it has none and its agent is connected."""
     live, written = map(ElementTree.fromstring, read_xml_texts(domain))
-    told = usable(word for top in (live, written) for word in top.findtext(f"metadata/{{{PING}}}ping", "").split())
+    told = pingable_addresses(word for top in (live, written) for word in top.findtext(f"metadata/{{{PING}}}ping", "").split())
     if told or live.find(AGENT) is None:
         return told
     return None
@@ -112,4 +114,4 @@ def addresses_on_network_cards(top: ElementTree.Element, interfaces: Mapping[str
     """Return the addresses on the VM's network cards. Those of a bridge for containers exist in many other machines too."""
     cards = {each.get("address", "").lower() for each in top.iterfind("devices/interface/mac")}
     own = (each for each in interfaces.values() if (each.get("hwaddr") or "").lower() in cards)
-    return usable(address["addr"] for each in own for address in each.get("addrs") or ())
+    return pingable_addresses(address["addr"] for each in own for address in each.get("addrs") or ())

@@ -69,7 +69,7 @@ from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached, heard, started
+from corolistener.host.threads import run_in_thread, silence_task_exception, start_thread
 from corolistener.ids import NodeId, VmName
 
 T = TypeVar("T")
@@ -199,7 +199,7 @@ class Hypervisor:
         """Wait for `work` and return its result. Raises Fault if the connection is lost first."""
         loop = asyncio.get_running_loop()
         done, lost = loop.create_task(work), loop.create_task(self._lost.wait())
-        done.add_done_callback(heard)
+        done.add_done_callback(silence_task_exception)
         try:
             await asyncio.wait({done, lost}, return_when=asyncio.FIRST_COMPLETED)
             if done.done():
@@ -211,7 +211,7 @@ class Hypervisor:
 
     async def _connect_and_monitor(self, lines: Lines) -> None:
         """Connect and report all VMs. Then check regularly for changes that libvirt sends no events for."""
-        await detached(wrap_errors_as_fault(lines.connect_for_events))
+        await run_in_thread(wrap_errors_as_fault(lines.connect_for_events))
         self.lines = lines
         self._ends.clear_recorded_events()
         self._stale.clear()
@@ -237,7 +237,7 @@ class Hypervisor:
             if self.room.lacks and asyncio.get_running_loop().time() >= self.room.measured_at + LACKS_S:
                 await self._measure_and_report_capacity(lines)
             suspended, jobs = suspended_vms(self._sights), {name: each.job for name, each in self._sights.items()}
-            for name in sorted(await detached(partial(self._poll_vms_to_reread, suspended, jobs))):
+            for name in sorted(await run_in_thread(partial(self._poll_vms_to_reread, suspended, jobs))):
                 if name in self._sights:
                     self._schedule_reread(name)
 
@@ -285,7 +285,7 @@ class Hypervisor:
             self._observe(HypervisorLost())
             self.room.forget_reported_capacity()
             self.on_capacity(None)
-        asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(heard)
+        asyncio.get_running_loop().create_task(run_in_thread(lines.close)).add_done_callback(silence_task_exception)
 
     def _on_libvirt_event(self, life: int, news: Told) -> None:
         if life != self._life:
@@ -323,8 +323,8 @@ class Hypervisor:
         core's release waits for the end of the job, and may be too late."""
         observed = self._sights[name].observed if name in self._sights else None
         if observed is not None and observed.latched and self.lines is not None:
-            renewal = started(wrap_errors_as_fault(partial(sending.renew_latch, self.lines, name)), urgent=True)
-            asyncio.wrap_future(renewal).add_done_callback(heard)
+            renewal = start_thread(wrap_errors_as_fault(partial(sending.renew_latch, self.lines, name)), urgent=True)
+            asyncio.wrap_future(renewal).add_done_callback(silence_task_exception)
 
     def on_start_hook(self, name: VmName) -> None:
         """Take note that libvirt's hook asks whether the VM may start."""
@@ -369,7 +369,7 @@ class Hypervisor:
         await self._refresh_active_pools(lines)
         turns = dict(self._turns)
         # list processes first, so that new VMs do not look like orphans
-        processes = await detached(self._driver.instance_numbers_by_uuid)
+        processes = await run_in_thread(self._driver.instance_numbers_by_uuid)
         await self._writes.flush_vanished_writers(processes)
         sights = await call_libvirt_with_timeout(LIST_S, lambda: inspect_all_vms(lines, self._rules))
         while changed := sorted(name for name, turn in self._turns.items() if turn != turns.get(name, 0)):
@@ -407,7 +407,7 @@ class Hypervisor:
             row = self.managed.get(uuid)
             name, inspected = known.get(uuid, (row.vm.name if row is not None else VmName(""), None))
             ours = bool(name) if inspected is None else not inspected.why
-            if ours and uuid in self._orphans and await detached(partial(self._driver.terminate_instance, pid, uuid)):
+            if ours and uuid in self._orphans and await run_in_thread(partial(self._driver.terminate_instance, pid, uuid)):
                 self._told("vm-process-ended", {"vm": name, "pid": pid})
                 ended.append(name)
         return ended
@@ -435,8 +435,8 @@ class Hypervisor:
                     self._stale.discard(name)
                     turn = self._turns[name]
                     read_it = partial(inspect_vm, lines, self._rules, name, self._sights.get(name))
-                    reading = asyncio.wrap_future(started(wrap_errors_as_fault(read_it)))
-                    reading.add_done_callback(heard)
+                    reading = asyncio.wrap_future(start_thread(wrap_errors_as_fault(read_it)))
+                    reading.add_done_callback(silence_task_exception)
                     await asyncio.wait({reading}, timeout=LOOK_S)
                 while not reading.done() and life == self._life and self._may_be_blocked_in_libvirt(name):
                     await asyncio.wait({reading}, timeout=LOOK_S)  # libvirt hangs only for this VM

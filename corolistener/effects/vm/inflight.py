@@ -34,7 +34,7 @@ from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.stop_causes import STOPPED_S, Ends
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached, heard, shielded, started
+from corolistener.host.threads import await_shielded, run_in_thread, silence_task_exception, start_thread
 from corolistener.ids import NodeId, VmName
 
 VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | LatchVm | MigrateVm | ShutDownVm | EditVm | SteerMigration
@@ -161,7 +161,7 @@ class CallsInFlight:
         """
         if slow:
             await self._slow.acquire()
-        task = asyncio.wrap_future(started(wrap_errors_as_fault(work), urgent=isinstance(action, SuspendVm)))
+        task = asyncio.wrap_future(start_thread(wrap_errors_as_fault(work), urgent=isinstance(action, SuspendVm)))
         name, flight = vm_name_of_action(action), Flight(action, call, task)
         self._air.setdefault(name, []).append(flight)
 
@@ -181,7 +181,7 @@ class CallsInFlight:
 
         task.add_done_callback(on_call_returned)
         try:
-            return await shielded(task)
+            return await await_shielded(task)
         except asyncio.CancelledError:
             call.given_up.set()
             raise
@@ -259,8 +259,8 @@ class CallsInFlight:
             return await self._run_tracked_call(action, call, lambda: sending.migrate_vm(call, action, to), slow=True)
         except asyncio.CancelledError:
             loop.create_task(
-                detached(wrap_errors_as_fault(lambda: operations.abort_current_job(call, action.name)))
-            ).add_done_callback(heard)
+                run_in_thread(wrap_errors_as_fault(lambda: operations.abort_current_job(call, action.name)))
+            ).add_done_callback(silence_task_exception)
             raise
         finally:
             self.progress.pop(action.name, None)
@@ -272,7 +272,7 @@ class CallsInFlight:
             own.given_up.set()  # libvirt may not have the job yet
         if own is not None and not self._other_calls_of_kind(action.name, call, MigrateVm):
             return Outcome(Result.LATER)
-        counters = await detached(wrap_errors_as_fault(lambda: sending.steer_migration(call, action)))
+        counters = await run_in_thread(wrap_errors_as_fault(lambda: sending.steer_migration(call, action)))
         if counters is not None and counters.round and action.name in self.progress:
             self.progress[action.name] = counters.sent, counters.left
         return Outcome(Result.DONE, counters=counters)

@@ -33,8 +33,8 @@ from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.meanings import GONE, Job, Meaning, meaning_of_state
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, find_shared_storage, mirror_name_of
-from corolistener.host.hypervisor.baseline import UNRECORDED, Stamp, stamp_of
-from corolistener.host.storage_probe import names_devices
+from corolistener.host.hypervisor.baseline import UNRECORDED, Stamp, read_vm_stamp
+from corolistener.host.storage_probe import is_device_path
 from corolistener.ids import NodeId, VmName
 
 LOOKS_MOST = 5
@@ -185,7 +185,7 @@ def _describe_uncopied_state(written: Content, live: Content, rules: Rules) -> s
 def read_file_stamp(driver: Qemu, name: VmName) -> Stamp:
     """Return the stamp of a VM's files. If they cannot be read, it equals no stamp of the keeper."""
     try:
-        return Stamp() if driver.folders is None else stamp_of(driver.folders, name)
+        return Stamp() if driver.folders is None else read_vm_stamp(driver.folders, name)
     except OSError:
         return Stamp(definition=UNRECORDED)
 
@@ -443,7 +443,7 @@ def _required_state_places(written: Content, live: Content) -> dict[Kind, Place]
 
 
 def _storage_of_state(place: Place, rules: Rules) -> str | None:
-    disk = Disk("", "block" if names_devices(place.path) else "file", place.path)
+    disk = Disk("", "block" if is_device_path(place.path) else "file", place.path)
     return rules.shared_storage_of(disk)
 
 

@@ -142,7 +142,7 @@ def outgoing_migration(name: str) -> OutgoingJob | None:
 
 def is_transferring(name: str) -> bool:
     """Return whether the VM is migrating away, and its target has accepted it."""
-    return domain_log.transfers(name, _read_status_file(name).encode())
+    return domain_log.is_transferring(name, _read_status_file(name).encode())
 
 
 def is_arrival_unfinished(name: str) -> bool:

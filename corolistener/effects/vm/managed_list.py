@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from corolistener.errors import EffectError
-from corolistener.host.files import Owner, put, words
+from corolistener.host.files import Owner, describe_error, write_atomically
 
 NAME = "managed"
 """The file in the state directory. Each line is the name or UUID of a VM, or the location of a disk."""
@@ -28,6 +28,6 @@ def write_shared_storages(state: str, storages: Iterable[str]) -> None:
 def _replace_file(path: Path, text: str) -> None:
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        put(path, text.encode(errors="surrogateescape"), Owner(0o644), path.with_name(f".{path.name}.new"))
+        write_atomically(path, text.encode(errors="surrogateescape"), Owner(0o644), path.with_name(f".{path.name}.new"))
     except OSError as error:
-        raise EffectError("managed", words(error, path)) from error
+        raise EffectError("managed", describe_error(error, path)) from error

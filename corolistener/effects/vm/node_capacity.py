@@ -15,7 +15,7 @@ from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.needs import ON_DISK, exists_on_this_node
 from corolistener.effects.vm.needs_of_libvirt import needs_missing_in_libvirt
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 
 ASK_S, PROBE_S = 15.0, 3.0
@@ -98,7 +98,7 @@ class Room:
         """Return the result of `look`, or an empty set after PROBE_S. A probe of this place that is in flight is reused."""
         probe = self._probes.get(place)
         if probe is None:
-            probe = asyncio.get_running_loop().create_task(detached(look))
+            probe = asyncio.get_running_loop().create_task(run_in_thread(look))
             self._probes[place] = probe
             probe.add_done_callback(lambda _: self._probes.pop(place, None))
         done, _ = await asyncio.wait({probe}, timeout=PROBE_S)

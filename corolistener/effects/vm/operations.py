@@ -54,7 +54,7 @@ from corolistener.effects.vm.starting import (
     with_free_ports,
 )
 from corolistener.errors import EffectError
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId, VmName
 
 LIVE, CONFIG = libvirt.VIR_DOMAIN_AFFECT_LIVE, libvirt.VIR_DOMAIN_AFFECT_CONFIG
@@ -331,7 +331,7 @@ def start_dump_if_stuck(call: Call, domain: Domain) -> bool:
 
     call.raise_if_abandoned("dump")
     call.began_dump.set()
-    dumping = started(run_dump)
+    dumping = start_thread(run_dump)
     for polls in itertools.count():
         if concurrent.futures.wait([dumping], SETTLE_S).done:
             dumping.result()

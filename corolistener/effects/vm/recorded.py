@@ -16,7 +16,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.host.hypervisor import baseline
 from corolistener.host.hypervisor.baseline import ABSENT, Baseline, Entry, Folders, Stamp
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId, VmName
 
 REST_S = 0.1
@@ -53,7 +53,7 @@ class Recorded:
 
     async def write_baseline_forever(self, run: str) -> None:
         """Write the baseline after each change, until cancelled. It continues from that of the former daemon."""
-        written = await detached(partial(baseline.read, run))
+        written = await run_in_thread(partial(baseline.read, run))
         while await self._due.wait():
             self._due.clear()
             sights, rows = self._known()
@@ -62,7 +62,7 @@ class Recorded:
             wanted = Baseline(self._folders, self.build_baseline_entries(sights, rows, {} if written is None else written.vms))
             if wanted != written:
                 with contextlib.suppress(OSError):  # with an older baseline, the keeper finds more changes
-                    await detached(partial(baseline.write, run, wanted))
+                    await run_in_thread(partial(baseline.write, run, wanted))
                     written = wanted
             if wanted != written:
                 self.request_baseline_update()

@@ -26,8 +26,8 @@ from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storages import find_shared_storage
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe, workers
-from corolistener.host.mounts.tables import printable
-from corolistener.host.threads import detached
+from corolistener.host.mounts.tables import escape_unprintable
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId, VmName
 
 EVERY_S, HANG_S = 3.0, 8.0
@@ -127,7 +127,7 @@ class Worker:
 
     def _try_start_process(self) -> bool:
         self._left = [each for each in self._left if each.poll() is None]
-        with workers.free_lock(self._lock) as lock:
+        with workers.acquire_worker_slot(self._lock) as lock:
             if lock is not None:
                 self._process = workers.spawn([storage_probe.__file__], lock)
         return self._process is not None
@@ -199,7 +199,7 @@ class StorageWatch:
             while True:
                 if path := self._path_to_test(storage):
                     if inputs is not self.rows:
-                        disks, inputs = await detached(partial(self._select_disks_to_test, storage, self.rows))
+                        disks, inputs = await run_in_thread(partial(self._select_disks_to_test, storage, self.rows))
                     why = (
                         await worker.test_storage(path, disks) if disks or path.startswith(("/", storage_probe.BACKING)) else ""
                     )
@@ -225,7 +225,7 @@ class StorageWatch:
         return storage_probe.BACKING if path == mirrors.DIRECTORY and self._settings.mirror_group else path
 
     def _record_test_result(self, storage: str, why: str) -> None:
-        why = printable(why)[:WHY_MOST]
+        why = escape_unprintable(why)[:WHY_MOST]
         before, self._found[storage] = self._found.get(storage), why
         self._news.set()
         if why != (before or ""):

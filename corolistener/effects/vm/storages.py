@@ -11,8 +11,8 @@ from corolistener.core.model import mirrors
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.host.hypervisor import libvirt_conf
-from corolistener.host.nfs.stats import MOUNT_STATS, granted
-from corolistener.host.storage_probe import followed, mount_of, names_devices, volume_path
+from corolistener.host.nfs.stats import MOUNT_STATS, read_nfs4_fields
+from corolistener.host.storage_probe import canonical_volume_path, is_device_path, mount_of, resolve_local_links
 
 LINKS_MOST = 8
 POOL = "pool:"
@@ -68,7 +68,7 @@ def mirror_name_of(disk: Disk, pools: Mapping[str, str]) -> str:
 def _is_on_path_through_links(disk: Disk, path: str) -> bool:
     if disk.kind == "block":
         return _is_device_of_storage(disk.place, path)
-    return disk.kind in ("file", "dir") and _is_path_within(followed(disk.place), followed(path))
+    return disk.kind in ("file", "dir") and _is_path_within(resolve_local_links(disk.place), resolve_local_links(path))
 
 
 def _storage_contains_disk(storage: str, disk: Disk, pools: Mapping[str, str]) -> bool:
@@ -95,7 +95,10 @@ def _is_device_of_storage(device: str, storage: str) -> bool:
     names = [os.path.normpath(device)]
     while len(names) < LINKS_MOST and os.path.islink(names[-1]):
         names.append(os.path.normpath(os.path.join(os.path.dirname(names[-1]), os.readlink(names[-1]))))
-    if any(_is_path_within(volume_path(name), volume_path(storage)) or _is_path_within(name, storage) for name in names):
+    if any(
+        _is_path_within(canonical_volume_path(name), canonical_volume_path(storage)) or _is_path_within(name, storage)
+        for name in names
+    ):
         return True
     if not storage.startswith("/dev/"):
         return False
@@ -138,11 +141,11 @@ def storages_without_locks(
 
 def _has_lock_manager(kind: Kind) -> bool:
     """Return whether libvirt takes locks of its own, through virtlockd or sanlock."""
-    return libvirt_conf.string(kind.conf, "lock_manager") not in ("", "nop")
+    return libvirt_conf.read_string(kind.conf, "lock_manager") not in ("", "nop")
 
 
 def _has_locks_between_nodes(kind: Kind, place: str) -> bool:
-    if names_devices(place):
+    if is_device_path(place):
         return Path(LVMLOCKD).exists()  # QEMU locks the device node, which is local
     if not kind.locks:
         return False
@@ -170,4 +173,4 @@ def _nfs_lock_lifetime_ms(place: str) -> int:
 
 def _nfs_lease_ms(point: str) -> int:
     """Return the lease that the server of this mount has granted. Linux shows it since 5.6."""
-    return int(granted(MOUNT_STATS, point).get("lease_time", 0)) * 1000 or LEASE_MS
+    return int(read_nfs4_fields(MOUNT_STATS, point).get("lease_time", 0)) * 1000 or LEASE_MS

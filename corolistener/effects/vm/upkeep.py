@@ -26,7 +26,7 @@ from corolistener.effects.vm.connections import (
 from corolistener.effects.vm.domain_xml import definition_checksum, extract_rules_element
 from corolistener.effects.vm.inspection import Inspection, Rules, find_domain, inspect_vm
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId, VmName
 
 CALL_S = 15.0
@@ -199,7 +199,7 @@ async def _call_ignoring_failure(
                 work(domain)
 
     with contextlib.suppress(Fault, TimeoutError):
-        await asyncio.wait_for(detached(wrap_errors_as_fault(find_domain_and_work)), limit_s)
+        await asyncio.wait_for(run_in_thread(wrap_errors_as_fault(find_domain_and_work)), limit_s)
 
 
 def _set_clock(domain: Domain) -> None:

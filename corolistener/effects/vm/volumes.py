@@ -12,8 +12,8 @@ from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import ACTIVE, FreeDisks, SetVolumes
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.errors import EffectError
-from corolistener.host.programs import Program, Programs, how, remedy
-from corolistener.host.threads import detached
+from corolistener.host.programs import Program, Programs, describe_exit, explain_start_error
+from corolistener.host.threads import run_in_thread
 
 CHANGE_S, STATUS_S, RELEASE_S = 45.0, 15.0, 20.0
 
@@ -45,7 +45,7 @@ class StorageHook:
         async def release_for_node(node: NodeEntry) -> str:
             vms = [vm for holder, vm in action.held if holder == node]
             try:
-                disks = await detached(lambda: sorted({disk for vm in vms for disk in disks_of(vm)}))
+                disks = await run_in_thread(lambda: sorted({disk for vm in vms for disk in disks_of(vm)}))
                 ended, _ = await self._run_hook("release", [node.name or node.address, node.address, *disks], RELEASE_S)
             except EffectError as error:
                 return error.why
@@ -74,7 +74,7 @@ class StorageHook:
             return [(each, error.why) for each in volumes]
         if ended is None or not ended[0].code:
             return []
-        said = dict(line.partition(": ")[::2] for line in ended[0].lines())
+        said = dict(line.partition(": ")[::2] for line in ended[0].stderr_lines())
         return [(each, said.get(each) or _describe_exit(ended[0])) for each in volumes]
 
     async def _list_volumes(self) -> list[tuple[str, str]]:
@@ -86,12 +86,12 @@ class StorageHook:
     async def _run_hook(self, verb: str, paths: Sequence[str], limit_s: float) -> tuple[Program, str]:
         try:
             async with asyncio.timeout(limit_s):
-                return await self._programs.output([self._hook, verb, *paths], b"")
+                return await self._programs.run_with_output([self._hook, verb, *paths], b"")
         except TimeoutError:
             raise EffectError("SetVolumes", f"{self._hook} {verb} has not ended after {limit_s:.0f} s") from None
         except OSError as error:
-            raise EffectError("SetVolumes", f"{self._hook} {remedy(error, '[vms]')}") from None
+            raise EffectError("SetVolumes", f"{self._hook} {explain_start_error(error, '[vms]')}") from None
 
 
 def _describe_exit(ended: Program) -> str:
-    return ": ".join(filter(None, (how(ended.code), ended.last_line())))
+    return ": ".join(filter(None, (describe_exit(ended.code), ended.last_stderr_line())))

@@ -62,14 +62,14 @@ def _encode_header_write(pool: Pool, state: PoolState, diskless: bool) -> tuple[
 
 
 def _decode_state_file(image: Image, pool: Pool) -> StateFile:
-    header = decode_cell(HEADERS, image.sealed(0))
+    header = decode_cell(HEADERS, image.sealed_cell(0))
     if header is None or header.title != TITLE:
         return StateFile()
     if header.generation != pool.generation:
         return StateFile(header.state, header.generation)
     found = []
     for index, (node, uuid) in enumerate(pool.hosts, 1):
-        entry = decode_cell(ENTRIES, image.sealed(index))
+        entry = decode_cell(ENTRIES, image.sealed_cell(index))
         if entry is not None and (entry.generation, entry.host) == (pool.generation, uuid):
             found.append(replace(entry.slot, node=node))
     formed = header.state is PoolState.INIT and any(each.formed for each in found)
@@ -79,12 +79,12 @@ def _decode_state_file(image: Image, pool: Pool) -> StateFile:
 async def read_and_update_slot(device: RawDevice, pool: Pool, slot: HostSlot | None = None) -> StateFile:
     """Read the file. If it is of this generation, write this host's slot, and read it again. Raises EffectError."""
     cells = [range(first_heartbeat_cell(pool))]
-    found = _decode_state_file(await device.exchange(reads=cells, anew=True), pool)
+    found = _decode_state_file(await device.write_then_read(reads=cells, anew=True), pool)
     if slot is None or found.generation != pool.generation:
         return found
     index = 1 + [uuid for _, uuid in pool.hosts].index(pool.local)
     cell = encode_cell(ENTRIES, Entry(pool.generation, pool.local, slot), time.time())
-    return _decode_state_file(await device.exchange([(index, cell)], cells), pool)
+    return _decode_state_file(await device.write_then_read([(index, cell)], cells), pool)
 
 
 async def _read_and_require_generation(device: RawDevice, pool: Pool) -> StateFile:
@@ -108,24 +108,24 @@ async def set_excluded(device: RawDevice, pool: Pool, excluded: bool | None) -> 
 async def set_pool_state(device: RawDevice, pool: Pool, state: PoolState) -> None:
     """Change the pool state. Raises EffectError, XapiError."""
     found = await _read_and_require_generation(device, pool)
-    await device.exchange([_encode_header_write(pool, state, found.diskless)])
+    await device.write_then_read([_encode_header_write(pool, state, found.diskless)])
 
 
 async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
     """Write a new file with the state INIT. The header is last, so an interrupted attempt leaves none. Raises EffectError."""
     layout, first = Layout(len(pool.hosts)), first_heartbeat_cell(pool)
-    size = (await device.exchange()).size
+    size = (await device.write_then_read()).size
     if size < first:
         raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {first * CELL // 1024} KiB")
     cells = range(min(size, first + layout.size))  # 0.2.0 does not know `diskless`, and must find no rest of a former disk
-    image = await device.exchange(reads=[cells])
-    image = await device.exchange([(index, EMPTY) for index in cells if image[index] != EMPTY], [cells])
+    image = await device.write_then_read(reads=[cells])
+    image = await device.write_then_read([(index, EMPTY) for index in cells if image[index] != EMPTY], [cells])
     if size < first + layout.size:
-        await device.exchange([_encode_header_write(pool, PoolState.INIT, diskless=True)])
+        await device.write_then_read([_encode_header_write(pool, PoolState.INIT, diskless=True)])
         return
     empty = Table(0, cluster.name)
     disk = slots.plan_table_writes(
         image, layout, empty, slots.table_for_nodelist(empty, layout, cluster, ""), cluster, time.time()
     )
     writes = [(first + index, cell) for index, cell in (*disk, (MAGIC, layout.header))]
-    await device.exchange([*writes, _encode_header_write(pool, PoolState.INIT, diskless=False)])
+    await device.write_then_read([*writes, _encode_header_write(pool, PoolState.INIT, diskless=False)])

@@ -14,7 +14,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.host import files
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.resolver import address_of, resolved
+from corolistener.host.resolver import parse_ip_address, resolve_ring_addresses
 from corolistener.ids import NodeId
 
 BYTES_MOST, HOSTS_MOST, SECONDS_MOST = 1 << 20, 64, 86_400
@@ -56,9 +56,9 @@ class XhadConf(NamedTuple):
 def read_config(path: str) -> XhadConf:
     """Read the file. Raises XapiError."""
     try:
-        data, _ = files.read(Path(path), BYTES_MOST)
+        data, _ = files.read_limited(Path(path), BYTES_MOST)
     except OSError as error:
-        raise XapiError(ExitCode.UNREADABLE_CONFIG, f"{files.words(error, Path(path))}; xapi writes it") from None
+        raise XapiError(ExitCode.UNREADABLE_CONFIG, f"{files.describe_error(error, Path(path))}; xapi writes it") from None
     try:
         if b"<!ENTITY" in data.replace(b"\0", b""):
             raise ValueError("entities are not allowed")
@@ -131,7 +131,7 @@ def _parse_uuid_child(parent: Element, name: str) -> str:
 
 def _parse_host_address(host: Element) -> str:
     text = _child_text(host, "IPaddress")
-    if (found := address_of(text)) is None:
+    if (found := parse_ip_address(text)) is None:
         raise ValueError(f"<IPaddress> in <host>: expected an IPv4 or IPv6 address, found {text[:60]!r}")
     return str(found)
 
@@ -145,7 +145,7 @@ def _parse_number_child(parent: Element, name: str, least: int, most: int) -> in
 
 def match_addresses_to_nodes(addresses: Sequence[str], nodes: Sequence[NodeFacts]) -> list[NodeId] | None:
     """Return the node that has each address on one of its links; None unless each node has exactly one. May block."""
-    known = resolved(address for node in nodes for address in node.addresses)
+    known = resolve_ring_addresses(address for node in nodes for address in node.addresses)
     owners = {str(ip): node.nodeid for node in nodes for address in node.addresses for ip in known[address]}
     found = [owners[address] for address in addresses if address in owners]
     return found if len(addresses) == len(set(found)) == len(nodes) else None
@@ -155,7 +155,7 @@ def load_pool(path: str, corosync_conf: str) -> Pool:
     """Read the file, and match its hosts with corosync's nodelist. May block. Raises XapiError."""
     conf = read_config(path)
     try:
-        nodes = read_facts(parse(Versions(corosync_conf).read(), corosync_conf)).nodes
+        nodes = read_facts(parse(Versions(corosync_conf).read_bytes(), corosync_conf)).nodes
     except ConfigError as error:
         raise XapiError(ExitCode.INVALID_CONFIG, f"{error}; `corolistener xapi corosync` writes it") from None
     if (found := match_addresses_to_nodes(conf.addresses, nodes)) is None:

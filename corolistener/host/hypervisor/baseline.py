@@ -65,7 +65,7 @@ class Baseline(NamedTuple):
 
 
 def write(run: str, baseline: Baseline) -> None:
-    """Raises OSError."""
+    """Store the baseline in the run directory. Raises OSError."""
     vms = {name: entry._asdict() for name, entry in baseline.vms.items()}
     text = json.dumps({"folders": baseline.folders, "vms": vms})
     os.makedirs(os.path.dirname(f"{run}/{BASELINE}"), 0o700, exist_ok=True)
@@ -99,18 +99,18 @@ class Xml(NamedTuple):
     migrating: bool = False
 
 
-def _xml(path: str) -> Xml:
+def _read_xml_summary(path: str) -> Xml:
     try:
         with open(path, "rb") as file:
             text = file.read()
     except FileNotFoundError:
         return Xml()
-    disks = sorted(PLACE.findall(source) for source in _sources(text))
+    disks = sorted(PLACE.findall(source) for source in _disk_source_attributes(text))
     migrating = bool(domain_log.JOB.search(text)) or domain_log.LAST_PAGE in text
-    return Xml(binascii.crc32(text), _checksum(disks), RUNNING in text, migrating)
+    return Xml(binascii.crc32(text), _crc_of_value(disks), RUNNING in text, migrating)
 
 
-def _sources(text: bytes) -> Iterator[bytes]:
+def _disk_source_attributes(text: bytes) -> Iterator[bytes]:
     """Yield the attributes of each disk's first source. The others are its backing files, or the target of a copy."""
     for disk in text.split(b"<disk ")[1:]:
         attributes, _, content = disk.partition(b">")
@@ -119,23 +119,23 @@ def _sources(text: bytes) -> Iterator[bytes]:
             yield b" " + source.partition(b">")[0]
 
 
-def _checksum(value: object) -> int:
+def _crc_of_value(value: object) -> int:
     return binascii.crc32(ascii(value).encode())
 
 
-def _names(directory: str) -> list[str]:
+def _list_directory(directory: str) -> list[str]:
     try:
         return sorted(os.listdir(directory))
     except FileNotFoundError:
         return []
 
 
-def checksum_of(places: Iterable[str]) -> int:
+def checksum_of_files(places: Iterable[str]) -> int:
     """Return a value that changes with these files, and with the files in these directories. Raises OSError."""
     paths = []
     for place in sorted(places):
         if os.path.isdir(place):
-            paths += [f"{place}/{name}" for name in _names(place) if name != ".lock"]
+            paths += [f"{place}/{name}" for name in _list_directory(place) if name != ".lock"]
         else:
             paths.append(place)
     found = []
@@ -145,15 +145,15 @@ def checksum_of(places: Iterable[str]) -> int:
         except FileNotFoundError:
             continue
         found.append((path, status.st_ino, status.st_size, status.st_mtime_ns))
-    return _checksum(found) if found else ABSENT
+    return _crc_of_value(found) if found else ABSENT
 
 
-def stamp_of(folders: Folders, name: str, xml: Callable[[str], Xml] = _xml) -> Stamp:
-    """Raises OSError."""
+def read_vm_stamp(folders: Folders, name: str, xml: Callable[[str], Xml] = _read_xml_summary) -> Stamp:
+    """Return the checksums of a VM's files. Raises OSError."""
     return Stamp(
         definition=xml(f"{folders.definitions}/{name}.xml").checksum,
         disks=xml(f"{folders.instances}/{name}.xml").disks,
-        saved=checksum_of([f"{folders.saves}/{name}.save"]),
+        saved=checksum_of_files([f"{folders.saves}/{name}.save"]),
     )
 
 
@@ -164,7 +164,7 @@ class Comparison:
         self._run = run
         self._known: dict[str, tuple[int, Xml]] = {}
 
-    def drift(self, before: Drift) -> Drift:
+    def measure_drift(self, before: Drift) -> Drift:
         """Return the drift. `before`: the last result, because the end of an instance removes the evidence of its disks."""
         baseline = read(self._run)
         if baseline is None:
@@ -172,19 +172,19 @@ class Comparison:
         if baseline.folders is None:
             return Drift()
         try:
-            return self._compared(baseline.folders, baseline.vms, before)
+            return self._compare_with_files(baseline.folders, baseline.vms, before)
         except OSError:
             return Drift(before.changed, before.astray, unknown=True)
 
-    def _compared(self, folders: Folders, vms: dict[str, Entry], before: Drift) -> Drift:
+    def _compare_with_files(self, folders: Folders, vms: dict[str, Entry], before: Drift) -> Drift:
         astray = set(before.astray).difference(map(vm_name_tag, vms))  # the first baseline of a boot may precede the ledger
         changed = set(astray)
         stopped = set[int]()
-        instances = {name.removesuffix(".xml") for name in _names(folders.instances) if name.endswith(".xml")}
+        instances = {name.removesuffix(".xml") for name in _list_directory(folders.instances) if name.endswith(".xml")}
         for name in instances | vms.keys():
             entry = vms.get(name, Entry(passing=True))
             tag = vm_name_tag(name)
-            if not self._xml(f"{folders.instances}/{name}.xml").running:
+            if not self._cached_xml_summary(f"{folders.instances}/{name}.xml").running:
                 changed |= before.changed & {tag}
                 if not entry.tied:
                     astray |= before.astray & {tag}
@@ -192,31 +192,31 @@ class Comparison:
                     stopped.add(tag)
                 if entry.passing:
                     continue
-            stamp = stamp_of(folders, name, self._xml)
-            if _differs(entry, stamp) or self._leaves(folders, name, entry):
+            stamp = read_vm_stamp(folders, name, self._cached_xml_summary)
+            if _differs_from_baseline(entry, stamp) or self._has_unplanned_migration(folders, name, entry):
                 changed.add(tag)
-            defined = self._xml(f"{folders.definitions}/{name}.xml").disks
+            defined = self._cached_xml_summary(f"{folders.definitions}/{name}.xml").disks
             known = name in vms or defined != ABSENT  # not a transient VM outside the ledger
             if known and stamp.disks not in (ABSENT, entry.stamp.disks, defined):
                 astray.add(tag)
         stopped |= changed.difference(map(vm_name_tag, instances))
         return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
 
-    def _leaves(self, folders: Folders, name: str, entry: Entry) -> bool:
+    def _has_unplanned_migration(self, folders: Folders, name: str, entry: Entry) -> bool:
         """Return whether the recorded instance migrates, or has migrated, without a move (safety rule 55)."""
         if entry.passing or not entry.on or entry.stamp.disks == ABSENT:
             return False
-        return self._xml(f"{folders.instances}/{name}.xml").migrating or domain_log.has_migrated(name)
+        return self._cached_xml_summary(f"{folders.instances}/{name}.xml").migrating or domain_log.has_migrated(name)
 
-    def _xml(self, path: str) -> Xml:
-        version = checksum_of([path])
+    def _cached_xml_summary(self, path: str) -> Xml:
+        version = checksum_of_files([path])
         if path not in self._known or self._known[path][0] != version:
-            self._known[path] = version, _xml(path)
+            self._known[path] = version, _read_xml_summary(path)
         return self._known[path][1]
 
 
-def _differs(entry: Entry, stamp: Stamp) -> bool:
+def _differs_from_baseline(entry: Entry, stamp: Stamp) -> bool:
     """The mere end of an instance outdates nothing."""
     if stamp.disks == ABSENT:
         stamp = stamp._replace(disks=entry.stamp.disks)
-    return stamp != entry.stamp or checksum_of(entry.places) != entry.belongings
+    return stamp != entry.stamp or checksum_of_files(entry.places) != entry.belongings

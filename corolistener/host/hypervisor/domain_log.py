@@ -17,7 +17,7 @@ STARTED = re.compile(rb" asyncStarted='([0-9]+)'")
 START_OR_EXIT = re.compile(rb"^([^\n]*?): (starting up|terminating on signal 15|load of migration failed)", re.MULTILINE)
 
 
-def _last(name: str, logs: str, line: re.Pattern[bytes] = LINE) -> tuple[bytes, bytes]:
+def _find_last_line(name: str, logs: str, line: re.Pattern[bytes] = LINE) -> tuple[bytes, bytes]:
     """Return the time and the words of the last such line. Both are empty if there is none."""
     for suffix in ("log", "log.0"):  # virtlogd may just have begun a new file
         try:
@@ -36,20 +36,20 @@ def _last(name: str, logs: str, line: re.Pattern[bytes] = LINE) -> tuple[bytes, 
 
 def has_migrated(name: str, logs: str = LOGS) -> bool:
     """Return whether the last instance of this name has ended with a complete migration."""
-    return _last(name, logs)[1] == b"shutting down, reason=migrated"
+    return _find_last_line(name, logs)[1] == b"shutting down, reason=migrated"
 
 
 def has_exited_in_order(name: str, logs: str = LOGS) -> bool:
     """Return whether QEMU has announced the end of the last instance of this name. A killed or crashed QEMU does not."""
-    return _last(name, logs, START_OR_EXIT)[1] not in (b"", b"starting up")
+    return _find_last_line(name, logs, START_OR_EXIT)[1] not in (b"", b"starting up")
 
 
 def is_handed_over(name: str, status: bytes, logs: str = LOGS) -> bool:
     """Return whether a migration has sent its last page, and has left the guest paused. libvirt may never learn its result."""
-    return LAST_PAGE in status and _last(name, logs)[1] == b"initiating migration"
+    return LAST_PAGE in status and _find_last_line(name, logs)[1] == b"initiating migration"
 
 
-def transfers(name: str, status: bytes, logs: str = LOGS) -> bool:
+def is_transferring(name: str, status: bytes, logs: str = LOGS) -> bool:
     """Return whether the instance with this status file has a migration that its target has accepted.
 
     With `--p2p`, libvirt does not write the status file when the transfer begins.
@@ -59,7 +59,7 @@ def transfers(name: str, status: bytes, logs: str = LOGS) -> bool:
         return False
     if b" phase='perform" in job[0] or b" phase='confirm" in job[0]:
         return True
-    at, words = _last(name, logs)
+    at, words = _find_last_line(name, logs)
     started = STARTED.search(job[0])
     seconds, ms = divmod(int(started[1]) if started else 0, 1000)
     since = time.strftime(f"%Y-%m-%d %H:%M:%S.{ms:03}", time.gmtime(seconds))

@@ -3,7 +3,7 @@
 from xml.etree.ElementTree import Element
 
 
-def harm(disk: Element) -> str:
+def describe_harm(disk: Element) -> str:
     """Return the harm, as the end of a sentence about the image, or ''.
 
     QEMU ends an IDE write without DMA before it pauses the guest, even if that write has found no room.

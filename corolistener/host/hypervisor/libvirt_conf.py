@@ -14,29 +14,29 @@ ASSIGNMENT = rf"(?P<name>[A-Za-z][A-Za-z0-9_]*)[ \t]*=[ \t]*(?:(?P<number>{NUMBE
 STATEMENT = re.compile(rf"[ \t\n]*+(?:{ASSIGNMENT})?[ \t]*(?:#[^\n]*)?(?:[;\n]|\Z)", re.DOTALL)
 
 
-def string(path: str | os.PathLike[str], name: str) -> str:
+def read_string(path: str | os.PathLike[str], name: str) -> str:
     """Return the value of a setting, or '' if it has none or is no string."""
-    found = _assignments(path).get(name)
+    found = _read_assignments(path).get(name)
     if found is None or found["string"] is None:
         return ""
     quotes = len(TRIPLE) if found["string"].startswith(TRIPLE) else 1
     return found["string"][quotes:-quotes]
 
 
-def number(path: str | os.PathLike[str], name: str, default: int) -> int:
+def read_number(path: str | os.PathLike[str], name: str, default: int) -> int:
     """Return the value of a setting, or `default` if it has none or is no number."""
-    found = _assignments(path).get(name)
+    found = _read_assignments(path).get(name)
     if found is None or found["number"] is None:
         return default
     return int(found["number"])
 
 
-def changes_owners(qemu_conf: str) -> bool:
+def has_dynamic_ownership(qemu_conf: str) -> bool:
     """Return whether libvirt gives disks to QEMU's user, and back to root."""
-    return number(qemu_conf, "dynamic_ownership", 1) != 0
+    return read_number(qemu_conf, "dynamic_ownership", 1) != 0
 
 
-def _assignments(path: str | os.PathLike[str]) -> dict[str, re.Match[str]]:
+def _read_assignments(path: str | os.PathLike[str]) -> dict[str, re.Match[str]]:
     """Return the first assignment of each name. An unreadable or malformed file sets nothing: libvirt cannot have loaded it."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:  # this also turns each CR into LF

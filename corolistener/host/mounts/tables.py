@@ -41,26 +41,39 @@ class Mount(NamedTuple):
         return self.kind == "autofs"
 
 
-def mounted(mountinfo: str) -> list[Mount]:
+def read_mountinfo(mountinfo: str) -> list[Mount]:
     """Return the kernel's mounts, also the covered ones."""
     found = []
-    for row in filter(None, map(ROW.fullmatch, _lines(mountinfo))):
+    for row in filter(None, map(ROW.fullmatch, _read_lines(mountinfo))):
         number, parent, point, flags, kind, source, options = row.groups()
         found.append(
-            Mount(_text(number), _point(point), _text(kind), _options(options), _text(source), _text(parent), _options(flags))
+            Mount(
+                _decode_field(number),
+                _decode_mount_point(point),
+                _decode_field(kind),
+                _decode_options(options),
+                _decode_field(source),
+                _decode_field(parent),
+                _decode_options(flags),
+            )
         )
     return found
 
 
-def listed(fstab: str) -> Iterator[Mount]:
+def read_fstab(fstab: str) -> Iterator[Mount]:
     """Yield the lines of fstab that have a mount point. Bad text after the options is ignored, as by systemd."""
-    for line in _lines(fstab):
+    for line in _read_lines(fstab):
         fields = re.findall(rb"[^ \t]+", line.removesuffix(b"\r"))
         if len(fields) < 3 or fields[0].startswith(b"#"):
             continue
         source, point, kind, options, *_ = [*fields, b""]
         if point.startswith(b"/") and kind != b"swap":
-            yield Mount(point=_point(point), kind=_text(kind), options=_options(options), source=_text(source))
+            yield Mount(
+                point=_decode_mount_point(point),
+                kind=_decode_field(kind),
+                options=_decode_options(options),
+                source=_decode_field(source),
+            )
 
 
 def is_automatic(line: Mount) -> bool:
@@ -71,19 +84,19 @@ def is_automatic(line: Mount) -> bool:
     return not switches or switches[-1] == "auto"
 
 
-def contains(directory: str, path: str) -> bool:
+def contains_path(directory: str, path: str) -> bool:
     """Return whether a path is the directory or lies in it, by their normalized names."""
     return f"{path}/".startswith(directory.rstrip("/") + "/")
 
 
-def holder(mounts: Iterable[Mount], path: str) -> Mount:
+def mount_containing(mounts: Iterable[Mount], path: str) -> Mount:
     """Return the mount to which a path without links leads. A mount covers those that were below its point before."""
     found = Mount()
     on_the_way = {}
     for mount in mounts:
         if not mount.point:
             found = mount
-        elif contains(mount.point, path):
+        elif contains_path(mount.point, path):
             on_the_way[mount.number] = mount
     children = [each for each in on_the_way.values() if each.parent not in on_the_way]
     while children:
@@ -92,13 +105,13 @@ def holder(mounts: Iterable[Mount], path: str) -> Mount:
     return found
 
 
-def printable(text: str) -> str:
+def escape_unprintable(text: str) -> str:
     """Return a text with paths as one line of valid UTF-8, for messages."""
     decoded = text.encode(errors="surrogateescape").decode(errors="backslashreplace")
     return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in decoded)
 
 
-def _lines(path: str) -> list[bytes]:
+def _read_lines(path: str) -> list[bytes]:
     try:
         with open(path, "rb") as file:
             return file.read().split(b"\n")
@@ -106,14 +119,14 @@ def _lines(path: str) -> list[bytes]:
         return []
 
 
-def _text(field: bytes) -> str:
+def _decode_field(field: bytes) -> str:
     unescaped = ESCAPE.sub(lambda found: bytes([int(found[1], 8) & 0xFF]), field)
     return os.fsdecode(unescaped.partition(b"\0")[0])
 
 
-def _point(field: bytes) -> str:
-    return _text(field).rstrip("/")
+def _decode_mount_point(field: bytes) -> str:
+    return _decode_field(field).rstrip("/")
 
 
-def _options(field: bytes) -> tuple[str, ...]:
-    return tuple(map(_text, OPTION.findall(field)))
+def _decode_options(field: bytes) -> tuple[str, ...]:
+    return tuple(map(_decode_field, OPTION.findall(field)))

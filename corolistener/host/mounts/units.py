@@ -9,19 +9,19 @@ from collections.abc import Iterator
 BOM = b"\xef\xbb\xbf"
 
 
-def points(pattern: str) -> Iterator[str]:
+def read_mount_points(pattern: str) -> Iterator[str]:
     """Yield the mount point of each unit that matches the pattern, unless its file is gone or empty."""
     for unit in glob.glob(pattern):
         with contextlib.suppress(OSError), open(unit, "rb") as file:
             if text := file.read():
-                yield os.path.normpath(os.fsdecode(_where(text) or _named(unit)))
+                yield os.path.normpath(os.fsdecode(_parse_where(text) or _path_from_unit_name(unit)))
 
 
-def _where(text: bytes) -> bytes:
+def _parse_where(text: bytes) -> bytes:
     """Return the unit's Where=, or nothing if that is no plain absolute path."""
     section = b""
     where = b""
-    for line in _statements(text):
+    for line in _logical_lines(text):
         key, _, value = line.partition(b"=")
         if line.startswith(b"["):
             section = line
@@ -33,7 +33,7 @@ def _where(text: bytes) -> bytes:
     return b"/" + where.lstrip(b"/").replace(b"%%", b"%")
 
 
-def _statements(text: bytes) -> Iterator[bytes]:
+def _logical_lines(text: bytes) -> Iterator[bytes]:
     """Yield the lines without comments. An odd number of backslashes at the end continues a line."""
     begun = b""
     for line in text.removeprefix(BOM).splitlines():
@@ -48,7 +48,7 @@ def _statements(text: bytes) -> Iterator[bytes]:
     yield begun.strip()
 
 
-def _named(unit: str) -> bytes:
+def _path_from_unit_name(unit: str) -> bytes:
     """Return the path after which a unit is named. systemd accepts no other Where=, also from a specifier or a drop-in."""
     name = os.fsencode(os.path.basename(unit)).rpartition(b".")[0]
     path = b"/" + name.strip(b"-").replace(b"-", b"/")

@@ -13,7 +13,7 @@ import struct
 from typing import NamedTuple
 
 from corolistener.host.nfs import xdr
-from corolistener.host.nfs.xdr import Code, Op, Reader, Refused, User, hyper, opaque, words
+from corolistener.host.nfs.xdr import Code, Op, Reader, Refused, User, encode_hyper, encode_opaque, encode_words
 
 KERNEL_PORT = 665
 """The lowest source port of the kernel's client. Exports demand a port below 1024, and an isolation blocks those from here."""
@@ -64,66 +64,70 @@ class Client:
 
     # -- clients and sessions
 
-    async def knows(self, name: str) -> bool:
+    async def server_knows_client(self, name: str) -> bool:
         """Return whether the server has a client of this name, and would believe that it has restarted.
 
-        Some servers end that client's locks. So name a living client only after `trial.try_server`.
+        Some servers end that client's locks. So name a living client only after `trial.require_safe_server`.
         """
         try:
-            await self._exchange(name, UPDATE)
+            await self._exchange_id(name, UPDATE)
         except Refused as error:
             if error.code not in (Code.NOENT, Code.NOT_SAME):
                 raise
             return error.code == Code.NOT_SAME
         return False  # the server has taken the question for a new client
 
-    async def begin(self, name: str) -> None:
+    async def begin_session(self, name: str) -> None:
         """Begin a session as a new boot of the client with this name. The server ends all that its former boot had."""
-        found = await self._exchange(name, 0)
-        self._id = found.fixed(8)
-        channel = words(0, REPLY_MOST, REPLY_MOST, 1024, 8, 1, 0)  # the sizes of messages, 8 operations, 1 slot
-        no_callbacks = words(0x40000000, 1, 0)
-        create = words(Op.CREATE_SESSION) + self._id + words(found.word(), 0) + channel + channel + no_callbacks
-        self._session = (await self._call(User(), create)).result(Op.CREATE_SESSION).fixed(16)
+        found = await self._exchange_id(name, 0)
+        self._id = found.read_fixed(8)
+        channel = encode_words(0, REPLY_MOST, REPLY_MOST, 1024, 8, 1, 0)  # the sizes of messages, 8 operations, 1 slot
+        no_callbacks = encode_words(0x40000000, 1, 0)
+        create = (
+            encode_words(Op.CREATE_SESSION) + self._id + encode_words(found.read_word(), 0) + channel + channel + no_callbacks
+        )
+        self._session = (await self._call_compound(User(), create)).expect_result(Op.CREATE_SESSION).read_fixed(16)
         self._sequence = 0
-        await self._in_session(words(Op.RECLAIM_COMPLETE, 0))
+        await self._call_in_session(encode_words(Op.RECLAIM_COMPLETE, 0))
 
-    async def renew(self) -> None:
+    async def renew_lease(self) -> None:
         """Renew the lease. Raises Refused if the session is gone."""
-        await self._in_session()
+        await self._call_in_session()
 
-    async def end(self) -> None:
+    async def end_session(self) -> None:
         """Have the server forget this client. Otherwise it would wait for the client after its own next boot."""
-        await self._call(User(), words(Op.DESTROY_SESSION) + self._session)
-        await self._call(User(), words(Op.DESTROY_CLIENTID) + self._id)
+        await self._call_compound(User(), encode_words(Op.DESTROY_SESSION) + self._session)
+        await self._call_compound(User(), encode_words(Op.DESTROY_CLIENTID) + self._id)
 
-    async def _exchange(self, name: str, flags: int) -> Reader:
+    async def _exchange_id(self, name: str, flags: int) -> Reader:
         boot = secrets.token_bytes(8)
-        exchange = words(Op.EXCHANGE_ID) + boot + opaque(os.fsencode(name)) + words(flags, 0, 0)
-        return (await self._call(User(), exchange)).result(Op.EXCHANGE_ID)
+        exchange = encode_words(Op.EXCHANGE_ID) + boot + encode_opaque(os.fsencode(name)) + encode_words(flags, 0, 0)
+        return (await self._call_compound(User(), exchange)).expect_result(Op.EXCHANGE_ID)
 
     # -- files
 
-    async def find(self, path: str) -> File:
+    async def look_up_file(self, path: str) -> File:
         """Look a path up, from the server's root. Symbolic links are not followed."""
-        reply = await self._in_session(words(Op.PUTROOTFH), words(Op.GETFH))
-        handle = reply.result(Op.PUTROOTFH).result(Op.GETFH).opaque()
+        reply = await self._call_in_session(encode_words(Op.PUTROOTFH), encode_words(Op.GETFH))
+        handle = reply.expect_result(Op.PUTROOTFH).expect_result(Op.GETFH).read_opaque()
         for name in filter(None, os.fsencode(path).split(b"/")):
-            reply = await self._on(handle, words(Op.LOOKUP) + opaque(name), words(Op.GETFH))
-            handle = reply.result(Op.LOOKUP).result(Op.GETFH).opaque()
-        reply = (await self._on(handle, words(Op.GETATTR, 1, SIZE_AND_FILEID))).result(Op.GETATTR)
-        Reader(reply.fixed(4 * reply.word())).expect(SIZE_AND_FILEID)
-        values = Reader(reply.opaque())
-        return File(handle, size=values.hyper(), inode=values.hyper())
+            reply = await self._call_on_file(handle, encode_words(Op.LOOKUP) + encode_opaque(name), encode_words(Op.GETFH))
+            handle = reply.expect_result(Op.LOOKUP).expect_result(Op.GETFH).read_opaque()
+        reply = (await self._call_on_file(handle, encode_words(Op.GETATTR, 1, SIZE_AND_FILEID))).expect_result(Op.GETATTR)
+        Reader(reply.read_fixed(4 * reply.read_word())).expect_words(SIZE_AND_FILEID)
+        values = Reader(reply.read_opaque())
+        return File(handle, size=values.read_hyper(), inode=values.read_hyper())
 
     async def read(self, file: File, offset: int, length: int) -> bytes:
         """Return exactly these bytes."""
         data = b""
         while len(data) < length:
             count = min(length - len(data), DATA_MOST)
-            reply = await self._on(file.handle, words(Op.READ) + NO_STATE + hyper(offset + len(data)) + words(count))
-            reply.result(Op.READ).word()
-            more = reply.opaque()
+            reply = await self._call_on_file(
+                file.handle, encode_words(Op.READ) + NO_STATE + encode_hyper(offset + len(data)) + encode_words(count)
+            )
+            reply.expect_result(Op.READ).read_word()
+            more = reply.read_opaque()
             if not 0 < len(more) <= count:
                 raise OSError(f"it is smaller than {(offset + length) // 1024} KiB")
             data += more
@@ -131,34 +135,41 @@ class Client:
 
     async def write(self, file: File, offset: int, data: bytes) -> None:
         """Return when the server has these bytes on stable storage."""
-        reply = await self._on(file.handle, words(Op.WRITE) + NO_STATE + hyper(offset) + words(FILE_SYNC) + opaque(data))
-        reply.result(Op.WRITE).expect(len(data), FILE_SYNC)
+        reply = await self._call_on_file(
+            file.handle,
+            encode_words(Op.WRITE) + NO_STATE + encode_hyper(offset) + encode_words(FILE_SYNC) + encode_opaque(data),
+        )
+        reply.expect_result(Op.WRITE).expect_words(len(data), FILE_SYNC)
 
-    async def _on(self, handle: bytes, *operations: bytes) -> Reader:
-        return (await self._in_session(words(Op.PUTFH) + opaque(handle), *operations)).result(Op.PUTFH)
+    async def _call_on_file(self, handle: bytes, *operations: bytes) -> Reader:
+        return (await self._call_in_session(encode_words(Op.PUTFH) + encode_opaque(handle), *operations)).expect_result(
+            Op.PUTFH
+        )
 
     # -- calls
 
-    async def _in_session(self, *operations: bytes) -> Reader:
+    async def _call_in_session(self, *operations: bytes) -> Reader:
         self._sequence += 1
-        reply = await self._call(self.user, words(Op.SEQUENCE) + self._session + words(self._sequence, 0, 0, 0), *operations)
-        reply.result(Op.SEQUENCE).fixed(SEQUENCE_RESULT)
+        reply = await self._call_compound(
+            self.user, encode_words(Op.SEQUENCE) + self._session + encode_words(self._sequence, 0, 0, 0), *operations
+        )
+        reply.expect_result(Op.SEQUENCE).read_fixed(SEQUENCE_RESULT)
         return reply
 
-    async def _call(self, user: User, *operations: bytes) -> Reader:
+    async def _call_compound(self, user: User, *operations: bytes) -> Reader:
         xid = secrets.randbits(32)
-        call = xdr.compound(xid, user, operations)
+        call = xdr.encode_compound(xid, user, operations)
         try:
             async with asyncio.timeout(self.limit_s):
                 if self._socket is None:
-                    self._socket = await _connected(self._server)
-                await asyncio.get_running_loop().sock_sendall(self._socket, words(LAST_FRAGMENT | len(call)) + call)
-                return xdr.results(await _record(self._socket), xid)
+                    self._socket = await _connect_from_own_port(self._server)
+                await asyncio.get_running_loop().sock_sendall(self._socket, encode_words(LAST_FRAGMENT | len(call)) + call)
+                return xdr.parse_reply(await _receive_record(self._socket), xid)
         except TimeoutError:
             raise TimeoutError(f"{self._server.address} does not answer") from None
 
 
-async def _connected(server: Server) -> socket.socket:
+async def _connect_from_own_port(server: Server) -> socket.socket:
     for port in secrets.SystemRandom().sample(OWN_PORTS, len(OWN_PORTS)):  # the server may still have the last connection
         with contextlib.ExitStack() as stack:
             connection = stack.enter_context(socket.socket())
@@ -177,22 +188,22 @@ async def _connected(server: Server) -> socket.socket:
     raise OSError(f"the TCP ports {OWN_PORTS[0]} to {OWN_PORTS[-1]} are in use")
 
 
-async def _record(connection: socket.socket) -> bytes:
+async def _receive_record(connection: socket.socket) -> bytes:
     """Receive one reply. The marks count toward the limit, so that empty fragments end too."""
     record = b""
     room = REPLY_MOST
     while True:
-        mark = int.from_bytes(await _exactly(connection, 4))
+        mark = int.from_bytes(await _receive_exactly(connection, 4))
         length = mark & ~LAST_FRAGMENT
         room -= 4 + length
         if room < 0:
             raise OSError("the server's reply is too long")
-        record += await _exactly(connection, length)
+        record += await _receive_exactly(connection, length)
         if mark & LAST_FRAGMENT:
             return record
 
 
-async def _exactly(connection: socket.socket, length: int) -> bytes:
+async def _receive_exactly(connection: socket.socket, length: int) -> bytes:
     data = b""
     while len(data) < length:
         more = await asyncio.get_running_loop().sock_recv(connection, length - len(data))

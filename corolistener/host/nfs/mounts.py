@@ -11,7 +11,7 @@ from typing import NamedTuple
 from corolistener.host import storage_probe
 from corolistener.host.local_node import own_addresses
 from corolistener.host.nfs.client import KERNEL_PORT, Server
-from corolistener.host.nfs.stats import MOUNT_STATS, granted
+from corolistener.host.nfs.stats import MOUNT_STATS, read_nfs4_fields
 
 PORT = 2049
 NEEDED = ("hard", "proto=tcp", "sec=sys")
@@ -31,7 +31,7 @@ class Share(NamedTuple):
     client: str
 
 
-def share_of(path: str) -> Share:
+def require_isolatable_share(path: str) -> Share:
     """Return the share of a path. Raises OSError with the reason if it does not suit an isolation."""
     mount = storage_probe.mount_of(path)
     options = dict(each.partition("=")[::2] for each in mount.options)
@@ -42,59 +42,59 @@ def share_of(path: str) -> Share:
     if wrong := [each for each in FORBIDDEN if each in options]:
         raise OSError(f"{path} is mounted with {wrong[0]}")
     server = Server(options["addr"], int(options.get("port", 0)) or PORT)
-    if why := _passes_the_block(server, mount.point):
+    if why := _why_writes_bypass_block(server, mount.point):
         raise OSError(f"{path}: {why}")
     export = mount.source.partition(":")[2]
-    below = storage_probe.followed(path).removeprefix(mount.point)
-    return Share(server, export + below, _client(options["vers"]))
+    below = storage_probe.resolve_local_links(path).removeprefix(mount.point)
+    return Share(server, export + below, _kernel_client_name(options["vers"]))
 
 
-def suits(path: str) -> bool:
+def is_isolatable(path: str) -> bool:
     try:
-        share_of(path)
+        require_isolatable_share(path)
     except OSError:
         return False
     return True
 
 
-def on_one_server(paths: Iterable[str]) -> bool:
+def are_isolatable_on_one_server(paths: Iterable[str]) -> bool:
     """Return whether all paths suit an isolation, and have the same server."""
     try:
-        return len({share_of(path).server for path in paths}) == 1
+        return len({require_isolatable_share(path).server for path in paths}) == 1
     except OSError:
         return False
 
 
-def _passes_the_block(server: Server, point: str) -> str:
+def _why_writes_bypass_block(server: Server, point: str) -> str:
     address = ipaddress.ip_address(server.address)
     if address.is_loopback or address in own_addresses():
         return "its server is this machine"
-    if int(_text(LOWEST_PORT) or KERNEL_PORT) < KERNEL_PORT:
+    if int(_read_text(LOWEST_PORT) or KERNEL_PORT) < KERNEL_PORT:
         return f"sunrpc.min_resvport is below {KERNEL_PORT}"
-    if granted(MOUNT_STATS, point).get("pnfs", "").startswith("LAYOUT"):
+    if read_nfs4_fields(MOUNT_STATS, point).get("pnfs", "").startswith("LAYOUT"):
         return "with pNFS, writes go to other servers"
-    if others := _other_addresses(server):
+    if others := _trunked_addresses(server):
         return f"with trunking, writes also go to {min(others)}"
     return ""
 
 
-def _other_addresses(server: Server) -> set[str]:
+def _trunked_addresses(server: Server) -> set[str]:
     """Return the further addresses that the kernel uses for a server. No table of mounts shows `trunkdiscovery`."""
     found = set()
     for switch in glob.glob(f"{SWITCHES}/switch-*"):
-        texts = map(_text, glob.glob(f"{switch}/xprt-*/dstaddr"))
+        texts = map(_read_text, glob.glob(f"{switch}/xprt-*/dstaddr"))
         addresses = {each.partition("\n")[0] for each in texts}  # some kernels append a NUL
         if server.address in addresses:
             found |= addresses
     return found - {server.address, "", "<closed>"}
 
 
-def _client(version: str) -> str:
-    uniquifiers = [text for text in map(_text, UNIQUIFIERS) if text not in ("", "(null)")]
+def _kernel_client_name(version: str) -> str:
+    uniquifiers = [text for text in map(_read_text, UNIQUIFIERS) if text not in ("", "(null)")]
     return f"Linux NFSv{version} " + "/".join([*uniquifiers[:1], socket.gethostname()])
 
 
-def _text(path: str) -> str:
+def _read_text(path: str) -> str:
     with contextlib.suppress(OSError):
         return Path(path).read_text(errors="replace").strip()
     return ""

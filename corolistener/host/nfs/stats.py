@@ -8,7 +8,7 @@ from pathlib import Path
 MOUNT_STATS = "/proc/self/mountstats"
 
 
-def granted(table: str, point: str) -> dict[str, str]:
+def read_nfs4_fields(table: str, point: str) -> dict[str, str]:
     """Return fields such as `lease_time` and `pnfs` of the uppermost mount at this point; {} if they are unknown."""
     escaped = re.sub(r"[ \t\n\\]", lambda found: f"\\{ord(found[0]):03o}", point or "/")
     with contextlib.suppress(OSError):

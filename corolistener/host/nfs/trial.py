@@ -15,21 +15,22 @@ class Unsafe(OSError):
         self.server = server
 
 
-async def try_server(server: Server, limit_s: float) -> None:
-    """Return if `Client.knows` works on this server and changes nothing. Raises Unsafe, or OSError if that stays unknown."""
+async def require_safe_server(server: Server, limit_s: float) -> None:
+    """Return if `Client.server_knows_client` works on this server and changes nothing. Raises Unsafe, or OSError if that stays
+    unknown."""
     name = f"corolistener trial {secrets.token_hex(8)}"
     with contextlib.closing(Client(server, limit_s)) as client, contextlib.closing(Client(server, limit_s)) as asker:
-        await client.begin(name)
+        await client.begin_session(name)
         try:
-            known = await asker.knows(name)
-            await client.renew()
+            known = await asker.server_knows_client(name)
+            await client.renew_lease()
         except Refused as error:
             if error.code == Code.DELAY:
                 raise
             known = False
         finally:
             with contextlib.suppress(OSError):
-                await client.begin(name)  # the question may have ended the session
-                await client.end()
+                await client.begin_session(name)  # the question may have ended the session
+                await client.end_session()
     if not known:
         raise Unsafe(server)

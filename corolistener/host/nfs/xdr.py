@@ -54,24 +54,26 @@ class User(NamedTuple):
     gid: int = 0
 
 
-def words(*values: int) -> bytes:
+def encode_words(*values: int) -> bytes:
     return struct.pack(f">{len(values)}I", *values)
 
 
-def hyper(value: int) -> bytes:
+def encode_hyper(value: int) -> bytes:
     return struct.pack(">Q", value)
 
 
-def opaque(data: bytes) -> bytes:
-    return words(len(data)) + data + bytes(-len(data) % 4)
+def encode_opaque(data: bytes) -> bytes:
+    return encode_words(len(data)) + data + bytes(-len(data) % 4)
 
 
-def compound(xid: int, user: User, operations: tuple[bytes, ...]) -> bytes:
+def encode_compound(xid: int, user: User, operations: tuple[bytes, ...]) -> bytes:
     """Return the call for these operations."""
-    header = words(xid, 0, 2, NFS_PROGRAM, 4, 1)  # a call, RPC 2, NFS 4, COMPOUND
-    credentials = words(AUTH_SYS) + opaque(words(0) + opaque(b"corolistener") + words(user.uid, user.gid, 0))
-    no_verifier = words(0, 0)
-    arguments = opaque(b"") + words(1, len(operations))  # no tag, minor version 1
+    header = encode_words(xid, 0, 2, NFS_PROGRAM, 4, 1)  # a call, RPC 2, NFS 4, COMPOUND
+    credentials = encode_words(AUTH_SYS) + encode_opaque(
+        encode_words(0) + encode_opaque(b"corolistener") + encode_words(user.uid, user.gid, 0)
+    )
+    no_verifier = encode_words(0, 0)
+    arguments = encode_opaque(b"") + encode_words(1, len(operations))  # no tag, minor version 1
     return b"".join((header, credentials, no_verifier, arguments, *operations))
 
 
@@ -82,44 +84,44 @@ class Reader:
         self._data = data
         self._at = 0
 
-    def fixed(self, length: int) -> bytes:
+    def read_fixed(self, length: int) -> bytes:
         data = self._data[self._at : self._at + length]
         if len(data) != length:
             raise OSError("the server's reply is too short")
         self._at += length + -length % 4
         return data
 
-    def word(self) -> int:
-        return int.from_bytes(self.fixed(4))
+    def read_word(self) -> int:
+        return int.from_bytes(self.read_fixed(4))
 
-    def hyper(self) -> int:
-        return int.from_bytes(self.fixed(8))
+    def read_hyper(self) -> int:
+        return int.from_bytes(self.read_fixed(8))
 
-    def opaque(self) -> bytes:
-        return self.fixed(self.word())
+    def read_opaque(self) -> bytes:
+        return self.read_fixed(self.read_word())
 
-    def expect(self, *values: int) -> None:
-        if any(self.word() != value for value in values):
+    def expect_words(self, *values: int) -> None:
+        if any(self.read_word() != value for value in values):
             raise OSError("the server's reply does not fit the call")
 
-    def result(self, operation: Op) -> "Reader":
+    def expect_result(self, operation: Op) -> "Reader":
         """Move to the result of the next operation, which must be this one."""
-        self.expect(operation, 0)
+        self.expect_words(operation, 0)
         return self
 
 
-def results(reply: bytes, xid: int) -> Reader:
+def parse_reply(reply: bytes, xid: int) -> Reader:
     """Return a reader that stands at the first operation. Raises Refused if one has failed, and OSError."""
     reader = Reader(reply)
-    reader.expect(xid, 1)
-    if reader.word():
+    reader.expect_words(xid, 1)
+    if reader.read_word():
         raise OSError("the server rejects the credentials")
-    reader.word()
-    reader.opaque()  # the verifier
-    if reader.word():
+    reader.read_word()
+    reader.read_opaque()  # the verifier
+    if reader.read_word():
         raise OSError("the server does not accept calls of NFSv4")
-    if code := reader.word():
+    if code := reader.read_word():
         raise Refused(code)
-    reader.opaque()  # the tag
-    reader.word()
+    reader.read_opaque()  # the tag
+    reader.read_word()
     return reader

@@ -23,7 +23,7 @@ def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
         return
     for disk in domain.iterfind("devices/disk"):
         source = disk.find("source")
-        harm = image_use.harm(disk)
+        harm = image_use.describe_harm(disk)
         if source is None or not harm:
             continue
         for path in paths_of(source, libvirt):

@@ -67,7 +67,7 @@ def release_images(domain: Element, libvirt: str) -> None:
 
 
 def _changes_owners(libvirt: str) -> bool:
-    return libvirt_conf.changes_owners(f"{libvirt}/qemu.conf")
+    return libvirt_conf.has_dynamic_ownership(f"{libvirt}/qemu.conf")
 
 
 def _protect(path: str, label: str, record: str) -> None:

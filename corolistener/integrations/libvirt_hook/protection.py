@@ -76,21 +76,21 @@ def _is_ours(mount: tables.Mount) -> bool:
 
 
 def _holder(real: str) -> tables.Mount:
-    return tables.holder(tables.mounted(MOUNTS), real)
+    return tables.mount_containing(tables.read_mountinfo(MOUNTS), real)
 
 
 def _mount(real: str, flags: int) -> None:
     """Raises a plain OSError: the caller takes a PermissionError for a file that libvirt cannot change either."""
     path = os.fsencode(real)
     try:
-        kernel.call("mount", path, path, None, flags, None)
+        kernel.system_call("mount", path, path, None, flags, None)
     except OSError as error:
         raise OSError(f"cannot mount it: {error.strerror}") from None
 
 
 def _unmount(real: str) -> bool:
     try:
-        kernel.call("umount2", os.fsencode(real), MNT_DETACH)
+        kernel.system_call("umount2", os.fsencode(real), MNT_DETACH)
     except OSError:
         return False
     return True

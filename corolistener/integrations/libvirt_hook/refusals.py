@@ -4,7 +4,7 @@ import sys
 import syslog
 from typing import NoReturn
 
-from corolistener.host.mounts.tables import printable
+from corolistener.host.mounts.tables import escape_unprintable
 
 REFUSED = 3
 """The hook fails only for this exit status, so that a broken Python prevents no start."""
@@ -13,11 +13,11 @@ REFUSED = 3
 def log(priority: int, text: str) -> None:
     """Write one line to syslog, under the name that `journalctl -t corolistener` finds."""
     syslog.openlog("corolistener", facility=syslog.LOG_DAEMON)
-    syslog.syslog(priority, printable(text))
+    syslog.syslog(priority, escape_unprintable(text))
 
 
 def refuse(text: str) -> NoReturn:
     """Exit, so that libvirt's operation fails with this line."""
-    print(f"corolistener: {printable(text)}", file=sys.stderr)
+    print(f"corolistener: {escape_unprintable(text)}", file=sys.stderr)
     log(syslog.LOG_WARNING, text)
     sys.exit(REFUSED)

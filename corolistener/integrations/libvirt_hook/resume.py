@@ -112,7 +112,7 @@ def _answer(qemu: Qemu, paths: list[str], pipe: int) -> NoReturn:
     try:
         os.closerange(1, 3)  # libvirt waits until no process has the hook's output open
         try:
-            mounts = tables.mounted(f"/proc/{qemu.pid}/mountinfo")
+            mounts = tables.read_mountinfo(f"/proc/{qemu.pid}/mountinfo")
             _become(qemu)
             answer = {"obstacle": next(filter(None, (_obstacle(path, qemu, mounts) for path in paths)), "")}
         except OSError as error:
@@ -152,7 +152,7 @@ def _of_device(path: str, number: int, qemu: Qemu) -> str:
     """A device is never opened: a frozen mirror could hang, and udev renews a device after a writer has closed it."""
     if not os.access(path, os.W_OK):
         return f"its user {qemu.uid} lacks the permission; correct the device's owner and mode"
-    if os.major(number) == DRBD_MAJOR and drbd_kernel.is_nine():
+    if os.major(number) == DRBD_MAJOR and drbd_kernel.is_drbd_9_loaded():
         return ""  # DRBD 9 can promote a secondary at the moment when it is opened for writing
     if Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}/ro").read_text().strip() == "1":
         return f"the device is read-only; make its volume or LUN writable, or run `blockdev --setrw {quote(path)}`"
@@ -165,7 +165,7 @@ def _of_file(path: str, qemu: Qemu, mounts: list[tables.Mount]) -> str:
         os.close(os.open(path, os.O_RDWR | os.O_NONBLOCK))
     except OSError as error:
         real = os.path.realpath(path)
-        return _explained(error.errno, real, qemu, tables.holder(mounts, real))
+        return _explained(error.errno, real, qemu, tables.mount_containing(mounts, real))
     return ""
 
 

@@ -3,8 +3,8 @@
 import json
 import os
 
-from corolistener.host.mounts.tables import contains
-from corolistener.host.storage_probe import followed, mount_of
+from corolistener.host.mounts.tables import contains_path
+from corolistener.host.storage_probe import mount_of, resolve_local_links
 from corolistener.integrations.libvirt_hook.sources import pool_of
 
 STORAGES = "storages.json"
@@ -29,8 +29,11 @@ def is_shared(path: str, shared: list[str] | None) -> bool:
     if mount_of(path).remote:
         return True
     if shared is None:
-        return not contains(PRIVATE, followed(path))
-    return any(contains(each, os.path.normpath(path)) or contains(followed(each), followed(path)) for each in shared)
+        return not contains_path(PRIVATE, resolve_local_links(path))
+    return any(
+        contains_path(each, os.path.normpath(path)) or contains_path(resolve_local_links(each), resolve_local_links(path))
+        for each in shared
+    )
 
 
 def _path_of(storage: str, libvirt: str) -> str:

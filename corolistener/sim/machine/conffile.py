@@ -73,7 +73,7 @@ class Disk:
         self.text = text
         return ()
 
-    def withdraw(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
+    def restore_previous(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
         """Roll corosync.conf back from `config` to the saved version `previous`. Raises ConfigError or EffectError."""
         found = cluster_of(self.text).id
         if found != config:

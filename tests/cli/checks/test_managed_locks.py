@@ -15,7 +15,7 @@ def test_a_free_image_is_no_fault_if_its_vm_has_just_stopped(monkeypatch, tmp_pa
     answers = [{"vms": [{**web, "state": state}]} for state in ("running", afterwards)]
     monkeypatch.setattr(managed, "_fetch_vms", Mock(side_effect=answers))
     monkeypatch.setattr(managed, "has_libvirt", lambda: True)
-    monkeypatch.setattr(managed, "node_here", lambda nodes: 1)
+    monkeypatch.setattr(managed, "find_own_node_id", lambda nodes: 1)
     monkeypatch.setattr(managed, "_fetch_pool_paths", lambda found: {})
     monkeypatch.setattr(managed, "_read_definitions", lambda found, vms: {vm["name"]: b"" for vm in vms})
     monkeypatch.setattr(managed, "exclusively_written_images", lambda text, pools: [str(image)])

@@ -30,7 +30,7 @@ def nas(tmp_path, monkeypatch):
         (tmp_path / "stats").write_text("device a:/b mounted on /srv/vms with fstype nfs4\n\tnfsv4:\tlease_time=60\n")
         monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
         monkeypatch.setattr(storages, "MOUNT_STATS", str(tmp_path / "stats"))
-        monkeypatch.setattr(mounts, "_passes_the_block", lambda server, point: "")
+        monkeypatch.setattr(mounts, "_why_writes_bypass_block", lambda server, point: "")
         yield made
 
 

@@ -113,7 +113,7 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
         listening.bind(str(root / "run" / name))
         listening.listen()
     no_answer = wait_at_most(4, monkeypatch)
-    monkeypatch.setattr(resolver.resolved, "__defaults__", (LIMIT_S,))
+    monkeypatch.setattr(resolver.resolve_ring_addresses, "__defaults__", (LIMIT_S,))
     monkeypatch.setattr(ring, "query_corosync", hang)
     monkeypatch.setattr(socket, "getaddrinfo", hang)
     monkeypatch.setattr(check.host, "SYSTEMD", root)
@@ -140,7 +140,7 @@ def test_settings_on_a_disk_that_hangs(typed: Type, root: Path, over: threading.
 
 def test_corosync_conf_on_a_disk_that_hangs(typed: Type, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
     silent = wait_at_most(2, monkeypatch)
-    monkeypatch.setattr(check.Versions, "read", lambda _: over.wait(LIMIT_S))
+    monkeypatch.setattr(check.Versions, "read_bytes", lambda _: over.wait(LIMIT_S))
     assert f"a disk: {silent}" in typed("check").out
 
 

@@ -140,16 +140,16 @@ def test_a_port_that_is_taken_is_refused(listening: int) -> None:
 def test_a_port_is_free_again_when_its_connections_have_ended() -> None:
     with socket.create_server((HERE, 0)) as server:
         place = server.getsockname()
-        assert reach.reach([place], 30) == {place: Reached.OPEN}
+        assert reach.probe_tcp_ports([place], 30) == {place: Reached.OPEN}
         server.accept()[0].close()
-    assert reach.reach([place], 30) == {place: Reached.CLOSED}
-    address = ports.address_of(HERE)
+    assert reach.probe_tcp_ports([place], 30) == {place: Reached.CLOSED}
+    address = ports.parse_ip_address(HERE)
     assert address is not None
-    assert reach.taken(address, place[1], socket.SOCK_STREAM) == ""
+    assert reach.why_port_unavailable(address, place[1], socket.SOCK_STREAM) == ""
 
 
 def test_an_answer_counts_although_the_program_is_too_slow_to_see_it_in_time():
     with socket.create_server((HERE, 0)) as server:
         place = server.getsockname()
-        answers = [reach.reach([place], 1e-6)[place] for _ in range(20)]  # a busy kernel may be late too
+        answers = [reach.probe_tcp_ports([place], 1e-6)[place] for _ in range(20)]  # a busy kernel may be late too
     assert Reached.OPEN in answers

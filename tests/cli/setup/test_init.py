@@ -20,7 +20,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems
 from corolistener.errors import RequestRefused
 from corolistener.host import storage_probe, storage_routes, weak_watchdog
-from corolistener.host.local_node import devices_with
+from corolistener.host.local_node import devices_with_address
 from corolistener.settings import schema
 from corolistener.wire.pull import PORT
 
@@ -258,10 +258,10 @@ def test_the_watchdog_outlasts_a_switch_that_carries_the_storage(typed: Type, ma
 def test_block_devices_share_the_link_of_their_iscsi_target(machine: Path) -> None:
     (connection := machine / "iscsi_connection/connection1:0").mkdir(parents=True)
     (connection / "persistent_address").write_text("127.0.0.1\n")
-    assert not storage_routes.shares_link(["/dev/vg0"], own_address())
-    (ring,) = devices_with(own_address())
+    assert not storage_routes.shares_link_with_ring(["/dev/vg0"], own_address())
+    (ring,) = devices_with_address(own_address())
     (machine / f"net/lo/lower_{ring}").mkdir(parents=True)  # as a VLAN on the ring's card
-    assert storage_routes.shares_link(["/dev/vg0"], own_address())
+    assert storage_routes.shares_link_with_ring(["/dev/vg0"], own_address())
 
 
 def test_init_states_what_the_watchdog_timeout_means(typed: Type, machine: Path) -> None:

@@ -22,7 +22,7 @@ def test_nothing_is_fetched_if_corosync_has_answered_during_the_comparison(monke
         node.core.ring = ring
         return SimpleNamespace(chosen=newer, local=ConfigId(version=6), answers=[SimpleNamespace(node=1, id=newer)])
 
-    monkeypatch.setattr(stale_config, "tick", AsyncMock())
+    monkeypatch.setattr(stale_config, "sleep_until_tick", AsyncMock())
     monkeypatch.setattr(stale_config, "_compare_with_peers", compared)
     monkeypatch.setattr(stale_config, "_run_config_pull", AsyncMock(return_value=""))
     with pytest.raises(EOFError):

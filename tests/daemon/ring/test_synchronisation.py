@@ -5,7 +5,7 @@ from concurrent.futures import wait
 import pytest
 
 from corolistener.daemon.ring.synchronisation import Synchronisation
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 
 LIMIT_S = 60
 
@@ -21,7 +21,7 @@ def test_an_older_connection_waits_for_the_newest_ring(end):
     rings = Synchronisation()
     older = rings.new_request_gate()
     rings.on_ring_announced(8)
-    request = started(older)
+    request = start_thread(older)
     rings.on_ring_announced(12)
     rings.on_ring_synchronised(8)
     assert is_held(request)
@@ -33,9 +33,9 @@ def test_a_connection_is_served_only_in_the_ring_in_which_it_was_opened():
     rings = Synchronisation()
     rings.on_ring_announced(8)
     fresh = rings.new_request_gate()
-    started(fresh).result(LIMIT_S)
+    start_thread(fresh).result(LIMIT_S)
     rings.on_ring_announced(12)
-    request = started(fresh)
+    request = start_thread(fresh)
     assert is_held(request)
     rings.on_ring_synchronised(12)
     request.result(LIMIT_S)
@@ -46,7 +46,7 @@ def test_a_ring_that_is_read_after_its_quorum_holds_nothing():
     older = rings.new_request_gate()
     rings.on_ring_synchronised(8)
     rings.on_ring_announced(8)
-    assert started(older).result(LIMIT_S) is None
+    assert start_thread(older).result(LIMIT_S) is None
 
 
 def test_the_thread_that_reports_the_end_does_not_wait_for_it():

@@ -339,7 +339,7 @@ def test_an_edited_file_is_reloaded_with_the_next_change(tmp_path: Path) -> None
 def test_the_log_lists_versions_oldest_first_and_the_file_last(here: Here) -> None:
     for version in (6, 9, 10):
         here.install(conf(version))
-    log = here.file.versions.log()
+    log = here.file.versions.list_all()
     assert [(entry.id, entry.current) for entry in log] == [
         *((config_id(conf(version)), False) for version in (5, 6, 9)),
         (config_id(conf(10)), True),
@@ -351,4 +351,4 @@ def test_the_log_lists_versions_oldest_first_and_the_file_last(here: Here) -> No
 def test_a_version_put_back_is_listed_once(here: Here) -> None:
     here.install(conf(6))
     here.do(WithdrawConfig(T1, config_id(conf(6)), config_id(conf(5))))
-    assert [(entry.id.version, entry.current) for entry in here.file.versions.log()] == [(5, True)]
+    assert [(entry.id.version, entry.current) for entry in here.file.versions.list_all()] == [(5, True)]

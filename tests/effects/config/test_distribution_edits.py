@@ -45,7 +45,7 @@ def test_an_edit_that_is_pushed_and_withdrawn(tmp_path: Path, version: int) -> N
     file, replaced = edited(tmp_path, edit)
     install(file, pushed)
     asyncio.run(file.perform(WithdrawConfig(T1, config_id(pushed), config_id(FIVE))))
-    assert (file.versions.read(), replaced) == (FIVE, [])
+    assert (file.versions.read_bytes(), replaced) == (FIVE, [])
     assert (tmp_path / "corosync.conf.5.edited").read_bytes() == edit
 
 
@@ -57,7 +57,7 @@ def test_every_rollback_is_known_until_its_version_is_pruned(tmp_path: Path) -> 
     for each in both:
         file.versions.record(each)
     (tmp_path / "corosync.conf.7.undone").write_text("damaged")
-    assert Versions(file.versions.path).undone() == both
+    assert Versions(file.versions.path).read_rollbacks() == both
     for version in range(10, 10 + KEPT_MOST):
         install(file, with_version(FIVE, version))
     assert list(tmp_path.glob("corosync.conf.*.*")) == []

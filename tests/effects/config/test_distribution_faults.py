@@ -36,7 +36,7 @@ def install(versions: Versions) -> object:
 
 
 def withdraw(versions: Versions) -> object:
-    return versions.withdraw(config_id(OLD), config_id(conf(4)))
+    return versions.restore_previous(config_id(OLD), config_id(conf(4)))
 
 
 WORKS = {"install": (install, {OLD, NEW}), "withdraw": (withdraw, {OLD, conf(4)})}
@@ -212,7 +212,7 @@ def test_two_writers_take_turns(tmp_path: Path) -> None:
         writer.start()
     for writer in writers:
         writer.join()
-    log = versions.log()
+    log = versions.list_all()
     assert [entry.id for entry in log] == [config_id(entry.path.read_bytes()) for entry in log]
     assert len(refused) < 80
     assert ".corosync.conf.new" not in names(tmp_path)
@@ -221,7 +221,7 @@ def test_two_writers_take_turns(tmp_path: Path) -> None:
 def test_a_directory_that_stays_locked_is_a_refusal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(corosync_conf, "LOCK_S", 0.05)
     versions = fresh(tmp_path)
-    with files.opened(tmp_path, os.O_RDONLY) as descriptor:
+    with files.open_descriptor(tmp_path, os.O_RDONLY) as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         with pytest.raises(EffectError, match=f"{tmp_path}: another process is writing to this directory"):
             install(versions)
@@ -235,7 +235,7 @@ def test_a_slow_disk_does_not_stop_the_loop(tmp_path: Path, monkeypatch: pytest.
     file = ConfigFile(versions.path, ME, Corosync(), worse=unjudged)
 
     async def scene() -> None:
-        with files.opened(tmp_path, os.O_RDONLY) as descriptor:
+        with files.open_descriptor(tmp_path, os.O_RDONLY) as descriptor:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
             action = asyncio.create_task(file.perform(InstallConfig(Ticket(1), config_id(NEW), NEW)))
             for _ in range(10):

@@ -18,7 +18,7 @@ from corolistener.effects.disk.formatting import Formatting
 from corolistener.effects.disk.heartbeat import Heartbeat
 from corolistener.effects.disk.layout import CELLS, SLOTS_MOST, TABLES, Layout, Table, encode_cell
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host.rawdevice import EMPTY, padded, seal
+from corolistener.host.rawdevice import EMPTY, pad_to_cell, seal_cell
 
 LAYOUT = Layout(4)
 
@@ -109,7 +109,7 @@ def test_nodes_read_each_others_cells_and_mail(pair):
 
 
 def test_keys_of_a_later_version_are_ignored(disk, pair):
-    disk.put(LAYOUT.record_cells(1)[0], seal(b'1\0{"node":7,"life":5,"sequence":1,"later":[1]}'))
+    disk.put(LAYOUT.record_cells(1)[0], seal_cell(b'1\0{"node":7,"life":5,"sequence":1,"later":[1]}'))
     assert pair[0].beat().cells[1] == Cell(7, 5, 1)
 
 
@@ -165,8 +165,8 @@ def test_a_torn_write_fails_and_destroys_no_record(disk, pair):
     "content",
     [
         b"\xff" * 4096,
-        seal(b"1\0" + b"[" * 4000),
-        seal(b'1\0{"node":7,"life":"9","sequence":1}'),
+        seal_cell(b"1\0" + b"[" * 4000),
+        seal_cell(b'1\0{"node":7,"life":"9","sequence":1}'),
         encode_cell(CELLS, Cell(2, 9, 9, cluster="id-1"), 1),
         encode_cell(CELLS, Cell(7, 9, 9, cluster="id-2"), 1),
     ],
@@ -213,7 +213,7 @@ def test_a_cluster_whose_ledger_never_changes_keeps_its_disk_while_its_nodes_are
 
 
 def test_a_device_without_the_header_is_not_written(disk, pair):
-    disk.put(0, padded(b"a file system"))
+    disk.put(0, pad_to_cell(b"a file system"))
     before = disk.file.read_bytes()
     with pytest.raises(EffectError, match="not a heartbeat disk"):
         pair[0].beat()

@@ -140,9 +140,9 @@ def test_where_a_file_is_made(tmp_path, mounted, kind, options):
 
 def test_links_are_followed_up_to_a_share(tmp_path, mounted):
     (tmp_path / "link").symlink_to("../elsewhere")
-    assert shares.followed(f"{tmp_path}/link/file") == f"{tmp_path.parent}/elsewhere/file"
+    assert shares.resolve_local_links(f"{tmp_path}/link/file") == f"{tmp_path.parent}/elsewhere/file"
     mounted("nfs4")
-    assert (shares.followed(f"{tmp_path}/link/file"), shares.identity(f"{tmp_path}/link")) == (
+    assert (shares.resolve_local_links(f"{tmp_path}/link/file"), shares.device_or_mount_id(f"{tmp_path}/link")) == (
         f"{tmp_path}/link/file",
         "mount7",
     )

@@ -18,7 +18,7 @@ KERNEL = "Linux NFSv4.1 n1"
 def nas(monkeypatch):
     with Nas("linux") as made:
         made.clients[KERNEL] = b"the boot"
-        monkeypatch.setattr(ability, "share_of", lambda path: Share(made.place, path, KERNEL))
+        monkeypatch.setattr(ability, "require_isolatable_share", lambda path: Share(made.place, path, KERNEL))
         monkeypatch.setattr(ability.block, "rehearse_on_unused_port", lambda server: None)
         yield made
         assert made.clients == {KERNEL: b"the boot"}

@@ -18,7 +18,7 @@ from corolistener.effects.peer.pull import Pull, query_other_nodes
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import RequestRefused
 from corolistener.host import systemd
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire.pull import Key, Rotation, Step
 from effects.pullers import KEY, Asking, address, text
@@ -156,7 +156,7 @@ def test_only_a_node_rotates_and_no_machine_joins_meanwhile(tmp_path: Path) -> N
             wanted = Pull(
                 asking.conf, [asking.key], port, source, token, timeout_s=60, rotation=step and Rotation(step, (NEW,))
             )
-            return "".join(why for _, why in (await detached(partial(query_other_nodes, wanted))).failures)
+            return "".join(why for _, why in (await run_in_thread(partial(query_other_nodes, wanted))).failures)
 
         token = server.tokens.create_token()
         assert "only a node" in await refusal(Step.OFFER, token)

@@ -57,7 +57,9 @@ def empty(places, monkeypatch):
         monkeypatch.setattr(volumes, "CHUNK", 24 << 10)
         monkeypatch.setattr(volumes, "Path", lambda _, name: places / "dev" / name)
         monkeypatch.setattr(volumes, "fcntl", machine.lvm)
-        monkeypatch.setattr(volumes, "files", SimpleNamespace(naming=files.naming, opened=machine.lvm.opened))
+        monkeypatch.setattr(
+            volumes, "files", SimpleNamespace(add_path_to_errors=files.add_path_to_errors, open_descriptor=machine.lvm.opened)
+        )
         monkeypatch.setattr(volumes, "os", SimpleNamespace(**vars(os) | {"fsync": machine.lvm.fsync}))
         runner.run(machine.start())
         yield machine

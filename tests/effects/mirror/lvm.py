@@ -96,7 +96,7 @@ class Lvm:
     def opened(self, path, flags):
         if path.name in self.held and flags & os.O_EXCL:
             raise OSError(errno.EBUSY, "it is busy")
-        return files.opened(path, flags)
+        return files.open_descriptor(path, flags)
 
     def ioctl(self, descriptor, request, span):
         assert request == 0x127F, "only BLKZEROOUT promises zeros"

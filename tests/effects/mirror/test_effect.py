@@ -106,7 +106,7 @@ def test_a_running_mirror_gets_the_handler_for_failed_disks(root):
 def test_the_handler_is_put_into_memory(root, monkeypatch, state, step):
     monkeypatch.setattr(resident, "DIRECTORY", root / "memory")
     monkeypatch.setattr(resident, "SHELL", root / "lvm")
-    monkeypatch.setattr(kernel, "call", lambda *_: 0)
+    monkeypatch.setattr(kernel, "system_call", lambda *_: 0)
     helper.PARAMETER.write_text("/sbin/drbdadm\n")
     run_daemon(root, state, step)
     assert resident.is_installed()

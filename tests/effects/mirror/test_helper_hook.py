@@ -212,7 +212,7 @@ def from_kernel(host, monkeypatch):
     monkeypatch.setattr(helper, "PARAMETER", host.root / "parameter")
     monkeypatch.setattr(resident, "DIRECTORY", host.root / "memory")
     monkeypatch.setattr(names, "RUN", host.root)
-    monkeypatch.setattr(kernel, "call", lambda *_: 0)
+    monkeypatch.setattr(kernel, "system_call", lambda *_: 0)
     record = Record("web", "id", 0, 0, 1, 1 << 30, 1 << 30)
     (host.root / "mirror-web.conf").write_text(resource_file.render_config(record, "vg0", "hook", "", nine=False))
     (host.root / "drbd").write_text("7400: cs:Connected\n")
@@ -251,7 +251,7 @@ def test_a_host_whose_swap_is_lost_is_reset(host, from_kernel):
 @pytest.mark.usefixtures("from_kernel")
 def test_the_handler_is_never_swapped_out(host, monkeypatch):
     kinds = []
-    monkeypatch.setattr(kernel, "call", lambda _call, _source, _target, kind, *_: kinds.append(kind))
+    monkeypatch.setattr(kernel, "system_call", lambda _call, _source, _target, kind, *_: kinds.append(kind))
     resident.install(str(host.root / "hook"))
     assert kinds == [b"ramfs"]
 

@@ -6,7 +6,7 @@ from corolistener.host.device_holders import Holder
 
 def test_a_failed_demotion_names_the_holder_if_one_is_found(machine, monkeypatch):
     holders = {"/dev/drbd7400": []}
-    monkeypatch.setattr(device_holders, "of", holders.get)
+    monkeypatch.setattr(device_holders, "find_by_path", holders.get)
     machine.do("promote")
     machine.drbd.is_open = True
     assert machine.refusal("demote") == "Device is held open by someone"

@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.confchange.apply import config_id
 from corolistener.effects.peer.pull import Pull, Pulled, PullResult, query_other_nodes
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from effects.conffiles import names
 from effects.pullers import Asking, text
 
@@ -17,7 +17,7 @@ def asking(tmp_path: Path) -> Asking:
 
 
 async def compared(asking: Asking) -> PullResult:
-    return await detached(lambda: query_other_nodes(Pull(asking.conf, (asking.key,), asking.port, timeout_s=20)))
+    return await run_in_thread(lambda: query_other_nodes(Pull(asking.conf, (asking.key,), asking.port, timeout_s=20)))
 
 
 @pytest.mark.parametrize(("others", "newer"), [((6, 8, 7), 8), ((4, 5, 5), None), ((5, 5, 5), None)])

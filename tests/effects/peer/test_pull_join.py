@@ -8,7 +8,7 @@ import pytest
 from corolistener.effects.peer.pull import Pull, Pulled, pull_and_install
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import ConfigError, RequestRefused
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 from effects.conffiles import conf, names
@@ -157,7 +157,7 @@ def test_settings_come_along(asking: Asking) -> None:
 
         async def settings() -> tuple[Path, ...]:
             wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), settings=path)
-            result = await detached(lambda: pull_and_install(wanted))
+            result = await run_in_thread(lambda: pull_and_install(wanted))
             assert result.result is Pulled.CURRENT
             return result.settings
 

@@ -17,7 +17,7 @@ from corolistener.effects.peer.join_tokens import TOKEN_S, Tokens
 from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, TermsFirst, ask_removal, pull_and_install
 from corolistener.effects.peer.pull_server import CLIENTS_MOST, PullServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 from effects.conftest import Station, eventually
@@ -200,7 +200,7 @@ def test_slow_terms_do_not_use_up_the_clients_time(asking: Asking) -> None:
         who = Newcomer((), "fresh", "3.1.7")
         wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), token, timeout_s=20, newcomer=who, asks_terms=True)
         with pytest.raises(TermsFirst):
-            await detached(lambda: pull_and_install(wanted))
+            await run_in_thread(lambda: pull_and_install(wanted))
 
     asking.conf.unlink()
     asking.key.unlink()
@@ -430,7 +430,7 @@ def test_a_machine_that_joins_is_checked_before_it_gets_anything(asking: Asking)
             token = server.tokens.create_token(adds)
             who = Newcomer((), "fresh", "3.1.7")
             wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), token, timeout_s=20, newcomer=who)
-            result = await detached(lambda wanted=wanted: pull_and_install(wanted))
+            result = await run_in_thread(lambda wanted=wanted: pull_and_install(wanted))
             if adds:
                 assert result.result is Pulled.INSTALLED
             else:
@@ -461,7 +461,7 @@ def test_a_node_that_has_left_is_removed_by_the_first_that_can(asking: Asking) -
         for number, why in ((2, "ask again"), (3, ""), (4, "")):
             (await asking.node(number, text(6))).dismiss = dismissing(number, why)
         wanted = Pull(asking.conf, (asking.key,), asking.port, timeout_s=20)
-        await detached(lambda: ask_removal(wanted, NodeId(1)))
+        await run_in_thread(lambda: ask_removal(wanted, NodeId(1)))
 
     asking.conf.write_bytes(text(6))
     asking.run(scene)
@@ -480,7 +480,7 @@ def test_a_join_that_fails_is_undone_with_its_token(asking: Asking) -> None:
         member.dismiss = dismiss
         token = member.tokens.create_token(adds=1)
         wanted = Pull(asking.conf, (), asking.port, address(2), token, timeout_s=20)
-        await detached(lambda: ask_removal(wanted, NodeId(1)))
+        await run_in_thread(lambda: ask_removal(wanted, NodeId(1)))
         assert (member.counts.answered, member.counts.joined) == (1, 0)
         found = member.tokens.find_valid(wire.token_id(wire.token_of(token)))
         assert found is not None

@@ -68,7 +68,7 @@ def test_the_copy_is_never_newer_than_the_disk(files, state, monkeypatch):
             on_disk[state.name] = state.read_bytes()
             state.write_bytes(blob(b"new"))
 
-    monkeypatch.setattr(local_files.files, "sync", sync_before_the_guests_next_write)
+    monkeypatch.setattr(local_files.files, "sync_file_and_entry", sync_before_the_guests_next_write)
     assert archive.unpack(files.store.read_copy(VM.uuid, save(files))) == {"tpm": on_disk}
 
 

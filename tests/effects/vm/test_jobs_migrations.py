@@ -29,7 +29,7 @@ def job(flags=libvirt.VIR_MIGRATE_LIVE, started=7, phase="begin3"):
 def log(monkeypatch):
     """The time and the words of the last line in the domain's log."""
     line = [b"", b""]
-    monkeypatch.setattr(domain_log, "_last", lambda *_: line)
+    monkeypatch.setattr(domain_log, "_find_last_line", lambda *_: line)
     return line
 
 

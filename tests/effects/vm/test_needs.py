@@ -14,7 +14,7 @@ from corolistener.core.model.needs import live_migration_needs, needs_of, resour
 from corolistener.core.protocol.events import Result
 from corolistener.effects.vm import needs, node_capacity
 from corolistener.effects.vm.needs import exists_on_this_node
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 from .stages import RUNNING, SUSPENDED, Libvirt, Pretended, Qemu, clean, eventually, migration, opened, running, two_of
 
@@ -64,11 +64,11 @@ def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: 
 
     def counted(function: Callable[[], object]) -> Awaitable[object]:
         started.append(function)
-        return detached(function)
+        return run_in_thread(function)
 
     async def story() -> None:
         async with opened(pretended):
-            monkeypatch.setattr(node_capacity, "detached", counted)
+            monkeypatch.setattr(node_capacity, "run_in_thread", counted)
             pretended.effect_.set_needed_resources(frozenset(f"file {tmp_path}/{number}" for number in range(3000)))
             await eventually(lambda: lacks(pretended) == {"file"}, lambda: lacks(pretended))
             assert 0 < len(started) < 10

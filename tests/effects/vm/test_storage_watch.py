@@ -33,27 +33,27 @@ def share(tmp_path: Path) -> Iterator[Path]:
 
 def test_a_share_that_was_unmounted_has_failed_even_with_stale_files_below_it(share: Path) -> None:
     probe, disks = Probe(), [(f"{share}/web.img", True)]
-    assert probe.test(str(share), disks) == ""
+    assert probe.find_failure(str(share), disks) == ""
     subprocess.run(["umount", share], check=True)
-    assert "empty" in Probe().test(str(share), disks)
-    assert Probe().test(str(share), []) == "", "a new storage is empty too"
+    assert "empty" in Probe().find_failure(str(share), disks)
+    assert Probe().find_failure(str(share), []) == "", "a new storage is empty too"
     (share / "web.img").touch()
-    assert probe.test(str(share), disks) == f"{share} is not mounted"
+    assert probe.find_failure(str(share), disks) == f"{share} is not mounted"
 
 
 def test_fstab_names_a_mount_that_never_happened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(storage_probe, "FSTAB", str(fstab := tmp_path / "fstab"))
     (tmp_path / "a b/images").mkdir(parents=True)
     fstab.write_text(f"# nas\nnas:/vms {tmp_path}/a\\040b nfs hard 0 0\n/dev/x none swap sw\n")
-    assert Probe().test(f"{tmp_path}/a b/images", []) == f"{tmp_path}/a b is not mounted"
-    assert Probe().test(str(tmp_path), []) == ""
-    assert Probe().test(f"{tmp_path}/nowhere", []) == "No such file or directory"
+    assert Probe().find_failure(f"{tmp_path}/a b/images", []) == f"{tmp_path}/a b is not mounted"
+    assert Probe().find_failure(str(tmp_path), []) == ""
+    assert Probe().find_failure(f"{tmp_path}/nowhere", []) == "No such file or directory"
 
 
 def test_read_only_is_a_failure_only_for_disks_that_are_written(share: Path) -> None:
     subprocess.run(["mount", "-o", "remount,ro", share], check=True)
-    assert Probe().test(str(share), [(f"{share}/web.img", False), (f"{share}/deleted.img", False)]) == ""
-    assert "read-only" in Probe().test(str(share), [(f"{share}/web.img", True)])
+    assert Probe().find_failure(str(share), [(f"{share}/web.img", False), (f"{share}/deleted.img", False)]) == ""
+    assert "read-only" in Probe().find_failure(str(share), [(f"{share}/web.img", True)])
 
 
 def test_a_device_that_hangs_is_awaited_by_one_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,7 +121,7 @@ def test_a_block_device_has_several_names(device: str, storage: str, holds: bool
 
 
 def test_a_device_that_is_missing_has_failed() -> None:
-    assert Probe().test("/dev/disk/by-id/no-such-wwn", []) == "there is no such device"
+    assert Probe().find_failure("/dev/disk/by-id/no-such-wwn", []) == "there is no such device"
 
 
 def test_ceph_has_failed_if_no_monitor_accepts():
@@ -133,6 +133,6 @@ def test_ceph_has_failed_if_no_monitor_accepts():
 
         def test(storage):
             monitors = storage_watch._ceph_monitors(f"<domain><devices>{disks}</devices></domain>", storage)
-            return Probe().test(storage, [(each, True) for each in monitors])
+            return Probe().find_failure(storage, [(each, True) for each in monitors])
 
         assert (test("rbd"), test("rbd:other"), test("rbd:vms")) == ("", "", "no monitor answers")

@@ -10,7 +10,7 @@ from corolistener.core.model.xapi import HostSlot, Pool, PoolState
 from corolistener.effects.disk.layout import TITLE, Layout, parse_header
 from corolistener.effects.xapi import state_file
 from corolistener.errors import EffectError
-from corolistener.host.rawdevice import CELL, RawDevice, seal
+from corolistener.host.rawdevice import CELL, RawDevice, seal_cell
 
 from ..disk.test_heartbeat import nodelist
 
@@ -72,7 +72,7 @@ def test_no_rest_of_a_former_disk_stays_for_release_0_2_0(path, device):
 
 def test_the_header_of_release_0_2_0_means_that_there_is_a_disk(path, device):
     header = '{"title":"corolistener xapi state file, format 1","generation":"%s","state":"active","hosts":["%s"]}'
-    path.write_bytes(seal(b"1\0" + (header % (uuid(0), uuid(1))).encode()).ljust(SIZE, b"\0"))
+    path.write_bytes(seal_cell(b"1\0" + (header % (uuid(0), uuid(1))).encode()).ljust(SIZE, b"\0"))
     found = asyncio.run(state_file.read_and_update_slot(device, pool_of(1, path)))
     assert (found.state, found.diskless) == (PoolState.ACTIVE, False)
 
@@ -80,8 +80,8 @@ def test_the_header_of_release_0_2_0_means_that_there_is_a_disk(path, device):
 def test_a_write_behind_the_end_is_refused_also_after_the_file_has_shrunk(path, device):
     for cells in (65, 64):
         path.write_bytes(bytes(cells * CELL))
-        asyncio.run(device.exchange([(cells - 1, seal(b"last"))], anew=True))
+        asyncio.run(device.write_then_read([(cells - 1, seal_cell(b"last"))], anew=True))
         with pytest.raises(EffectError, match="it is smaller than"):
-            asyncio.run(device.exchange([(cells, seal(b"beyond"))]))
+            asyncio.run(device.write_then_read([(cells, seal_cell(b"beyond"))]))
         assert path.stat().st_size == cells * CELL
-        asyncio.run(device.exchange())
+        asyncio.run(device.write_then_read())

@@ -24,7 +24,7 @@ def test_only_the_last_instance_counts(tmp_path, older, newer, migrated):
 def test_the_transfer_of_an_earlier_job_does_not_count(tmp_path, started, transfers):
     (tmp_path / "web.log").write_text(BEGINS)
     status = f"<job type='none' async='migration out' phase='begin3' flags='0x3' asyncStarted='{started}'>"
-    assert domain_log.transfers("web", status.encode(), str(tmp_path)) is transfers
+    assert domain_log.is_transferring("web", status.encode(), str(tmp_path)) is transfers
 
 
 @pytest.mark.parametrize(

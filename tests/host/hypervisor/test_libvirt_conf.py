@@ -48,8 +48,8 @@ def as_libvirt(path):
 def test_a_file_means_what_it_means_to_libvirt(tmp_path, text):
     path = tmp_path / "qemu.conf"
     path.write_bytes(text.encode())
-    assert (libvirt_conf.number(path, "n", 9), libvirt_conf.string(path, "s")) == as_libvirt(path)
+    assert (libvirt_conf.read_number(path, "n", 9), libvirt_conf.read_string(path, "s")) == as_libvirt(path)
 
 
 def test_without_a_file_libvirt_changes_owners(tmp_path):
-    assert libvirt_conf.changes_owners(str(tmp_path / "qemu.conf"))
+    assert libvirt_conf.has_dynamic_ownership(str(tmp_path / "qemu.conf"))

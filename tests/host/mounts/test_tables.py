@@ -15,7 +15,7 @@ from odd_names import escaped, file_names
 
 from corolistener.host import shares, storage_probe
 from corolistener.host.mounts import tables
-from corolistener.host.nfs.stats import granted
+from corolistener.host.nfs.stats import read_nfs4_fields
 from corolistener.host.storage_probe import Probe, mount_of
 
 
@@ -40,11 +40,11 @@ def test_any_share_is_missed_and_found_beside_any_other_mount(name, other, sourc
         os.symlink(f"shares/{name}", "/mnt/link")
         mount(source, f"/mnt/others/{other}")
         Path("/mnt/fstab").write_bytes(b"nas:/a " + escaped(share) + b" nfs")
-        why = Probe().test("/mnt/link", [])
+        why = Probe().find_failure("/mnt/link", [])
         assert why == f"{share} is not mounted"
-        assert shares.refusal("/mnt/link/beats").isprintable()
+        assert shares.why_unfit_for_heartbeat("/mnt/link/beats").isprintable()
         mount(source, share)
-        assert Probe().test("/mnt/link", []) == ""
+        assert Probe().find_failure("/mnt/link", []) == ""
         found = mount_of("/mnt/link/web.img")
         assert (found.point, found.kind, found.source) == (share, "tmpfs", source)
         assert "size=4k" in found.options
@@ -83,7 +83,7 @@ def test_fstab_is_read_as_findmnt_reads_it(tmp_path_factory, drawn):
     fstab.write_bytes(b"".join(drawn) + b"nas:/last /last nfs")
     words = ["findmnt", "--fstab", "--tab-file", fstab, "--json", "--output", "SOURCE,TARGET,FSTYPE,OPTIONS"]
     rows = json.loads(os.fsdecode(subprocess.run(words, capture_output=True, check=True).stdout))["filesystems"]
-    ours = [(each.source, each.point, each.kind, ",".join(each.options) or None) for each in tables.listed(str(fstab))]
+    ours = [(each.source, each.point, each.kind, ",".join(each.options) or None) for each in tables.read_fstab(str(fstab))]
     assert ours == [tuple(row.values()) for row in rows]
 
 
@@ -101,7 +101,7 @@ def test_fstab_is_read_as_findmnt_reads_it(tmp_path_factory, drawn):
 def test_a_share_is_expected_if_systemd_would_mount_it(tmp_path, monkeypatch, rest, expected):
     (tmp_path / "fstab").write_text(f"nas:/a /srv//vms/ nfs {rest}\n")
     monkeypatch.setattr(storage_probe, "FSTAB", str(tmp_path / "fstab"))
-    assert (storage_probe.listed_point("/srv/vms/images") == "/srv/vms") == expected
+    assert (storage_probe.configured_mount_point("/srv/vms/images") == "/srv/vms") == expected
 
 
 def test_an_automount_is_missing_until_its_share_covers_it(tmp_path, monkeypatch):
@@ -110,13 +110,13 @@ def test_an_automount_is_missing_until_its_share_covers_it(tmp_path, monkeypatch
     (tmp_path / "fstab").write_text("nas:/a /srv/vms nfs noauto,x-systemd.automount\n")
     monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
     monkeypatch.setattr(storage_probe, "FSTAB", str(tmp_path / "fstab"))
-    assert shares.refusal("/srv/vms/beats") == "/srv/vms is not mounted"
+    assert shares.why_unfit_for_heartbeat("/srv/vms/beats") == "/srv/vms is not mounted"
     (tmp_path / "mounts").write_text(f"5 7 0:10 / /srv/vms rw - nfs4 nas:/a rw,vers=4.1\n{idle}")
-    assert shares.refusal("/srv/vms/beats") == ""
+    assert shares.why_unfit_for_heartbeat("/srv/vms/beats") == ""
 
 
 @given(file_names)
 def test_the_lease_is_found_at_any_mount_point(tmp_path_factory, name):
     stats = tmp_path_factory.getbasetemp() / "mountstats"
     stats.write_bytes(b"device a:/b mounted on /" + escaped(name) + b" with fstype nfs4\n\tnfsv4:\tlease_time=30\n")
-    assert granted(str(stats), f"/{name}") == {"lease_time": "30"}
+    assert read_nfs4_fields(str(stats), f"/{name}") == {"lease_time": "30"}

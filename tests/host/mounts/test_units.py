@@ -28,10 +28,10 @@ def test_any_point_is_found_in_any_form(tmp_path_factory, name):
         for section in ("Mount", "Automount"):
             text = form.format(section=section, where=point.replace("%", "%%"))
             (directory / f"{stem}.{section.lower()}").write_bytes(text.encode())
-        assert list(units.points(f"{directory}/*mount")) == [point, point]
+        assert list(units.read_mount_points(f"{directory}/*mount")) == [point, point]
 
 
 def test_a_unit_that_is_gone_or_masked_names_no_point(tmp_path):
     (tmp_path / "gone.mount").symlink_to("nowhere")
     (tmp_path / "masked.mount").symlink_to("/dev/null")
-    assert list(units.points(f"{tmp_path}/*mount")) == []
+    assert list(units.read_mount_points(f"{tmp_path}/*mount")) == []

@@ -6,7 +6,7 @@ import socketserver
 import threading
 
 from corolistener.host.nfs.client import LAST_FRAGMENT, UPDATE, Server
-from corolistener.host.nfs.xdr import Code, Op, Reader, Refused, words
+from corolistener.host.nfs.xdr import Code, Op, Reader, Refused, encode_words
 
 INVALID = 22
 BAD_SESSION = 10052
@@ -37,9 +37,9 @@ class Nas(socketserver.ThreadingTCPServer):
         super().server_close()
 
     def perform(self, operation, call):
-        client = call.fixed(8)
+        client = call.read_fixed(8)
         if operation == Op.EXCHANGE_ID:
-            return self._exchange(call.opaque().decode(), call.word())
+            return self._exchange(call.read_opaque().decode(), call.read_word())
         if operation == Op.CREATE_SESSION:
             self.clients[self._offered[client]] = client
         if client not in self.clients.values():
@@ -60,7 +60,7 @@ class Nas(socketserver.ThreadingTCPServer):
                 raise Refused(error)
         client = os.urandom(8)
         self._offered[client] = name
-        return client + words(1)
+        return client + encode_words(1)
 
 
 class _Connection(socketserver.StreamRequestHandler):
@@ -68,15 +68,15 @@ class _Connection(socketserver.StreamRequestHandler):
         with contextlib.suppress(ConnectionError):
             while mark := self.rfile.read(4):
                 reply = self._reply(Reader(self.rfile.read(int.from_bytes(mark) - LAST_FRAGMENT)))
-                self.wfile.write(words(LAST_FRAGMENT | len(reply)) + reply)
+                self.wfile.write(encode_words(LAST_FRAGMENT | len(reply)) + reply)
 
     def _reply(self, call):
-        accepted = words(call.word(), 1, 0, 0, 0, 0)
-        call.fixed(24)
-        call.opaque()  # the credentials
-        call.fixed(20)
-        operation = call.word()
+        accepted = encode_words(call.read_word(), 1, 0, 0, 0, 0)
+        call.read_fixed(24)
+        call.read_opaque()  # the credentials
+        call.read_fixed(20)
+        operation = call.read_word()
         try:
-            return accepted + words(0, 0, 1, operation, 0) + self.server.perform(operation, call)
+            return accepted + encode_words(0, 0, 1, operation, 0) + self.server.perform(operation, call)
         except Refused as error:
-            return accepted + words(error.code)
+            return accepted + encode_words(error.code)

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.host import storage_probe
-from corolistener.host.nfs.mounts import on_one_server, share_of
+from corolistener.host.nfs.mounts import are_isolatable_on_one_server, require_isolatable_share
 
 OPTIONS = "rw,vers=4.2,rsize=131072,hard,proto=tcp,timeo=600,sec=sys,local_lock=none,addr=198.51.100.10"
 
@@ -17,7 +17,7 @@ def mount(tmp_path, monkeypatch):
 
 def test_the_place_on_the_server(mount):
     mount(f"{OPTIONS},port=2050")
-    share = share_of("/srv/vms/beats")
+    share = require_isolatable_share("/srv/vms/beats")
     assert (share.server, share.path) == (("198.51.100.10", 2050), "/tank/my vms/beats")
     assert share.client.startswith("Linux NFSv4.2 ")
 
@@ -39,7 +39,7 @@ def test_the_place_on_the_server(mount):
 def test_another_mount_is_refused_with_its_reason(mount, old, new, why):
     mount(OPTIONS.replace(old, new))
     with pytest.raises(OSError, match=why):
-        share_of("/srv/vms")
+        require_isolatable_share("/srv/vms")
 
 
 def test_pnfs_is_refused(mount, tmp_path, monkeypatch):
@@ -48,15 +48,15 @@ def test_pnfs_is_refused(mount, tmp_path, monkeypatch):
     stats.write_text("device nas:/a mounted on /srv/vms with fstype nfs4\n\tnfsv4:\tsessions,pnfs=LAYOUT_NFSV4_1_FILES\n")
     monkeypatch.setattr("corolistener.host.nfs.mounts.MOUNT_STATS", str(stats))
     with pytest.raises(OSError, match="pNFS"):
-        share_of("/srv/vms")
+        require_isolatable_share("/srv/vms")
 
 
 def test_a_heartbeat_disk_may_be_elsewhere(mount):
     other = OPTIONS.replace("100.10", "100.11")
     mount(f"{OPTIONS}\n41 1 0:41 / /srv/other rw - nfs4 other:/tank {other}")
-    assert on_one_server(["/srv/vms/beats", "/srv/vms"])
-    assert not on_one_server(["/srv/other/beats", "/srv/vms"])
-    assert not on_one_server(["/dev/sdb", "/srv/vms"])
+    assert are_isolatable_on_one_server(["/srv/vms/beats", "/srv/vms"])
+    assert not are_isolatable_on_one_server(["/srv/other/beats", "/srv/vms"])
+    assert not are_isolatable_on_one_server(["/dev/sdb", "/srv/vms"])
 
 
 def test_a_second_address_of_the_server_is_refused(mount, tmp_path, monkeypatch):
@@ -69,7 +69,7 @@ def test_a_second_address_of_the_server_is_refused(mount, tmp_path, monkeypatch)
     connect("switch-0/xprt-0-tcp", "198.51.100.10")
     connect("switch-0/xprt-1-tcp", "198.51.100.10")
     connect("switch-1/xprt-2-tcp", "198.51.100.20")
-    assert on_one_server(["/srv/vms"])
+    assert are_isolatable_on_one_server(["/srv/vms"])
     connect("switch-0/xprt-3-tcp", "198.51.100.11")
     with pytest.raises(OSError, match=r"also go to 198\.51\.100\.11"):
-        share_of("/srv/vms")
+        require_isolatable_share("/srv/vms")

@@ -26,7 +26,7 @@ def disk(name, more=""):
 
 def mounts(machine):
     """Return the names of the files that have a mount over them."""
-    points = (each.point for each in tables.mounted(f"/proc/{machine.pid}/mountinfo"))
+    points = (each.point for each in tables.read_mountinfo(f"/proc/{machine.pid}/mountinfo"))
     return sorted(each.removeprefix(f"{machine.share}/") for each in points if each.startswith(f"{machine.share}/"))
 
 
@@ -91,7 +91,7 @@ def test_the_mount_of_a_user_stays(host, options):
 
 @pytest.mark.parametrize("refused", [True, False], ids=["refused", "ignored"])
 def test_a_mount_that_has_not_got_the_mark_is_undone_at_once(tmp_path, monkeypatch, refused):
-    real_call = kernel.call
+    real_call = kernel.system_call
     image = tmp_path / "a"
     image.touch()
 
@@ -105,9 +105,9 @@ def test_a_mount_that_has_not_got_the_mark_is_undone_at_once(tmp_path, monkeypat
         with pytest.raises(OSError, match=r"cannot mount it|has not set") as raised:
             protection.protect(str(image))
         assert not isinstance(raised.value, PermissionError), "the hook would not log that"
-        assert str(image) not in [each.point for each in tables.mounted(protection.MOUNTS)]
+        assert str(image) not in [each.point for each in tables.read_mountinfo(protection.MOUNTS)]
 
-    monkeypatch.setattr(kernel, "call", call)
+    monkeypatch.setattr(kernel, "system_call", call)
     monkeypatch.setattr(protection, "MOUNTS", "/proc/thread-self/mountinfo")
     in_mounts_of_its_own(protect)
 

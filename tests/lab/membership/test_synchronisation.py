@@ -18,7 +18,7 @@ from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.ring.membership import Membership
 from corolistener.effects.peer.hearing import Hearing
-from corolistener.host.threads import detached, started
+from corolistener.host.threads import run_in_thread, start_thread
 
 async def main():
     events = asyncio.Queue()
@@ -30,8 +30,8 @@ async def main():
     print("connected", flush=True)
     while not (isinstance(event := await events.get(), RingChanged) and event.nodes == (1,)):
         pass
-    held = [started(call) for call in (values.keys, nodes.local_get, group.local_nodeid, quorate.getquorate)]
-    await detached(lambda: votes.getinfo(0))
+    held = [start_thread(call) for call in (values.keys, nodes.local_get, group.local_nodeid, quorate.getquorate)]
+    await run_in_thread(lambda: votes.getinfo(0))
     await Hearing().is_node_heard(2)
     print("votes and links are known", flush=True)
     await asyncio.gather(*map(asyncio.wrap_future, held))

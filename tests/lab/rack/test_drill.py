@@ -17,7 +17,7 @@ for _ in range(600):
     for name in os.listdir(f"/proc/{sys.argv[1]}/fd"):
         with contextlib.suppress(OSError):
             if os.readlink(f"/proc/{sys.argv[1]}/fd/{name}").startswith("/dev/watchdog"):
-                with Process(int(sys.argv[1])) as daemon, open(daemon.borrow(int(name)), "wb") as device:
+                with Process(int(sys.argv[1])) as daemon, open(daemon.copy_descriptor(int(name)), "wb") as device:
                     if fcntl.ioctl(device, WDIOC_GETTIMEOUT, NUMBER.pack(0)) == NUMBER.pack(10):
                         fcntl.ioctl(device, WDIOC_SETTIMEOUT, NUMBER.pack(20))
     time.sleep(0.5)

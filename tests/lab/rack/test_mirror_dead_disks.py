@@ -238,7 +238,7 @@ console = os.open("/dev/kmsg", os.O_WRONLY)
 mirror = os.open("/dev/mirror/web", os.O_RDONLY | os.O_DIRECT)
 states = os.open("/proc/drbd", os.O_RDONLY)
 block = mmap.mmap(-1, 4096)
-kernel.call("mlockall", MCL_CURRENT)
+kernel.system_call("mlockall", MCL_CURRENT)
 fcntl.ioctl(os.open("/", os.O_RDONLY), EXT4_IOC_SHUTDOWN, struct.pack("I", NO_FLUSH))
 os.write(console, b"<2>the system's disk is dead\\n")
 for _ in range(3000):

@@ -19,7 +19,7 @@ Stamp = tuple[str, int, int, int]
 
 def is_local(place: Place) -> bool:
     """Return whether no other host can have these very files. Others are never copied, replaced or removed."""
-    return not storage_probe.names_devices(place.path) and not storage_probe.mount_of(place.path).remote
+    return not storage_probe.is_device_path(place.path) and not storage_probe.mount_of(place.path).remote
 
 
 def _list_file_names(place: Place) -> list[str]:
@@ -57,7 +57,7 @@ def _read_once(place: Place) -> Files:
     room = BYTES_MOST
     for name in _list_file_names(place):
         with contextlib.suppress(FileNotFoundError):
-            found[name], _ = files.read(Path(place.directory, name), room, follow=False)
+            found[name], _ = files.read_limited(Path(place.directory, name), room, follow=False)
             room -= len(found[name])
     return found
 
@@ -66,7 +66,7 @@ def sync_to_disk(place: Place) -> None:
     """Write the files to the disk, which QEMU and swtpm do not. After a power loss, they must not be older than their copy."""
     for name in _list_file_names(place):
         with contextlib.suppress(FileNotFoundError):
-            files.sync(Path(place.directory, name))
+            files.sync_file_and_entry(Path(place.directory, name))
 
 
 def write_files(place: Place, wanted: Files) -> None:
@@ -76,7 +76,9 @@ def write_files(place: Place, wanted: Files) -> None:
     directory.mkdir(mode=0o711 if place.file else 0o700, exist_ok=True)
     status = directory.stat()
     for name, data in wanted.items():
-        files.put(directory / name, data, files.Owner(0o600, status.st_uid, status.st_gid), directory / f"{name}.new")
+        files.write_atomically(
+            directory / name, data, files.Owner(0o600, status.st_uid, status.st_gid), directory / f"{name}.new"
+        )
 
 
 def remove_all_except(place: Place, keep: Files) -> None:
@@ -88,7 +90,7 @@ def remove_all_except(place: Place, keep: Files) -> None:
 
 def discard_if_default_place(place: Place) -> None:
     """Remove the files if libvirt has chosen their place, and no user has linked or mounted it elsewhere."""
-    plain = place.path.startswith(f"{LIBVIRT}/") and storage_probe.followed(place.path) == place.path
+    plain = place.path.startswith(f"{LIBVIRT}/") and storage_probe.resolve_local_links(place.path) == place.path
     if not plain or storage_probe.mount_of(place.path) != storage_probe.mount_of(LIBVIRT):
         return
     remove_all_except(place, {})

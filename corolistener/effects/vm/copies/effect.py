@@ -41,8 +41,8 @@ from corolistener.effects.vm.starting import Text, read_canonical_definition
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
 from corolistener.host import files
-from corolistener.host.hypervisor.baseline import checksum_of
-from corolistener.host.threads import detached
+from corolistener.host.hypervisor.baseline import checksum_of_files
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
 T = TypeVar("T")
@@ -87,13 +87,13 @@ class BelongingsEffect:
             await self._report_changed_files()
             if looks % TIDY_EVERY == 0:
                 with contextlib.suppress(OSError):
-                    await detached(partial(self.store.expire_all_except, self._hypervisor.managed))
+                    await run_in_thread(partial(self.store.expire_all_except, self._hypervisor.managed))
 
     async def _report_changed_files(self) -> None:
         places = {
             each.uuid: each.belongings for each in self._hypervisor.current_host_state().managed.values() if each.belongings
         }
-        found = await detached(partial(_change_stamps_by_vm, places)) if places else {}
+        found = await run_in_thread(partial(_change_stamps_by_vm, places)) if places else {}
         for uuid, stamps in found.items():
             if stamps != self._stamps.get(uuid, []):
                 self._observe(BelongingsChanged(uuid))
@@ -115,7 +115,7 @@ class BelongingsEffect:
     async def perform(self, action: BelongingsAction) -> Outcome:
         """Carry out one action. Raises EffectError."""
         if isinstance(action, FetchCopy):
-            if not await detached(partial(self.store.verify_and_touch, action.uuid, action.sha256)):
+            if not await run_in_thread(partial(self.store.verify_and_touch, action.uuid, action.sha256)):
                 await self._run_under_vm_lock(
                     action.uuid, partial(self.store.store_copy, action.uuid, await self._fetch(action))
                 )
@@ -125,7 +125,7 @@ class BelongingsEffect:
             case SaveCopy():
                 seen = self._require_inspection(vm.name, vm.uuid)
                 local = self._make_vm_files(vm.name, vm.uuid, seen.belongings)
-                before = await self._run_under_vm_lock(vm.uuid, partial(checksum_of, copied_paths(seen)))
+                before = await self._run_under_vm_lock(vm.uuid, partial(checksum_of_files, copied_paths(seen)))
                 sha256 = await self._run_under_vm_lock(
                     vm.uuid, partial(local.save_copy, action, active=seen.observed is not None)
                 )
@@ -173,7 +173,7 @@ class BelongingsEffect:
         def read_places() -> Mapping[Kind, Place]:
             return copied_places(domain_xml.parse_content(self._definition(vm.name, vm.definition).decode()), rules)
 
-        return self._make_vm_files(vm.name, vm.uuid, await detached(read_places))
+        return self._make_vm_files(vm.name, vm.uuid, await run_in_thread(read_places))
 
     def _make_vm_files(self, name: VmName, uuid: str, places: Mapping[Kind, Place]) -> VmFiles:
         loop = asyncio.get_running_loop()
@@ -230,9 +230,9 @@ class BelongingsEffect:
                 lock.release()
 
         try:
-            return await detached(wrap_errors_as_fault(work_under_lock))
+            return await run_in_thread(wrap_errors_as_fault(work_under_lock))
         except OSError as error:
-            raise EffectError("copy", files.words(error, self._directory)) from None
+            raise EffectError("copy", files.describe_error(error, self._directory)) from None
         except (Fault, ElementTree.ParseError) as error:
             raise EffectError("copy", str(error)) from None
 

@@ -39,7 +39,7 @@ class CopyStore:
     def read_copy(self, uuid: str, sha256: str) -> bytes:
         """Return a copy."""
         path = self._copy_path(uuid, sha256)
-        copy, _ = files.read(path, COPY_MOST, follow=False)
+        copy, _ = files.read_limited(path, COPY_MOST, follow=False)
         if checksum(copy) != sha256:
             raise OSError(errno.EIO, "the copy is damaged", str(path))
         return copy
@@ -119,7 +119,7 @@ class CopyStore:
                 if not folder.exists():
                     folder.mkdir(mode=0o700)
                     files.sync_directory(folder.parent)
-            files.put(path, copy, files.Owner(0o600), path.with_name("new"))
+            files.write_atomically(path, copy, files.Owner(0o600), path.with_name("new"))
             others = set(path.parent.glob(f"*{SUFFIX}")) - {path, self._copy_path(uuid, self._current(uuid))}
             for old in sorted(others, key=os.path.getmtime, reverse=True)[KEPT - 1 :]:
                 old.unlink()

@@ -46,7 +46,7 @@ class Examiner:
 
     def _ensure_probe_process(self) -> socket.socket | None:
         if self._process is None:
-            with workers.free_lock(self._lock) as lock:
+            with workers.acquire_worker_slot(self._lock) as lock:
                 if lock is None:
                     return None
                 self._process = workers.spawn([probe.__file__], lock)

@@ -7,7 +7,7 @@ import zlib
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe, systemd
 from corolistener.host.programs import Programs
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 AGAIN_S = 5.0
 LIMIT_S = 180.0
@@ -38,11 +38,11 @@ class Mount:
     async def _try_to_mount(self, point: str) -> None:
         """systemd is asked if it knows the mount, so that its order, its log and an operator's mask apply."""
         state = ""
-        if systemd.systemd():
+        if systemd.is_running():
             state = await self._run_for_output("systemctl", "show", "--property=LoadState", point)
         if state not in ("", "LoadState=not-found"):
             await self._run_for_output("systemctl", "start", "--job-mode=fail", point)
-        elif await detached(lambda: storage_probe.in_fstab(point)):
+        elif await run_in_thread(lambda: storage_probe.is_in_fstab(point)):
             await self._run_for_output("mount", "--target", point)
         await asyncio.sleep(AGAIN_S)
 
@@ -55,7 +55,7 @@ class Mount:
         if not point:
             return
         with contextlib.suppress(EffectError):
-            if await detached(systemd.runs_this_process):
+            if await run_in_thread(systemd.runs_this_process):
                 mount = await self._run_for_output("systemd-escape", "--path", "--suffix=mount", point)
                 quoted = mount.replace("\\", "\\\\")  # systemd-run removes one level of backslashes
                 await self._run_for_output(
@@ -71,7 +71,7 @@ class Mount:
     async def _run_for_output(self, *words: str) -> str:
         """Run a program, and return its output. The next test of the storage shows whether it has helped."""
         try:
-            _, output = await asyncio.wait_for(self._programs.output(words, b""), LIMIT_S)
+            _, output = await asyncio.wait_for(self._programs.run_with_output(words, b""), LIMIT_S)
         except OSError:
             return ""
         return output.strip()

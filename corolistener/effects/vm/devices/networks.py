@@ -14,7 +14,7 @@ from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.devices.ports import NET
 from corolistener.effects.vm.needs import exists_on_this_node
 from corolistener.host.local_node import GUEST_PORT
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 
 NETWORKS_MOST = 256
 """Maximum number of networks in a node's report."""
@@ -41,7 +41,7 @@ class Networks:
         return self._known
 
     async def _fetch_networks(self, lines: Lines, needs: Collection[str]) -> None:
-        self._known = await detached(partial(_read_needed_networks, lines, needs))
+        self._known = await run_in_thread(partial(_read_needed_networks, lines, needs))
 
 
 def _read_needed_networks(lines: Lines, needs: Collection[str]) -> tuple[Network, ...]:

@@ -67,7 +67,7 @@ def file_identity(path: str) -> Identity | None:
     Unlike stat, this does not ask the file's server, and does not make NFS write the file's cache back.
     """
     found = ctypes.create_string_buffer(STATX.size)
-    kernel.call("statx", AT_FDCWD, os.fsencode(path), DONT_SYNC, TYPE_AND_INODE, found)
+    kernel.system_call("statx", AT_FDCWD, os.fsencode(path), DONT_SYNC, TYPE_AND_INODE, found)
     mode, inode, node, system = STATX.unpack(found.raw)
     if stat.S_ISBLK(mode):
         return Identity(node, None)
@@ -99,7 +99,7 @@ def why_open_file_is_dead(pid: int, number: int, block: bool) -> str:
     The read uses the process's own open file, because NFS refuses only the owner of a lost lock.
     """
     with contextlib.ExitStack() as stack:
-        descriptor = stack.enter_context(kernel.Process(pid)).borrow(number)
+        descriptor = stack.enter_context(kernel.Process(pid)).copy_descriptor(number)
         stack.callback(_close_quietly, descriptor)
         os.posix_fadvise(descriptor, 0, CACHED, os.POSIX_FADV_DONTNEED)  # the page cache answers long after a failure
         why = ""

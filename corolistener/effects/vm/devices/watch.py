@@ -24,7 +24,7 @@ from corolistener.effects.vm.inspection import Inspection, Rules
 from corolistener.effects.vm.settings import QEMU
 from corolistener.effects.vm.storages import POOL, find_shared_storage
 from corolistener.effects.vm.upkeep import Tell
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
 EVERY_S, ROUTINE_S = 3.0, 15.0
@@ -148,7 +148,7 @@ class DeviceWatch:
             return
         steady = self._update_watched_instances(host)
         if unknown := [name for name, each in steady.items() if each.pid is None]:
-            pids = await detached(host.rules.driver.instance_numbers_by_uuid)
+            pids = await run_in_thread(host.rules.driver.instance_numbers_by_uuid)
             for name in unknown:
                 steady[name].pid = pids.get(host.managed[name].uuid, 0)
         for name, watched in steady.items():
@@ -209,7 +209,7 @@ class DeviceWatch:
         loose = [port for port in watched.attached.ports if port.name in found.keys() & before.keys()]
         mended = False
         for port in loose if len(watched.reattached) < REATTACHED_MOST else ():
-            if await detached(partial(ports.reattach_to_bridge, port)):
+            if await run_in_thread(partial(ports.reattach_to_bridge, port)):
                 del found[port.name]
                 mended = True
                 self._told("vm-port-reattached", {"vm": name, "port": port.name, "bridge": port.bridge})
@@ -290,7 +290,7 @@ async def _clear_errors_after_new_writes(lines: Lines, name: VmName, watched: Wa
         elif _loop_time_s() >= max(errors.at + EVERY_S, errors.counted_at + ROUTINE_S):
             errors.counted_at = _loop_time_s()
             with contextlib.suppress(Fault):
-                writes = await detached(wrap_errors_as_fault(partial(count_successful_writes, targets[alias])))
+                writes = await run_in_thread(wrap_errors_as_fault(partial(count_successful_writes, targets[alias])))
                 if errors.writes is None:
                     errors.writes = writes
                 elif writes > errors.writes and _loop_time_s() >= errors.at + QUIET_S and watched.errors.get(alias) is errors:

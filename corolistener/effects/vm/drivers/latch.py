@@ -22,7 +22,7 @@ from corolistener.core.protocol import commands
 from corolistener.effects.vm.connections import Domain
 from corolistener.effects.vm.storages import LOCAL_LOCKS
 from corolistener.errors import EffectError
-from corolistener.host.storage_probe import followed, mount_of
+from corolistener.host.storage_probe import mount_of, resolve_local_links
 
 NAME = "corolistener-latch"
 SPARE = f"{NAME}-spare"
@@ -208,7 +208,7 @@ def _image_path_of_node(name: str) -> str:
 
 
 def has_common_locks(path: str) -> bool:
-    is_file = path.startswith("/") and not followed(path).startswith("/dev/")
+    is_file = path.startswith("/") and not resolve_local_links(path).startswith("/dev/")
     return is_file and LOCAL_LOCKS.isdisjoint(mount_of(path).options)
 
 

@@ -58,9 +58,9 @@ def kill_at_once(uuid: str, probe: Callable[[], bool] = lambda: False) -> bool:
     process = None if pid is None else _open_process_of_vm(pid, uuid)
     if process is not None:
         with process, contextlib.suppress(OSError):
-            process.signal(signal.SIGKILL)
+            process.send_signal(signal.SIGKILL)
             found = probe()
-            process.wait(KILL_MS / 1000)
+            process.wait_for_exit(KILL_MS / 1000)
     return found
 
 
@@ -81,8 +81,8 @@ def _signal_and_wait(process: kernel.Process, force: bool = True) -> bool:
     """Send SIGTERM, then SIGKILL if `force` is True. Return whether all threads of the process have exited."""
     for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL if force else signal.SIGTERM, KILL_MS)):
         with contextlib.suppress(OSError):
-            process.signal(number)
-        if process.wait(limit_ms / 1000):
+            process.send_signal(number)
+        if process.wait_for_exit(limit_ms / 1000):
             return True
     return False
 

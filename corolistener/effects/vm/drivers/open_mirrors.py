@@ -27,7 +27,7 @@ def require_no_other_holder(vm: str) -> None:
     if not names:
         return
     qemu = jobs.qemu_pid_of(vm)
-    holders = device_holders.find(names)
+    holders = device_holders.find_by_numbers(names)
     used = {each.device for each in holders if each.pid == qemu}
     others = [each for each in holders if each.device in used and each.pid != qemu and each.program != LOCK_DAEMON]
     if lasting := _wait_for_lasting_holders(others):
@@ -40,7 +40,7 @@ def _wait_for_lasting_holders(holders: list[Holder]) -> list[Holder]:
         if not holders:
             break
         time.sleep(PAUSE_S)
-        present = device_holders.find({each.device for each in holders})
+        present = device_holders.find_by_numbers({each.device for each in holders})
         holders = [each for each in holders if each in present]
     return holders
 
@@ -50,7 +50,7 @@ def _published_mirror_devices() -> dict[int, str]:
     found = {}
     with contextlib.suppress(FileNotFoundError):
         for name in os.listdir(mirrors.DIRECTORY):
-            number = device_holders.number_of(mirrors.device_path_of(name))
+            number = device_holders.device_number(mirrors.device_path_of(name))
             if number is not None and run_files.has_device_link(name):
                 found[number] = name
     return found

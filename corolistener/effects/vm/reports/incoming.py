@@ -13,7 +13,7 @@ import libvirt
 from corolistener.core.protocol.events import ArrivalEnded, Event
 from corolistener.effects.vm.connections import Told
 from corolistener.host.hypervisor import domain_log
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
 ARRIVES = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_STARTED_MIGRATED)
@@ -60,7 +60,7 @@ class Incoming:
         """Report that the guest has never run, if QEMU's exit was orderly and nothing has happened to the VM since."""
         for wait_s in LOG_WAITS_S:
             await asyncio.sleep(wait_s)
-            orderly = await detached(lambda: domain_log.has_exited_in_order(name, self._logs))
+            orderly = await run_in_thread(lambda: domain_log.has_exited_in_order(name, self._logs))
             if self._ended.get(name) is not end:
                 return
             if orderly:

@@ -16,9 +16,9 @@ import libvirt
 from corolistener.core.protocol.events import Event, MigratedAway
 from corolistener.effects.vm.connections import Told
 from corolistener.effects.vm.inspection import Inspection
-from corolistener.host.files import Owner, put
+from corolistener.host.files import Owner, write_atomically
 from corolistener.host.hypervisor import domain_log
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
 FILE = "generations.json"
@@ -66,7 +66,7 @@ class Migrated:
         if not ended:
             return []
         known = {name for name in ended if name in sights and sights[name].meaning.migrated}
-        return await detached(lambda: [name for name in ended if name in known or domain_log.has_migrated(name)])
+        return await run_in_thread(lambda: [name for name in ended if name in known or domain_log.has_migrated(name)])
 
     def on_all_vms_inspected(self, sights: Mapping[VmName, Inspection], logged: list[VmName]) -> None:
         """Take note of the state of all VMs, and of the result of `find_migrated_away`."""
@@ -81,7 +81,7 @@ class Migrated:
     async def load_generations(self, state: str) -> None:
         """Continue from the file of the former daemon."""
         with contextlib.suppress(OSError, ValueError, TypeError):
-            stored = dict(json.loads(await detached(Path(state, FILE).read_bytes)))
+            stored = dict(json.loads(await run_in_thread(Path(state, FILE).read_bytes)))
             self._last = {VmName(name): (str(uuid), int(generation)) for name, (uuid, generation) in stored.items()}
 
     async def save_generations_forever(self, state: str) -> None:
@@ -90,7 +90,9 @@ class Migrated:
             self._due.clear()
             text = json.dumps(self._last).encode()
             try:
-                await detached(partial(put, Path(state, FILE), text, Owner(0o600), Path(state, f".{FILE}.new")))
+                await run_in_thread(
+                    partial(write_atomically, Path(state, FILE), text, Owner(0o600), Path(state, f".{FILE}.new"))
+                )
             except OSError:
                 self._due.set()
             await asyncio.sleep(REST_S)

@@ -10,7 +10,7 @@ from corolistener.core.protocol.events import Defined, DefinitionSeen, Event, Li
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import Inspection, read_file_stamp
-from corolistener.host.mounts.tables import contains
+from corolistener.host.mounts.tables import contains_path
 from corolistener.ids import VmName
 
 
@@ -77,7 +77,7 @@ def written_paths(inspected: Inspection, pools: Mapping[str, str]) -> list[str]:
     storages = sorted(pools.get(each, each) for each in inspected.observed.vm.storages)
     paths = [each for each in (*storages, *sorted(inspected.parsed.live.data)) if each.startswith("/")]
     if mirrors_of(inspected.observed.vm):
-        return [each for each in paths if not contains(mirrors.DIRECTORY, os.path.normpath(each))]
+        return [each for each in paths if not contains_path(mirrors.DIRECTORY, os.path.normpath(each))]
     return paths
 
 

@@ -20,7 +20,7 @@ from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.trial import asking, packages
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached
+from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
 LOOK_S = 2.0
@@ -104,7 +104,7 @@ class Trials:
 
     async def _invalidate_if_host_changed(self, lines: Lines) -> None:
         """Make all trials due after a restart of libvirtd, or a change of the node's resources or packages."""
-        host = (lines, self._hypervisor.room.lacks, await detached(packages.read_change_stamp))
+        host = (lines, self._hypervisor.room.lacks, await run_in_thread(packages.read_change_stamp))
         if host != self._host:
             self._host = host
             self._memo_until = 0.0
@@ -131,7 +131,9 @@ class Trials:
 
     async def _run_and_record_trial(self, lines: Lines, name: VmName, trial: Trial) -> None:
         try:
-            trial.why = await detached(wrap_errors_as_fault(partial(self._why_start_would_fail, lines, name, trial.definition)))
+            trial.why = await run_in_thread(
+                wrap_errors_as_fault(partial(self._why_start_would_fail, lines, name, trial.definition))
+            )
         except (Fault, EffectError, ParseError):
             trial.failures += 1
             trial.due = monotonic() + RETRY.delay_ms(trial.failures) / 1000

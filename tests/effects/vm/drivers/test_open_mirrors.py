@@ -41,8 +41,8 @@ def looks(tmp_path, monkeypatch):
     monkeypatch.setattr(mirrors, "DIRECTORY", str(links))
     monkeypatch.setattr(jobs, "STATUS", str(tmp_path))
     monkeypatch.setattr(open_mirrors, "PAUSE_S", 0)
-    monkeypatch.setattr(device_holders, "find", find)
-    monkeypatch.setattr(device_holders, "number_of", lambda path: NUMBERS[path.rpartition("/")[2]])
+    monkeypatch.setattr(device_holders, "find_by_numbers", find)
+    monkeypatch.setattr(device_holders, "device_number", lambda path: NUMBERS[path.rpartition("/")[2]])
     monkeypatch.setattr(libvirt_qemu, "qemuMonitorCommand", Guest.monitor)
     return found
 

@@ -67,7 +67,7 @@ def test_the_log_counts_for_a_vm_without_an_instance(sights, expected):
 @pytest.mark.usefixtures("log_says_migrated")
 @pytest.mark.parametrize("failures", [0, 1])
 def test_the_next_daemon_knows_the_generation_that_has_left(tmp_path, monkeypatch, failures):
-    write = migrated.put
+    write = migrated.write_atomically
     attempts = []
 
     def put(*arguments):
@@ -76,7 +76,7 @@ def test_the_next_daemon_knows_the_generation_that_has_left(tmp_path, monkeypatc
             raise OSError("the disk is full")
         write(*arguments)
 
-    monkeypatch.setattr(migrated, "put", put)
+    monkeypatch.setattr(migrated, "write_atomically", put)
     monkeypatch.setattr(migrated, "REST_S", 0)
     former, _ = watcher()
     reports, events = watcher()

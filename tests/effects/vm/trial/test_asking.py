@@ -9,7 +9,7 @@ import pytest
 from lab.hypervisor import domain_xml
 
 from corolistener.effects.vm.trial.asking import why_start_would_fail
-from corolistener.host.threads import started
+from corolistener.host.threads import start_thread
 
 EMULATOR = "<emulator>/usr/bin/qemu-system-x86_64</emulator>"
 RBD = "<disk type='network'><source protocol='rbd' name='a/b'><host name='127.0.0.1'/>{}</source><target dev='vdb'/></disk>"
@@ -104,7 +104,7 @@ def test_a_share_that_hangs_is_not_touched(qemu):
     device = os.open("/dev/fuse", os.O_RDWR)
     try:
         assert qemu.libvirtd.node.popen(["sh", "-ec", mount], stdin=device).wait(60) == 0
-        assert started(lambda: tried(qemu, xml)).result(60) == ""
-        assert started(lambda: tried(qemu, xml.replace("/usr/bin", "/run/hung"), ["/run/hung"])).result(60) == ""
+        assert start_thread(lambda: tried(qemu, xml)).result(60) == ""
+        assert start_thread(lambda: tried(qemu, xml.replace("/usr/bin", "/run/hung"), ["/run/hung"])).result(60) == ""
     finally:
         os.close(device)
