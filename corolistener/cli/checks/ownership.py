@@ -14,7 +14,7 @@ from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, hypervisor_kind_of
 from corolistener.host.hypervisor import libvirt_conf
-from corolistener.integrations.libvirt_hook.sources import ids_of
+from corolistener.integrations.libvirt_hook.sources import parse_uid_and_gid
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def _access_test_option(use: "Use", chowns: bool) -> str:
 def _check_access_as_user(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
     """Try the disks of one user. In libvirt's `label`, USER:GROUP, a plus sign marks a number."""
     try:
-        uid, gid = ids_of(label)
+        uid, gid = parse_uid_and_gid(label)
     except KeyError:
         yield Finding(
             ERROR, "vms", f"a VM must run as {label}, and this node has no such user or group", code=codes.DISK_UNUSABLE

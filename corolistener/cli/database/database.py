@@ -117,7 +117,7 @@ def _run_kept(args: argparse.Namespace) -> int:
         raise RequestRefused("not-used", NOT_USED)
     data = Directory(directory)
     with data.as_owner():
-        sets = {each.name: each for each in kept.listed(data)}
+        sets = {each.name: each for each in kept.list_backups(data)}
         if args.remove is None:
             rows = [_kept_data_row(each) for each in sets.values()]
             print(
@@ -134,4 +134,4 @@ def _run_kept(args: argparse.Namespace) -> int:
 
 def _kept_data_row(each: kept.Kept) -> tuple[str, ...]:
     commits = "unknown" if each.transactions is None else str(each.transactions)
-    return each.name, commits, format_bytes(kept.bytes_in(each.path)), each.path, each.why
+    return each.name, commits, format_bytes(kept.total_file_bytes(each.path)), each.path, each.why

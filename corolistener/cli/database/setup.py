@@ -22,7 +22,7 @@ from corolistener.effects.keys import keys
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import files, systemd, text_files
 from corolistener.integrations.postgresql import provision, requirements
-from corolistener.integrations.postgresql.directory import CONFIGURATIONS, Directory, read
+from corolistener.integrations.postgresql.directory import CONFIGURATIONS, Directory, read_text_or_empty
 from corolistener.integrations.postgresql.provision import Step
 from corolistener.settings import schema
 from corolistener.settings.schema import Settings
@@ -49,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
     with data.as_owner():
         addresses, joins = [node["ip"] for node in status["nodes"]], _must_replace_local_data(data, status, args.replace)
         wanted = provision.Wanted(password, addresses, joins, _synchronous_standby_names(args, status))
-        plan = provision.steps(data, wanted)
+        plan = provision.plan_steps(data, wanted)
     ours = _settings_steps(settings, data)
     if not plan and not ours:
         print("this node is set up")
@@ -71,25 +71,29 @@ def _resolve_data_directory(args: argparse.Namespace, settings: Settings) -> Dir
     if args.directory and given.directory and os.path.abspath(args.directory) != os.path.normpath(given.directory):
         raise RequestRefused("refused", f"{settings.path} names another data directory, {given.directory}")
     data = Directory(given.directory or os.path.abspath(args.directory or _find_only_debian_cluster()))
-    if not data.version and not data.debian() and not given.directory:
+    if not data.version and not data.debian_config_directory() and not given.directory:
         raise RequestRefused("refused", f"{data.path} is not a data directory of PostgreSQL: pg_createcluster makes one")
     if given.directory:
         data.unit, data.port = given.unit or "", str(given.port)
     else:
         data.unit = given.unit or _debian_unit_name(data)
         with data.as_owner():
-            data.port = requirements.configured(data, "port")
+            data.port = requirements.read_configured_setting(data, "port")
     data.user = given.user or provision.ROLE
     data.password_file = given.password_file or f"{data.owner.pw_dir}/corolistener.pgpass"
     return data
 
 
 def _debian_unit_name(data: Directory) -> str:
-    return "postgresql@{}-{}.service".format(*data.debian().split("/")[-2:]) if data.debian() and systemd.is_running() else ""
+    return (
+        "postgresql@{}-{}.service".format(*data.debian_config_directory().split("/")[-2:])
+        if data.debian_config_directory() and systemd.is_running()
+        else ""
+    )
 
 
 def _find_only_debian_cluster() -> str:
-    texts = (read(str(path)) for path in sorted(Path(CONFIGURATIONS).glob("*/*/postgresql.conf")))
+    texts = (read_text_or_empty(str(path)) for path in sorted(Path(CONFIGURATIONS).glob("*/*/postgresql.conf")))
     found = [named[1] for text in texts if (named := re.search(r"(?m)^[ \t]*data_directory\s*+=?\s*+'(.*?)'", text))]
     if len(found) != 1:
         many = f"PostgreSQL has several clusters here: choose one with --directory ({', '.join(found)})"
@@ -101,15 +105,15 @@ def _find_only_debian_cluster() -> str:
 def _must_replace_local_data(data: Directory, status: Status, replace: bool) -> bool:
     """Return whether the local database must give way to the cluster's. Raises RequestRefused if it has tables,
     unless the user wants to `replace` it."""
-    database, system = status["database"], data.system()
-    if database is None or not system or data.marked("rewinding"):
+    database, system = status["database"], data.system_identifier()
+    if database is None or not system or data.has_marker("rewinding"):
         return False
     others = {it["system"]: it["empty"] for it in database["replicas"] if it["system"] and it["node"] != status["node"]["id"]}
     rivals = {database["system"]: False} if database["system"] else others
     if not rivals or system in rivals:
         return False
-    if data.empty() or all(rivals.values()):
-        return data.empty()
+    if data.has_no_user_data() or all(rivals.values()):
+        return data.has_no_user_data()
     if not replace:
         why = f"{data.path} has tables, but another node has the cluster's database"
         raise RequestRefused("refused", f"{why}: with --replace, this command stops the server and keeps its data aside")

@@ -85,10 +85,12 @@ def _run_choose(args: argparse.Namespace) -> int:
     found: StackChoice = {"stack": None, "error": None, "parameters": [], "text": ""}
     try:
         if args.plug is not None:
-            choice.plug(pool, *args.plug)
+            choice.require_sr_attachable(pool, *args.plug)
             found["text"] = f"SR {args.plug[0]} may be attached"
         else:
-            found["stack"], demands = choice.choose(pool, _read_installed_stacks(Path(args.root)), args.stack, args.heartbeat)
+            found["stack"], demands = choice.choose_stack(
+                pool, _read_installed_stacks(Path(args.root)), args.stack, args.heartbeat
+            )
             because = ", ".join(map(str, demands)) or ("it was asked for" if args.stack else "it is the default")
             found["text"] = f"{found['stack']}, because {because}"
     except choice.StackError as error:

@@ -26,7 +26,7 @@ def _run_install(args: argparse.Namespace) -> int:
     program = shutil.which(facts["program"]) or facts["program"]
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        for name, (content, mode) in programs.files(settings.paths.run, program, facts["settings"]).items():
+        for name, (content, mode) in programs.stack_files(settings.paths.run, program, facts["settings"]).items():
             new = directory / f".{name}.{os.getpid()}"
             new.write_bytes(content)
             new.chmod(mode)

@@ -15,14 +15,14 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str) ->
     - `marks`: the directory of the mirrors' marks.
     """
     if operation == "release":
-        protection.release_noted(record)
+        protection.unmount_recorded(record)
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
     match operation:
         case "start":
-            formats.refuse_harmful(domain, libvirt, marks)
+            formats.refuse_harmful_qcow2_use(domain, libvirt, marks)
             owners.give_devices(domain, libvirt)
         case "started" if owners.is_managed(domain, managed):
-            resume.refuse_unwritable(domain, libvirt)
+            resume.refuse_unwritable_arrival(domain, libvirt)
         case "stopped":
             owners.protect_images(domain, managed, libvirt)
         case "release":

@@ -12,13 +12,13 @@ from pathlib import Path
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import image_use
-from corolistener.integrations.libvirt_hook.refusals import refuse
-from corolistener.integrations.libvirt_hook.sources import paths_of
+from corolistener.integrations.libvirt_hook.refusals import exit_with_refusal
+from corolistener.integrations.libvirt_hook.sources import paths_of_source
 
 
-def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
+def refuse_harmful_qcow2_use(domain: Element, libvirt: str, marks: str) -> None:
     """Exit if the VM would harm the image of a marked mirror. Each mark in the directory `marks` has a mirror's path."""
-    images = {os.path.realpath(link): link for link in _marked(marks)}
+    images = {os.path.realpath(link): link for link in _marked_mirror_paths(marks)}
     if not images:
         return
     for disk in domain.iterfind("devices/disk"):
@@ -26,14 +26,14 @@ def refuse_harmful(domain: Element, libvirt: str, marks: str) -> None:
         harm = image_use.describe_harm(disk)
         if source is None or not harm:
             continue
-        for path in paths_of(source, libvirt):
+        for path in paths_of_source(source, libvirt):
             if path.startswith("/dev/") and (link := images.get(os.path.realpath(path))):  # a share may hang
                 why = f"{link} holds a qcow2 image, {harm}"
                 mend = f"give virt-install `--disk {link},cache=none,driver.type=qcow2,bus=virtio`, or use `virsh edit`"
-                refuse(f"{domain.findtext('name')} does not start: {why}; {mend}")
+                exit_with_refusal(f"{domain.findtext('name')} does not start: {why}; {mend}")
 
 
-def _marked(marks: str) -> Iterator[str]:
+def _marked_mirror_paths(marks: str) -> Iterator[str]:
     for each in glob.glob(f"{glob.escape(marks)}/*.qcow2"):
         with contextlib.suppress(FileNotFoundError):  # that mirror has just left this host
             yield Path(each).read_text()

@@ -17,18 +17,25 @@ from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import libvirt_conf
 from corolistener.integrations.libvirt_hook import formats, protection, refusals, sharing
-from corolistener.integrations.libvirt_hook.sources import ids_of, is_written, label_of, paths_of, tops_of, variables_of
+from corolistener.integrations.libvirt_hook.sources import (
+    dac_owner_label,
+    firmware_variable_sources,
+    is_writable_disk,
+    parse_uid_and_gid,
+    paths_of_source,
+    top_layer_sources,
+)
 
 
 def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "") -> None:
     """The entry of an earlier release's hook, which stays installed until the next daemon starts. See `calls.main`."""
     if operation == "release":
-        protection.release_noted(record)
+        protection.unmount_recorded(record)
         return
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
     if operation == "start":
         if marks:
-            formats.refuse_harmful(domain, libvirt, marks)
+            formats.refuse_harmful_qcow2_use(domain, libvirt, marks)
         give_devices(domain, libvirt)
     elif operation == "stopped":
         protect_images(domain, managed, libvirt, record)
@@ -36,42 +43,42 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "
 
 def give_devices(domain: Element, libvirt: str) -> None:
     """Give the block devices to QEMU's user, for a host with `dynamic_ownership = 0`. udev makes each anew for root."""
-    if _changes_owners(libvirt):
+    if _libvirt_changes_owners(libvirt):
         return
     for source in domain.iterfind("devices/disk//source"):
-        label = label_of(domain, source)
+        label = dac_owner_label(domain, source)
         if not label or "file" in source.attrib:
             continue
-        for path in paths_of(source, libvirt):
-            with _reported(path):
+        for path in paths_of_source(source, libvirt):
+            with _log_failure_and_continue(path):
                 if stat.S_ISBLK(os.stat(path).st_mode):
-                    os.chown(path, ids_of(label)[0], -1)
+                    os.chown(path, parse_uid_and_gid(label)[0], -1)
 
 
 def protect_images(domain: Element, managed: str, libvirt: str, record: str = "") -> None:
     """Make the shared images of a managed VM read-only on this node. Only an earlier release's hook needs a `record`."""
-    if not _changes_owners(libvirt) or not is_managed(domain, managed):
+    if not _libvirt_changes_owners(libvirt) or not is_managed(domain, managed):
         return
-    shared = sharing.directories(managed, libvirt)
-    for path, label in dict(_images(domain, libvirt)).items():
-        with _reported(path):
+    shared = sharing.read_shared_directories(managed, libvirt)
+    for path, label in dict(_images_given_to_root(domain, libvirt)).items():
+        with _log_failure_and_continue(path):
             if sharing.is_shared(path, shared):
-                _protect(path, label, record)
+                _protect_image(path, label, record)
 
 
 def release_images(domain: Element, libvirt: str) -> None:
     """Undo `protect_images`. An image that was left protected may have become a backing file since."""
-    sources = [source for disk in filter(is_written, domain.iterfind("devices/disk")) for source in disk.iter("source")]
-    sources += variables_of(domain)
-    protection.release(path for source in sources for path in paths_of(source, libvirt))
+    sources = [source for disk in filter(is_writable_disk, domain.iterfind("devices/disk")) for source in disk.iter("source")]
+    sources += firmware_variable_sources(domain)
+    protection.unmount_own_mounts(path for source in sources for path in paths_of_source(source, libvirt))
 
 
-def _changes_owners(libvirt: str) -> bool:
+def _libvirt_changes_owners(libvirt: str) -> bool:
     return libvirt_conf.has_dynamic_ownership(f"{libvirt}/qemu.conf")
 
 
-def _protect(path: str, label: str, record: str) -> None:
-    """Raises OSError, LookupError."""
+def _protect_image(path: str, label: str, record: str) -> None:
+    """Mount a regular file read-only over itself, unless it is read-only already. Raises OSError, LookupError."""
     look = os.stat(path)
     if not stat.S_ISREG(look.st_mode):
         return  # a device node is local to its host
@@ -80,26 +87,29 @@ def _protect(path: str, label: str, record: str) -> None:
         return
     if look.st_uid == 0:  # libvirt has undone the labels of a start that failed while it set them
         with contextlib.suppress(PermissionError):
-            os.chown(path, *ids_of(label))
+            os.chown(path, *parse_uid_and_gid(label))
     if record:
-        protection.note(real, record)
-    protection.protect(real)
+        protection.append_to_record(real, record)
+    protection.mount_read_only(real)
 
 
-def _images(domain: Element, libvirt: str) -> Iterator[tuple[str, str]]:
+def _images_given_to_root(domain: Element, libvirt: str) -> Iterator[tuple[str, str]]:
     """Yield each path that libvirt would give to root, with its label. libvirt leaves backing files alone."""
-    sources = [source for disk in filter(_is_given_back, domain.iterfind("devices/disk")) for source in tops_of(disk)]
-    for source in (*sources, *variables_of(domain)):
-        if label := label_of(domain, source):
-            for path in paths_of(source, libvirt):
+    sources = [
+        source for disk in filter(_is_given_back_to_root, domain.iterfind("devices/disk")) for source in top_layer_sources(disk)
+    ]
+    for source in (*sources, *firmware_variable_sources(domain)):
+        if label := dac_owner_label(domain, source):
+            for path in paths_of_source(source, libvirt):
                 yield path, label
 
 
-def _is_given_back(disk: Element) -> bool:
-    """libvirt deletes the overlay of a transient disk instead. A mount would prevent that, and so the next start."""
+def _is_given_back_to_root(disk: Element) -> bool:
+    """Return whether libvirt gives this disk's image to root when the instance ends. libvirt deletes the overlay of a transient
+    disk instead. A mount would prevent that, and so the next start."""
     if disk.find("transient") is not None and any(".TRANSIENT" in each.get("file", "") for each in disk.iterfind("source")):
         return False
-    return is_written(disk) and disk.find("shareable") is None
+    return is_writable_disk(disk) and disk.find("shareable") is None
 
 
 def is_managed(domain: Element, managed: str) -> bool:
@@ -116,11 +126,11 @@ def is_managed(domain: Element, managed: str) -> bool:
 
 
 @contextlib.contextmanager
-def _reported(path: str) -> Iterator[None]:
+def _log_failure_and_continue(path: str) -> Iterator[None]:
     """Log a failure, and go on with the next disk. libvirt discards what a hook says about a stop."""
     try:
         yield
     except (FileNotFoundError, PermissionError):
         pass  # libvirt cannot change that file either
     except (OSError, LookupError) as error:
-        refusals.log(syslog.LOG_ERR, f"QEMU's user may lose access to {path!r}: {error}")
+        refusals.log_to_syslog(syslog.LOG_ERR, f"QEMU's user may lose access to {path!r}: {error}")

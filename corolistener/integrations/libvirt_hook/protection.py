@@ -30,56 +30,56 @@ MNT_DETACH = 2
 
 def is_read_only(real: str) -> bool:
     """Return whether a path without links leads to a read-only mount."""
-    return "ro" in _holder(real).flags
+    return "ro" in _mount_containing(real).flags
 
 
-def protect(real: str) -> None:
+def mount_read_only(real: str) -> None:
     """Make a file read-only on this node. The path has no links. Raises OSError."""
-    _mount(real, MS_BIND)
+    _mount_over_itself(real, MS_BIND)
     try:
-        _mount(real, MS_REMOUNT | MS_BIND | MARK_FLAGS)
-        if not _is_ours(_holder(real)):
+        _mount_over_itself(real, MS_REMOUNT | MS_BIND | MARK_FLAGS)
+        if not _has_our_mount_flags(_mount_containing(real)):
             raise OSError(f"the kernel has not set {','.join(MARK)}")
     except OSError:
-        _unmount(real)
+        _try_unmount(real)
         raise
 
 
-def release(paths: Iterable[str]) -> None:
-    """Undo `protect` for these files. Other mounts stay: a user's, and those of a VM that ends at the same time."""
+def unmount_own_mounts(paths: Iterable[str]) -> None:
+    """Undo `mount_read_only` for these files. Other mounts stay: a user's, and those of a VM that ends at the same time."""
     for path in paths:
         real = os.path.realpath(path)
-        while (mount := _holder(real)).point == real and _is_ours(mount):
-            if not _unmount(real):
+        while (mount := _mount_containing(real)).point == real and _has_our_mount_flags(mount):
+            if not _try_unmount(real):
                 break
 
 
-def note(real: str, record: str) -> None:
+def append_to_record(real: str, record: str) -> None:
     """Add a file to the record, without which a hook up to 0.6.0 calls no release. Raises OSError."""
     os.makedirs(os.path.dirname(record), exist_ok=True)
     with open(record, "ab") as file:
         file.write(os.fsencode(real) + b"\0")
 
 
-def release_noted(record: str) -> None:
+def unmount_recorded(record: str) -> None:
     """Undo the mounts in a record, and delete it. Those of releases up to 0.6.0 lack our mark."""
     with contextlib.suppress(FileNotFoundError), open(record, "rb") as file:
         for real in map(os.fsdecode, file.read().split(b"\0")[:-1]):
-            mount = _holder(real)
+            mount = _mount_containing(real)
             if mount.point == real and "ro" in mount.flags:
-                _unmount(real)
+                _try_unmount(real)
         os.unlink(record)
 
 
-def _is_ours(mount: tables.Mount) -> bool:
+def _has_our_mount_flags(mount: tables.Mount) -> bool:
     return set(MARK).issubset(mount.flags) and USUAL.isdisjoint(mount.flags)
 
 
-def _holder(real: str) -> tables.Mount:
+def _mount_containing(real: str) -> tables.Mount:
     return tables.mount_containing(tables.read_mountinfo(MOUNTS), real)
 
 
-def _mount(real: str, flags: int) -> None:
+def _mount_over_itself(real: str, flags: int) -> None:
     """Raises a plain OSError: the caller takes a PermissionError for a file that libvirt cannot change either."""
     path = os.fsencode(real)
     try:
@@ -88,7 +88,7 @@ def _mount(real: str, flags: int) -> None:
         raise OSError(f"cannot mount it: {error.strerror}") from None
 
 
-def _unmount(real: str) -> bool:
+def _try_unmount(real: str) -> bool:
     try:
         kernel.system_call("umount2", os.fsencode(real), MNT_DETACH)
     except OSError:

@@ -25,7 +25,12 @@ from xml.etree.ElementTree import Element
 from corolistener.host import drbd_kernel
 from corolistener.host.mounts import tables
 from corolistener.integrations.libvirt_hook import refusals
-from corolistener.integrations.libvirt_hook.sources import is_written, paths_of, tops_of, variables_of
+from corolistener.integrations.libvirt_hook.sources import (
+    firmware_variable_sources,
+    is_writable_disk,
+    paths_of_source,
+    top_layer_sources,
+)
 
 STATUS = "/run/libvirt/qemu"
 LIMIT_S = 5
@@ -45,20 +50,20 @@ class Qemu(NamedTuple):
     groups: list[int]
 
 
-def refuse_unwritable(domain: Element, libvirt: str) -> None:
+def refuse_unwritable_arrival(domain: Element, libvirt: str) -> None:
     """Exit if the instance is the target of a migration, and cannot write to a disk or to its firmware's variables."""
     name = domain.findtext("name", "")
     try:
-        qemu = _receiver(name)
-        why = "" if qemu is None else _asked(qemu, _written(domain, libvirt))
+        qemu = _find_receiving_qemu(name)
+        why = "" if qemu is None else _find_obstacle_in_child(qemu, _paths_opened_for_writing(domain, libvirt))
     except (OSError, LookupError, ValueError, ElementTree.ParseError) as error:
-        refusals.log(syslog.LOG_WARNING, f"{name} arrives without a check of its disks: {error}")
+        refusals.log_to_syslog(syslog.LOG_WARNING, f"{name} arrives without a check of its disks: {error}")
         return
     if why:
-        refusals.refuse(f"{name} does not migrate to {os.uname().nodename}: {why}")
+        refusals.exit_with_refusal(f"{name} does not migrate to {os.uname().nodename}: {why}")
 
 
-def _receiver(name: str) -> Qemu | None:
+def _find_receiving_qemu(name: str) -> Qemu | None:
     """Return the VM's QEMU if it waits for a migration. libvirt saves the status file just before it calls the hook."""
     status = ElementTree.parse(f"{STATUS}/{name}.xml").getroot()
     if status.find("job[@async='migration in']") is None:
@@ -69,16 +74,18 @@ def _receiver(name: str) -> Qemu | None:
     return Qemu(pid, int(fields["Uid"][-1]), int(fields["Gid"][-1]), list(map(int, fields["Groups"])))
 
 
-def _written(domain: Element, libvirt: str) -> list[str]:
+def _paths_opened_for_writing(domain: Element, libvirt: str) -> list[str]:
     """Return the paths that QEMU opens for writing. With an `fdgroup`, it gets descriptors, and the path is only a name."""
-    sources = [source for disk in filter(is_written, domain.iterfind("devices/disk")) for source in tops_of(disk)]
-    sources += variables_of(domain)
-    paths = [path for source in sources if "fdgroup" not in source.attrib for path in paths_of(source, libvirt)]
+    sources = [
+        source for disk in filter(is_writable_disk, domain.iterfind("devices/disk")) for source in top_layer_sources(disk)
+    ]
+    sources += firmware_variable_sources(domain)
+    paths = [path for source in sources if "fdgroup" not in source.attrib for path in paths_of_source(source, libvirt)]
     paths += [each.text for each in domain.iterfind("os/loader[@type='pflash'][@readonly='no']") if each.text]
-    return [*paths, *_drives(domain)]
+    return [*paths, *_command_line_drive_files(domain)]
 
 
-def _drives(domain: Element) -> Iterator[str]:
+def _command_line_drive_files(domain: Element) -> Iterator[str]:
     """Yield the file of each `-drive` in <qemu:commandline> that is certainly written."""
     words = [each.get("value", "") for each in domain.iterfind(f"{QEMU}commandline/{QEMU}arg")]
     if "-snapshot" in words:
@@ -90,12 +97,12 @@ def _drives(domain: Element) -> Iterator[str]:
             yield found[1].replace(",,", ",")
 
 
-def _asked(qemu: Qemu, paths: list[str]) -> str:
+def _find_obstacle_in_child(qemu: Qemu, paths: list[str]) -> str:
     """Return the first obstacle, or ''. A child looks for it, because a share can hang. Raises OSError, ValueError."""
     reading, writing = os.pipe()
     child = os.fork()
     if child == 0:
-        _answer(qemu, paths, writing)
+        _check_as_qemu_and_exit(qemu, paths, writing)
     os.close(writing)
     with open(reading, "rb") as pipe:
         if not select.select([pipe], [], [], LIMIT_S)[0]:
@@ -107,14 +114,14 @@ def _asked(qemu: Qemu, paths: list[str]) -> str:
     return str(answer["obstacle"])
 
 
-def _answer(qemu: Qemu, paths: list[str], pipe: int) -> NoReturn:
+def _check_as_qemu_and_exit(qemu: Qemu, paths: list[str], pipe: int) -> NoReturn:
     """Be the child: try the paths as QEMU, write one line of JSON, and exit."""
     try:
         os.closerange(1, 3)  # libvirt waits until no process has the hook's output open
         try:
             mounts = tables.read_mountinfo(f"/proc/{qemu.pid}/mountinfo")
-            _become(qemu)
-            answer = {"obstacle": next(filter(None, (_obstacle(path, qemu, mounts) for path in paths)), "")}
+            _take_qemu_identity(qemu)
+            answer = {"obstacle": next(filter(None, (_why_unwritable(path, qemu, mounts) for path in paths)), "")}
         except OSError as error:
             answer = {"error": str(error)}
         os.write(pipe, f"{json.dumps(answer)}\n".encode())
@@ -122,7 +129,7 @@ def _answer(qemu: Qemu, paths: list[str], pipe: int) -> NoReturn:
         os._exit(0)
 
 
-def _become(qemu: Qemu) -> None:
+def _take_qemu_identity(qemu: Qemu) -> None:
     """Take QEMU's mounts and ids. It has a /dev of its own, and libvirt gives it only the device nodes there."""
     os.chroot(f"/proc/{qemu.pid}/root")
     os.chdir("/")
@@ -131,16 +138,16 @@ def _become(qemu: Qemu) -> None:
     os.setuid(qemu.uid)
 
 
-def _obstacle(path: str, qemu: Qemu, mounts: list[tables.Mount]) -> str:
+def _why_unwritable(path: str, qemu: Qemu, mounts: list[tables.Mount]) -> str:
     """Return why QEMU cannot write to this path, with the remedy, or ''."""
     if not os.access(path, os.R_OK):
         return ""  # QEMU has opened all its disks for reading, so it does not use this path
     try:
         look = os.stat(path)
         if stat.S_ISBLK(look.st_mode):
-            why = _of_device(path, look.st_rdev, qemu)
+            why = _why_device_is_unwritable(path, look.st_rdev, qemu)
         elif stat.S_ISREG(look.st_mode):
-            why = _of_file(path, qemu, mounts)
+            why = _why_file_is_unwritable(path, qemu, mounts)
         else:
             why = ""
     except OSError:
@@ -148,7 +155,7 @@ def _obstacle(path: str, qemu: Qemu, mounts: list[tables.Mount]) -> str:
     return f"QEMU cannot write to {path} there: {why}" if why else ""
 
 
-def _of_device(path: str, number: int, qemu: Qemu) -> str:
+def _why_device_is_unwritable(path: str, number: int, qemu: Qemu) -> str:
     """A device is never opened: a frozen mirror could hang, and udev renews a device after a writer has closed it."""
     if not os.access(path, os.W_OK):
         return f"its user {qemu.uid} lacks the permission; correct the device's owner and mode"
@@ -159,17 +166,17 @@ def _of_device(path: str, number: int, qemu: Qemu) -> str:
     return ""
 
 
-def _of_file(path: str, qemu: Qemu, mounts: list[tables.Mount]) -> str:
+def _why_file_is_unwritable(path: str, qemu: Qemu, mounts: list[tables.Mount]) -> str:
     """Open the file as the resume will. access() would miss the attribute append-only, and NFS answers it from a cache."""
     try:
         os.close(os.open(path, os.O_RDWR | os.O_NONBLOCK))
     except OSError as error:
         real = os.path.realpath(path)
-        return _explained(error.errno, real, qemu, tables.mount_containing(mounts, real))
+        return _explain_open_error(error.errno, real, qemu, tables.mount_containing(mounts, real))
     return ""
 
 
-def _explained(code: int | None, real: str, qemu: Qemu, mount: tables.Mount) -> str:
+def _explain_open_error(code: int | None, real: str, qemu: Qemu, mount: tables.Mount) -> str:
     """Return the cause and the remedy for an error of `open`, or '' if that error may pass."""
     point = mount.point or "/"
     denied = f"its user {qemu.uid} lacks the permission; correct the file's owner and mode"

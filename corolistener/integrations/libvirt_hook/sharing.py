@@ -5,7 +5,7 @@ import os
 
 from corolistener.host.mounts.tables import contains_path
 from corolistener.host.storage_probe import mount_of, resolve_local_links
-from corolistener.integrations.libvirt_hook.sources import pool_of
+from corolistener.integrations.libvirt_hook.sources import read_pool_definition
 
 STORAGES = "storages.json"
 """The file beside the list of managed VMs in which the daemon names the shared storages (effects/vm/managed_list)."""
@@ -13,14 +13,14 @@ PRIVATE = "/var/lib/libvirt/qemu"
 """libvirt keeps UEFI variables here. If the shared storages are unknown, a file in any other place may be shared."""
 
 
-def directories(managed: str, libvirt: str) -> list[str] | None:
+def read_shared_directories(managed: str, libvirt: str) -> list[str] | None:
     """Return the paths of the shared storages, or None if they are unknown: daemons up to 0.4.1 do not name them."""
     try:
         with open(os.path.join(os.path.dirname(managed), STORAGES), "rb") as file:
             storages = json.load(file)
     except (OSError, ValueError):
         return None
-    paths = (_path_of(each, libvirt) for each in storages)
+    paths = (_storage_path(each, libvirt) for each in storages)
     return [each for each in paths if each.startswith("/")]
 
 
@@ -36,8 +36,8 @@ def is_shared(path: str, shared: list[str] | None) -> bool:
     )
 
 
-def _path_of(storage: str, libvirt: str) -> str:
+def _storage_path(storage: str, libvirt: str) -> str:
     if not storage.startswith("pool:"):
         return storage
-    pool = pool_of(storage.removeprefix("pool:"), libvirt)
+    pool = read_pool_definition(storage.removeprefix("pool:"), libvirt)
     return "" if pool is None else pool.findtext("target/path", "")

@@ -10,17 +10,17 @@ from xml.etree.ElementTree import Element
 LABEL = "seclabel[@model='dac']"
 
 
-def is_written(disk: Element) -> bool:
+def is_writable_disk(disk: Element) -> bool:
     """Return whether the guest can write to a <disk>. libvirt marks every CD-ROM as read-only."""
     return disk.find("readonly") is None
 
 
-def tops_of(disk: Element) -> list[Element]:
+def top_layer_sources(disk: Element) -> list[Element]:
     """Return each <source> that takes the writes to a disk: its image, and that image's data file."""
     return [*disk.iterfind("source"), *disk.iterfind("source/dataStore/source")]
 
 
-def variables_of(domain: Element) -> list[Element]:
+def firmware_variable_sources(domain: Element) -> list[Element]:
     """Return a <source> for each file with variables of the firmware."""
     sources = [Element("source", file=each.get("path", "")) for each in domain.iterfind("os/varstore")]
     for nvram in domain.iterfind("os/nvram"):
@@ -28,7 +28,7 @@ def variables_of(domain: Element) -> list[Element]:
     return sources
 
 
-def label_of(domain: Element, source: Element) -> str:
+def dac_owner_label(domain: Element, source: Element) -> str:
     """Return USER:GROUP to which libvirt would give this disk, or '' if it leaves the owner alone. A plus marks a number."""
     label = domain.find(f"{LABEL}[@relabel='yes']")
     if label is None or source.find(f"{LABEL}[@relabel='no']") is not None:
@@ -36,7 +36,7 @@ def label_of(domain: Element, source: Element) -> str:
     return source.findtext(f"{LABEL}/label") or label.findtext("imagelabel", "")
 
 
-def ids_of(label: str) -> tuple[int, int]:
+def parse_uid_and_gid(label: str) -> tuple[int, int]:
     """Return the numbers of a label's user and group. Raises KeyError."""
     user, _, group = label.replace("+", "").partition(":")
     uid = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
@@ -44,15 +44,15 @@ def ids_of(label: str) -> tuple[int, int]:
     return uid, gid
 
 
-def paths_of(source: Element, libvirt: str) -> list[str]:
+def paths_of_source(source: Element, libvirt: str) -> list[str]:
     """Return the files or devices of a <source>. `libvirt` is the directory of qemu.conf."""
     if "pool" in source.attrib:
-        return _of_volume(source.attrib["pool"], source.attrib["volume"], libvirt)
+        return _pool_volume_paths(source.attrib["pool"], source.attrib["volume"], libvirt)
     path = source.get("file") or source.get("dev")
     return [path] if path else []
 
 
-def pool_of(name: str, libvirt: str) -> Element | None:
+def read_pool_definition(name: str, libvirt: str) -> Element | None:
     """Return the definition of a pool, or None if this host has no such pool."""
     files = (f"{directory}/storage/{name}.xml" for directory in ("/run/libvirt", libvirt))
     file = next(filter(os.path.exists, files), None)
@@ -61,8 +61,8 @@ def pool_of(name: str, libvirt: str) -> Element | None:
     return next(ElementTree.parse(file).iter("pool"), None)  # <poolstate> encloses an active pool
 
 
-def _of_volume(pool: str, volume: str, libvirt: str) -> list[str]:
-    top = pool_of(pool, libvirt)
+def _pool_volume_paths(pool: str, volume: str, libvirt: str) -> list[str]:
+    top = read_pool_definition(pool, libvirt)
     if top is None:
         return []
     device = top.find("source/device")

@@ -26,7 +26,7 @@ class NoAnswer(Failure):
         self.starting = any(words in why for words in NOT_YET)
 
 
-def conninfo(data: Directory, address: str, **more: str) -> str:
+def connection_string(data: Directory, address: str, **more: str) -> str:
     """Return the connection string for the server at this address. It names the password's file, never the password."""
     access = {"user": data.user or data.owner.pw_name, "passfile": data.password_file or f"{data.owner.pw_dir}/.pgpass"}
     return str(make_dsn(host=address, port=data.port, connect_timeout="5", **access, **more))
@@ -41,13 +41,13 @@ class Link:
         try:
             self._connection = psycopg2.connect(dsn, async_=True)
         except psycopg2.Error as error:
-            raise NoAnswer(_reason(error)) from None
-        self._wait(within_s)
+            raise NoAnswer(_short_error_message(error)) from None
+        self._poll_until_ready(within_s)
 
     @classmethod
-    def local(cls, data: Directory, within_s: float = ANSWER_S, **more: str) -> Self:
+    def connect_local(cls, data: Directory, within_s: float = ANSWER_S, **more: str) -> Self:
         """Connect to this node's server as the owner of the data."""
-        server = postmaster.running(data)
+        server = postmaster.find_running_server(data)
         if server is None:
             raise NoAnswer("the server is not running")
         who = {"user": data.owner.pw_name, "dbname": "postgres", "application_name": "corolistener", "client_encoding": "UTF8"}
@@ -55,32 +55,34 @@ class Link:
         return cls(make_dsn(host=server.socket, port=server.port, passfile=passfile, **who, **more), within_s)
 
     @classmethod
-    def remote(cls, data: Directory, address: str) -> Self:
+    def connect_remote(cls, data: Directory, address: str) -> Self:
         """Connect to another node's server for replication commands, and also for SQL if the server allows it."""
         common = {"application_name": "corolistener", "gssencmode": "disable"}
         try:
-            return cls(conninfo(data, address, replication="database", dbname="postgres", client_encoding="UTF8", **common))
+            return cls(
+                connection_string(data, address, replication="database", dbname="postgres", client_encoding="UTF8", **common)
+            )
         except NoAnswer as error:
             if error.silent or error.starting:
                 raise
-        link = cls(conninfo(data, address, replication="true", **common))
+        link = cls(connection_string(data, address, replication="true", **common))
         link.sql = False
         return link
 
-    def rows(self, command: str, *values: object, within_s: float = ANSWER_S) -> list[tuple[Any, ...]]:
+    def execute(self, command: str, *values: object, within_s: float = ANSWER_S) -> list[tuple[Any, ...]]:
         try:
             cursor = self._connection.cursor()
             cursor.execute(command, values or None)
         except psycopg2.Error as error:
-            raise NoAnswer(_reason(error)) from None
-        self._wait(within_s)
+            raise NoAnswer(_short_error_message(error)) from None
+        self._poll_until_ready(within_s)
         return list(cursor.fetchall()) if cursor.description else []
 
-    def value(self, command: str, *values: object) -> Any:
+    def query_value(self, command: str, *values: object) -> Any:
         """Return the first column of the first row; None if there is no row."""
-        return next((row[0] for row in self.rows(command, *values)), None)
+        return next((row[0] for row in self.execute(command, *values)), None)
 
-    def _wait(self, within_s: float) -> None:
+    def _poll_until_ready(self, within_s: float) -> None:
         end = time.monotonic() + within_s
         try:
             while (state := self._connection.poll()) != POLL_OK:
@@ -89,7 +91,7 @@ class Link:
                     self.close()
                     raise NoAnswer(f"no answer within {within_s:g} s", silent=True)
         except psycopg2.Error as error:
-            raise NoAnswer(_reason(error)) from None
+            raise NoAnswer(_short_error_message(error)) from None
 
     def close(self) -> None:
         self._connection.close()
@@ -101,7 +103,7 @@ class Link:
         self.close()
 
 
-def _reason(error: Exception) -> str:
+def _short_error_message(error: Exception) -> str:
     """Return the first line of an error, without libpq's introduction."""
     first = next(iter(str(error).splitlines()), type(error).__name__)
     return first.rpartition(" failed: ")[2] if first.startswith("connection to server") else first

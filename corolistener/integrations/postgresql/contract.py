@@ -20,17 +20,17 @@ class Unfit(Failure):
     """This data cannot become the primary, or cannot be brought up to date by streaming."""
 
 
-def fact(name: str) -> str:
+def fact_from_daemon(name: str) -> str:
     """Return a value that the daemon has passed, or ''."""
     return os.environ.get(f"COROLISTENER_{name}", "")
 
 
-def say(line: str) -> None:
+def log_line(line: str) -> None:
     """Write a line for the daemon's log."""
     print(line, file=sys.stderr, flush=True)
 
 
-def until(done: Callable[[], object], within_s: float, every_s: float = 0.02) -> bool:
+def wait_until(done: Callable[[], object], within_s: float, every_s: float = 0.02) -> bool:
     """Wait until `done()` is true. Returns False after `within_s`."""
     end = time.monotonic() + within_s
     while not done():

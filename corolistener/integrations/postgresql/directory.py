@@ -22,7 +22,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from corolistener.integrations.postgresql.contract import LATER, USAGE, Failure, fact
+from corolistener.integrations.postgresql.contract import LATER, USAGE, Failure, fact_from_daemon
 
 FIRST_USER_OID = 16384
 SHUT_DOWN = 1
@@ -32,7 +32,7 @@ BINARIES = (("/usr/lib/postgresql", ""), ("/usr", "pgsql-"))
 """Debian and PGDG have a directory for each version: its parent, and the start of its name."""
 
 
-def read(path: str) -> str:
+def read_text_or_empty(path: str) -> str:
     """Return the text of a file, or '' if it cannot be read."""
     try:
         with open(path, errors="surrogateescape") as file:
@@ -41,7 +41,7 @@ def read(path: str) -> str:
         return ""
 
 
-def entries(path: str) -> list[str]:
+def list_directory(path: str) -> list[str]:
     """Return the sorted names in a directory; none if it does not exist. A file system's `lost+found` is left out."""
     try:
         return sorted(set(os.listdir(path)) - {"lost+found"})
@@ -49,7 +49,7 @@ def entries(path: str) -> list[str]:
         return []
 
 
-def sync(path: str) -> None:
+def fsync_path(path: str) -> None:
     """Flush a file or a directory to its disk."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
@@ -75,12 +75,16 @@ class Directory:
             raise Failure(f"the owner of {owned} has no account, and there is no user postgres") from None
 
     @classmethod
-    def given(cls) -> "Directory":
+    def from_environment(cls) -> "Directory":
         """Return the directory that the daemon has named."""
-        if not fact("DATABASE_DIRECTORY"):
+        if not fact_from_daemon("DATABASE_DIRECTORY"):
             raise Failure("the data directory is not set: corolistener calls this program, see --help", USAGE)
-        access = fact("DATABASE_PORT") or "5432", fact("DATABASE_USER"), fact("DATABASE_PASSWORD_FILE")
-        return cls(fact("DATABASE_DIRECTORY"), fact("DATABASE_UNIT"), *access)
+        access = (
+            fact_from_daemon("DATABASE_PORT") or "5432",
+            fact_from_daemon("DATABASE_USER"),
+            fact_from_daemon("DATABASE_PASSWORD_FILE"),
+        )
+        return cls(fact_from_daemon("DATABASE_DIRECTORY"), fact_from_daemon("DATABASE_UNIT"), *access)
 
     # -- privileges
 
@@ -106,7 +110,7 @@ class Directory:
             os.setgroups(groups)
             os.environ["HOME"] = home
 
-    def privileged(self, work: Callable[[], object]) -> None:
+    def run_with_root_fallback(self, work: Callable[[], object]) -> None:
         """Do `work` beside the data. If the owner may not, for example beside a mount point, root does it."""
         try:
             work()
@@ -119,35 +123,35 @@ class Directory:
             finally:
                 os.seteuid(self.owner.pw_uid)
 
-    def make(self, path: str) -> None:
+    def ensure_owned_directory(self, path: str) -> None:
         """Create a directory for the owner, unless it exists."""
 
-        def work() -> None:
+        def create_and_chown() -> None:
             os.mkdir(path, 0o700)
             os.lchown(path, self.owner.pw_uid, self.owner.pw_gid)
 
         if not os.path.isdir(path):
-            self.privileged(work)
+            self.run_with_root_fallback(create_and_chown)
 
     # -- files
 
-    def inside(self, *names: str) -> str:
+    def path_inside(self, *names: str) -> str:
         return os.path.join(self.path, *names)
 
-    def beside(self, suffix: str) -> str:
+    def path_beside(self, suffix: str) -> str:
         return f"{self.path}.{suffix}"
 
-    def marked(self, suffix: str) -> bool:
-        return os.path.exists(self.beside(suffix))
+    def has_marker(self, suffix: str) -> bool:
+        return os.path.exists(self.path_beside(suffix))
 
-    def mark(self, suffix: str, text: str = "", durable: bool = False) -> None:
-        self.privileged(lambda: self.write(self.beside(suffix), text, durable))
+    def write_marker(self, suffix: str, text: str = "", durable: bool = False) -> None:
+        self.run_with_root_fallback(lambda: self.write_atomically(self.path_beside(suffix), text, durable))
 
-    def unmark(self, suffix: str) -> None:
-        if os.path.lexists(self.beside(suffix)):
-            self.privileged(lambda: os.unlink(self.beside(suffix)))
+    def remove_marker(self, suffix: str) -> None:
+        if os.path.lexists(self.path_beside(suffix)):
+            self.run_with_root_fallback(lambda: os.unlink(self.path_beside(suffix)))
 
-    def write(self, path: str, text: str = "", durable: bool = True, mode: int = 0o600) -> None:
+    def write_atomically(self, path: str, text: str = "", durable: bool = True, mode: int = 0o600) -> None:
         """Replace a file in one step. It belongs to the owner. Links are not followed."""
         new = f"{path}.new"
         with suppress(FileNotFoundError):
@@ -157,24 +161,24 @@ class Directory:
             os.fchmod(file.fileno(), mode)
             file.write(text)
         if durable:
-            sync(new)
+            fsync_path(new)
         os.replace(new, path)
         if durable:
-            sync(os.path.dirname(path))
+            fsync_path(os.path.dirname(path))
 
     def lock(self) -> None:
         """Lock the data against other calls until this program exits. An operator may run it while the daemon does."""
 
-        def work() -> None:
-            self._lock = os.open(self.beside("lock"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        def open_and_lock() -> None:
+            self._lock = os.open(self.path_beside("lock"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
         try:
-            self.privileged(work)
+            self.run_with_root_fallback(open_and_lock)
         except BlockingIOError:
             raise Failure(f"another call of this program is working on {self.path}", LATER) from None
-        if self.marked("before-copy") and not os.path.exists(self.path):  # an earlier release was interrupted during a copy
-            self.privileged(lambda: os.rename(self.beside("before-copy"), self.path))
+        if self.has_marker("before-copy") and not os.path.exists(self.path):  # an earlier release was interrupted during a copy
+            self.run_with_root_fallback(lambda: os.rename(self.path_beside("before-copy"), self.path))
 
     def unlock(self) -> None:
         if self._lock is not None:
@@ -186,72 +190,84 @@ class Directory:
     @property
     def version(self) -> str:
         """PostgreSQL's major version; '' if there is no data."""
-        return read(self.inside("PG_VERSION")).strip()
+        return read_text_or_empty(self.path_inside("PG_VERSION")).strip()
 
-    def _control(self, start: int, end: int) -> int:
+    def _read_pg_control_field(self, start: int, end: int) -> int:
         try:
-            with open(self.inside("global", "pg_control"), "rb") as file:
+            with open(self.path_inside("global", "pg_control"), "rb") as file:
                 return int.from_bytes(file.read(end)[start:], sys.byteorder)
         except OSError:
             return 0
 
-    def system(self) -> str:
+    def system_identifier(self) -> str:
         """Return the system identifier, or '' if it cannot be read."""
-        return str(self._control(0, 8) or "")
+        return str(self._read_pg_control_field(0, 8) or "")
 
-    def shut_down(self) -> bool:
+    def is_cleanly_shut_down(self) -> bool:
         """Return whether a primary has written its last checkpoint."""
-        return self._control(16, 20) == SHUT_DOWN
+        return self._read_pg_control_field(16, 20) == SHUT_DOWN
 
-    def empty(self) -> bool:
+    def has_no_user_data(self) -> bool:
         """Return whether no database has a table, a sequence or a tablespace of a user."""
-        files = (name for database in entries(self.inside("base")) for name in entries(self.inside("base", database)))
-        return not entries(self.inside("pg_tblspc")) and not any(
+        files = (
+            name
+            for database in list_directory(self.path_inside("base"))
+            for name in list_directory(self.path_inside("base", database))
+        )
+        return not list_directory(self.path_inside("pg_tblspc")) and not any(
             name.isdigit() and int(name) >= FIRST_USER_OID for name in files
         )
 
-    def cluster_system(self) -> str:
+    def cluster_system_identifier(self) -> str:
         """Return the system identifier of the cluster's database as this node remembers it, or ''."""
-        known = read(self.beside("system")).strip()
+        known = read_text_or_empty(self.path_beside("system")).strip()
         return known if known.isdigit() else ""
 
-    def remember(self, system: str) -> None:
-        if self.cluster_system() != system:
-            self.mark("system", f"{system}\n", durable=True)
+    def store_cluster_identifier(self, system: str) -> None:
+        if self.cluster_system_identifier() != system:
+            self.write_marker("system", f"{system}\n", durable=True)
 
-    def program(self, name: str) -> str:
+    def program_path(self, name: str) -> str:
         """Return the path of a PostgreSQL program for the data's version, or of the newest version if there is no data."""
-        found = (each.removeprefix(start) for place, start in BINARIES for each in entries(place))
+        found = (each.removeprefix(start) for place, start in BINARIES for each in list_directory(place))
         versions = [self.version] if self.version else sorted(filter(str.isdigit, found), key=int, reverse=True)
         paths = (f"{place}/{start}{version}/bin/{name}" for version in versions for place, start in BINARIES)
         return next((path for path in paths if os.path.exists(path)), name)
 
-    def debian(self) -> str:
+    def debian_config_directory(self) -> str:
         """Return the directory in /etc/postgresql that configures this data, or ''."""
-        versions = [self.version] if self.version else entries(CONFIGURATIONS)
-        places = [f"{CONFIGURATIONS}/{each}/{name}" for each in versions for name in entries(f"{CONFIGURATIONS}/{each}")]
+        versions = [self.version] if self.version else list_directory(CONFIGURATIONS)
+        places = [f"{CONFIGURATIONS}/{each}/{name}" for each in versions for name in list_directory(f"{CONFIGURATIONS}/{each}")]
         for place in places:
-            named = re.findall(r"^[ \t]*data_directory\s*+=?\s*+'(.*?)'", read(f"{place}/postgresql.conf"), re.MULTILINE)
+            named = re.findall(
+                r"^[ \t]*data_directory\s*+=?\s*+'(.*?)'", read_text_or_empty(f"{place}/postgresql.conf"), re.MULTILINE
+            )
             if named and os.path.realpath(named[-1]) == os.path.realpath(self.path):
                 return place
         usual = f"{CONFIGURATIONS}/{self.version}/{os.path.basename(self.path)}"
         return (
-            usual if usual in places and not re.search(r"(?m)^[ \t]*data_directory", read(f"{usual}/postgresql.conf")) else ""
+            usual
+            if usual in places and not re.search(r"(?m)^[ \t]*data_directory", read_text_or_empty(f"{usual}/postgresql.conf"))
+            else ""
         )
 
-    def config(self) -> str:
+    def config_file_path(self) -> str:
         """Return the path of postgresql.conf."""
-        own = self.inside("postgresql.conf")
-        return own if os.path.exists(own) or not self.debian() else f"{self.debian()}/postgresql.conf"
+        own = self.path_inside("postgresql.conf")
+        return (
+            own
+            if os.path.exists(own) or not self.debian_config_directory()
+            else f"{self.debian_config_directory()}/postgresql.conf"
+        )
 
-    def configure(self, **settings: str | None) -> bool:
+    def update_auto_conf(self, **settings: str | None) -> bool:
         """Change settings in postgresql.auto.conf, also while no server runs; None removes one. Returns whether it changed."""
-        path = self.inside("postgresql.auto.conf")
-        before = read(path).splitlines()
+        path = self.path_inside("postgresql.auto.conf")
+        before = read_text_or_empty(path).splitlines()
         lines = [line for line in before if line.partition("=")[0].strip().lower() not in settings]
         for name, value in settings.items():
             if value is not None:
                 lines.append(f"{name} = '" + value.replace("\\", "\\\\").replace("'", "''") + "'")
         if changed := sorted(lines) != sorted(before):
-            self.write(path, "".join(f"{line}\n" for line in lines))
+            self.write_atomically(path, "".join(f"{line}\n" for line in lines))
         return changed

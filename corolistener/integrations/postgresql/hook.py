@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 
-from corolistener.integrations.postgresql.contract import USAGE, Failure, Unfit, say
+from corolistener.integrations.postgresql.contract import USAGE, Failure, Unfit, log_line
 from corolistener.integrations.postgresql.directory import Directory
 
 MODULES = {
@@ -29,17 +29,17 @@ def main(words: list[str]) -> int:
     try:
         if verb not in MODULES:
             raise Failure(f"usage: database {'|'.join(MODULES)} (--help explains)", USAGE)
-        data = Directory.given()
-        work = _load(verb)
+        data = Directory.from_environment()
+        work = _import_verb(verb)
         with data.as_owner():
-            _perform(verb, work, data)
+            _run_verb_and_record_failure(verb, work, data)
     except Failure as error:
-        say(str(error))
+        log_line(str(error))
         return error.code
     return 0
 
 
-def _load(verb: str) -> Callable[[Directory], None]:
+def _import_verb(verb: str) -> Callable[[Directory], None]:
     name = f"{__package__}.{MODULES[verb]}"
     if MODULES[verb] != "demote":
         if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so psycopg2 is one too
@@ -57,7 +57,7 @@ def _load(verb: str) -> Callable[[Directory], None]:
     return work
 
 
-def _perform(verb: str, work: Callable[[Directory], None], data: Directory) -> None:
+def _run_verb_and_record_failure(verb: str, work: Callable[[Directory], None], data: Directory) -> None:
     try:
         try:
             work(data)
@@ -66,9 +66,11 @@ def _perform(verb: str, work: Callable[[Directory], None], data: Directory) -> N
     except Failure as error:
         if verb in EXPLAINED and "another call" not in str(error):
             with suppress(OSError):
-                data.mark("why", str(error))
-                data.mark("refused") if verb == "promote" and isinstance(error, Unfit) else data.unmark("refused")
+                data.write_marker("why", str(error))
+                data.write_marker("refused") if verb == "promote" and isinstance(error, Unfit) else data.remove_marker(
+                    "refused"
+                )
         raise
     if verb in EXPLAINED:
-        data.unmark("refused")
-        data.unmark("why")
+        data.remove_marker("refused")
+        data.remove_marker("why")

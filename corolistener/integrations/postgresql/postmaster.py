@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from corolistener.integrations.postgresql import programs
-from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, until
-from corolistener.integrations.postgresql.directory import Directory, read
+from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, wait_until
+from corolistener.integrations.postgresql.directory import Directory, read_text_or_empty
 
 START_S = 45
 CHECKPOINT_S = 300
@@ -32,67 +32,72 @@ class Running(NamedTuple):
     status: str
 
 
-def running(data: Directory) -> Running | None:
+def find_running_server(data: Directory) -> Running | None:
     """Return the server's main process. After a power loss, its pid may belong to another program."""
-    lines = [line.strip() for line in read(data.inside("postmaster.pid")).splitlines()] + [""] * 8
-    if not lines[0].isdigit() or not _belongs(data, lines[0]):
+    lines = [line.strip() for line in read_text_or_empty(data.path_inside("postmaster.pid")).splitlines()] + [""] * 8
+    if not lines[0].isdigit() or not _is_server_process(data, lines[0]):
         return None
     return Running(int(lines[0]), lines[3] or data.port, lines[4] or "/var/run/postgresql", lines[7] or "starting")
 
 
-def _belongs(data: Directory, pid: str) -> bool:
+def _is_server_process(data: Directory, pid: str) -> bool:
     try:
-        return os.path.samefile(f"/proc/{pid}/cwd", data.path) and read(f"/proc/{pid}/comm") in ("postgres\n", "postmaster\n")
+        return os.path.samefile(f"/proc/{pid}/cwd", data.path) and read_text_or_empty(f"/proc/{pid}/comm") in (
+            "postgres\n",
+            "postmaster\n",
+        )
     except OSError:
         return False
 
 
-def _processes(data: Directory) -> list[int]:
-    return [int(name) for name in os.listdir("/proc") if name.isdigit() and _belongs(data, name)]
+def _server_pids(data: Directory) -> list[int]:
+    return [int(name) for name in os.listdir("/proc") if name.isdigit() and _is_server_process(data, name)]
 
 
-def writable(data: Directory) -> bool:
+def accepts_writes(data: Directory) -> bool:
     """Return whether the server accepts writes, or soon will."""
-    return running(data) is not None and (data.marked("promoting") or not os.path.exists(data.inside("standby.signal")))
+    return find_running_server(data) is not None and (
+        data.has_marker("promoting") or not os.path.exists(data.path_inside("standby.signal"))
+    )
 
 
 def lacks_wal(data: Directory) -> bool:
     """Return whether a starting server has replayed all the WAL that it has, and needs more before it can answer."""
-    return any("startup waiting for" in read(f"/proc/{pid}/cmdline") for pid in _processes(data))
+    return any("startup waiting for" in read_text_or_empty(f"/proc/{pid}/cmdline") for pid in _server_pids(data))
 
 
-def tell(pid: int, number: int) -> None:
+def send_signal(pid: int, number: int) -> None:
     with suppress(ProcessLookupError):
         os.kill(pid, number)
 
 
-def reload(data: Directory) -> None:
+def reload_settings(data: Directory) -> None:
     """Make the server read its settings. A standby that waits for its next attempt to connect also tries at once."""
-    if server := running(data):
-        tell(server.pid, signal.SIGHUP)
+    if server := find_running_server(data):
+        send_signal(server.pid, signal.SIGHUP)
 
 
-def start(data: Directory, within_s: int = START_S) -> None:
+def start_as_standby(data: Directory, within_s: int = START_S) -> None:
     """Start the server as a standby unless it runs, and wait until it accepts connections. Raises Failure."""
-    if data.marked("rewinding"):
+    if data.has_marker("rewinding"):
         raise Damaged("pg_rewind has not finished, or a copy has not: the data needs a new copy from a primary")
-    log, said = _log(data), ""
+    log, said = _log_file_path(data), ""
     offset = os.path.getsize(log) if os.path.exists(log) else 0
-    if running(data) is None:
-        said = _launch(data, within_s)
+    if find_running_server(data) is None:
+        said = _launch_server(data, within_s)
     else:
-        until(lambda: not _starting(data), within_s)
-    if running(data) is not None:
-        data.unmark("failed")
-        if _starting(data):
+        wait_until(lambda: not _is_starting(data), within_s)
+    if find_running_server(data) is not None:
+        data.remove_marker("failed")
+        if _is_starting(data):
             raise Failure("the server is replaying its WAL, and does not accept connections yet", LATER)
         return
     with suppress(OSError):
-        data.mark("failed")
-    raise _failure(_tail(log, offset), said or f"see {log}")
+        data.write_marker("failed")
+    raise _diagnose_start_failure(_read_log_tail(log, offset), said or f"see {log}")
 
 
-def _failure(lines: list[str], otherwise: str) -> Failure:
+def _diagnose_start_failure(lines: list[str], otherwise: str) -> Failure:
     """Return why the server has not started, given what it has logged."""
     errors = [line for line in lines if re.search("FATAL:|PANIC:", line) and "the database system is" not in line]
     detail = [line for line in lines if "is a lower setting than on the primary" in line]
@@ -101,43 +106,43 @@ def _failure(lines: list[str], otherwise: str) -> Failure:
     return Damaged(why) if damaged else Failure(why)
 
 
-def _starting(data: Directory) -> bool:
-    server = running(data)
+def _is_starting(data: Directory) -> bool:
+    server = find_running_server(data)
     return server is not None and server.status == "starting"
 
 
-def _launch(data: Directory, within_s: int) -> str:
+def _launch_server(data: Directory, within_s: int) -> str:
     """Start the processes. Returns what the starting program said if it failed."""
-    _end(data)  # the children of a killed server would block the shared memory
-    if not os.path.exists(data.inside("standby.signal")):
-        data.write(data.inside("standby.signal"))
+    _terminate_processes(data)  # the children of a killed server would block the shared memory
+    if not os.path.exists(data.path_inside("standby.signal")):
+        data.write_atomically(data.path_inside("standby.signal"))
     with suppress(FileNotFoundError):
-        os.unlink(data.inside("promote"))  # a request that the last server has left
-    data.unmark("promoting")
+        os.unlink(data.path_inside("promote"))  # a request that the last server has left
+    data.remove_marker("promoting")
     if not data.unit:
-        if not data.marked("log"):
-            data.mark("log")
-        options = ("-o", f"-c config_file='{data.config()}'", "-l", data.beside("log"), "-t", str(within_s))
-        ended = programs.postgresql(data, "pg_ctl", "start", "-D", data.path, "-s", "-w", *options)
-    elif programs.systemctl("is-system-running").out.strip() == "stopping":
+        if not data.has_marker("log"):
+            data.write_marker("log")
+        options = ("-o", f"-c config_file='{data.config_file_path()}'", "-l", data.path_beside("log"), "-t", str(within_s))
+        ended = programs.run_postgresql_program(data, "pg_ctl", "start", "-D", data.path, "-s", "-w", *options)
+    elif programs.run_systemctl("is-system-running").out.strip() == "stopping":
         raise Failure("the machine is shutting down", LATER)
     else:
-        programs.systemctl("reset-failed", data.unit)
+        programs.run_systemctl("reset-failed", data.unit)
         # `start` would do nothing if systemd has not noticed the end of the last server yet.
-        ended = programs.systemctl("restart", data.unit, within_s=within_s)
-        until(lambda: running(data), 0 if ended.code else 1)
-        until(lambda: not _starting(data), 0 if ended.code else within_s)
+        ended = programs.run_systemctl("restart", data.unit, within_s=within_s)
+        wait_until(lambda: find_running_server(data), 0 if ended.code else 1)
+        wait_until(lambda: not _is_starting(data), 0 if ended.code else within_s)
     return ended.why if ended.code else ""
 
 
-def _log(data: Directory) -> str:
-    debian = data.debian() if data.unit else ""
+def _log_file_path(data: Directory) -> str:
+    debian = data.debian_config_directory() if data.unit else ""
     if not debian:
-        return data.beside("log")
+        return data.path_beside("log")
     return "/var/log/postgresql/postgresql-{}-{}.log".format(*debian.split("/")[-2:])
 
 
-def _tail(log: str, offset: int) -> list[str]:
+def _read_log_tail(log: str, offset: int) -> list[str]:
     try:
         with open(log, "rb") as file:
             file.seek(max(offset, os.path.getsize(log) - LOG_TAIL))
@@ -148,34 +153,36 @@ def _tail(log: str, offset: int) -> list[str]:
 
 def stop(data: Directory) -> None:
     """Shut the server down cleanly. A primary first sends all its WAL to the standbys that are connected."""
-    if server := running(data):
+    if server := find_running_server(data):
         _stop_unit(data)
-        tell(server.pid, signal.SIGINT)
+        send_signal(server.pid, signal.SIGINT)
         # The last checkpoint may take long. But a server that has not even begun its shutdown hangs.
-        if until(lambda: (now := running(data)) is None or now.status == "stopping", SENDING_S):
-            until(lambda: running(data) is None or data.shut_down(), CHECKPOINT_S)
-            until(lambda: running(data) is None, SENDING_S)
-    _end(data)
+        if wait_until(lambda: (now := find_running_server(data)) is None or now.status == "stopping", SENDING_S):
+            wait_until(lambda: find_running_server(data) is None or data.is_cleanly_shut_down(), CHECKPOINT_S)
+            wait_until(lambda: find_running_server(data) is None, SENDING_S)
+    _terminate_processes(data)
 
 
 def kill(data: Directory) -> None:
     """End all processes of the server at once, also if they hang."""
-    _end(data)
+    _terminate_processes(data)
     _stop_unit(data)
 
 
 def _stop_unit(data: Directory) -> None:
     """Keep systemd from restarting the server. During a shutdown, the job may have to wait for our own unit."""
     if data.unit:
-        programs.systemctl("stop", "--no-block", data.unit, within_s=1)
+        programs.run_systemctl("stop", "--no-block", data.unit, within_s=1)
 
 
-def _end(data: Directory) -> None:
-    def ended(number: int) -> bool:
-        left = _processes(data)
+def _terminate_processes(data: Directory) -> None:
+    def signal_and_check_gone(number: int) -> bool:
+        left = _server_pids(data)
         for pid in left:
-            tell(pid, number)
+            send_signal(pid, number)
         return not left
 
-    if not until(lambda: ended(signal.SIGQUIT), QUIT_S) and not until(lambda: ended(signal.SIGKILL), KILL_S):
+    if not wait_until(lambda: signal_and_check_gone(signal.SIGQUIT), QUIT_S) and not wait_until(
+        lambda: signal_and_check_gone(signal.SIGKILL), KILL_S
+    ):
         raise Failure("the server was killed and still runs", LATER)

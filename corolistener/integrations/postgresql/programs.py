@@ -23,26 +23,26 @@ class Ended(NamedTuple):
         return errors[0] if errors else lines[-1] if lines else f"exit {self.code}"
 
 
-def postgresql(data: Directory, name: str, *words: str, stdin: str = "") -> Ended:
+def run_postgresql_program(data: Directory, name: str, *words: str, stdin: str = "") -> Ended:
     """Run a program of PostgreSQL as the owner of the data. Raises Failure if it is not installed."""
     environment = {"PATH": os.environ.get("PATH", "/usr/bin:/bin"), "LANG": "C.UTF-8", "HOME": data.owner.pw_dir}
     if data.password_file:
         environment["PGPASSFILE"] = data.password_file
     try:
-        return _run((data.program(name), *words), environment, data.owner.pw_uid, data.owner.pw_gid, None, stdin)
+        return _run_as_user((data.program_path(name), *words), environment, data.owner.pw_uid, data.owner.pw_gid, None, stdin)
     except OSError as error:
         raise Failure(f"{name}: {error.strerror}: install PostgreSQL") from None
 
 
-def systemctl(*words: str, within_s: float | None = 5) -> Ended:
+def run_systemctl(*words: str, within_s: float | None = 5) -> Ended:
     """Run systemctl as the user who started this program."""
     try:
-        return _run(("systemctl", *words), None, os.getuid(), os.getgid(), within_s)
+        return _run_as_user(("systemctl", *words), None, os.getuid(), os.getgid(), within_s)
     except OSError as error:
         return Ended(1, "", f"systemctl: {error.strerror}")
 
 
-def _run(
+def _run_as_user(
     words: tuple[str, ...], environment: dict[str, str] | None, uid: int, gid: int, within_s: float | None, stdin: str = ""
 ) -> Ended:
     import subprocess  # a promotion of a running standby starts no program

@@ -8,7 +8,7 @@ from corolistener.core.model.databases import Lineage, Server, Succession
 from corolistener.core.model.promotion import Step, Verdict
 from corolistener.integrations.postgresql import postmaster, survey, timelines, upstream
 from corolistener.integrations.postgresql.connection import Link, NoAnswer
-from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, fact, say, until
+from corolistener.integrations.postgresql.contract import LATER, Failure, Unfit, fact_from_daemon, log_line, wait_until
 from corolistener.integrations.postgresql.directory import Directory
 
 PROMOTE_S = 50
@@ -21,93 +21,100 @@ def promote(data: Directory) -> None:
     data.lock()
     if not data.version:
         raise Unfit(f"there is no database in {data.path}: it gets a copy once another node is the primary")
-    known = _known(data)
-    if postmaster.running(data) is None and known.lineage.system and not data.marked("rewinding"):
-        _obey(promotion.identity_objection(survey.on_disk(data), known))  # a foreign database is not even started
+    known = _read_succession(data)
+    if postmaster.find_running_server(data) is None and known.lineage.system and not data.has_marker("rewinding"):
+        # a foreign database is not even started
+        _raise_if_objection(promotion.identity_objection(survey.server_state_from_disk(data), known))
     peers, began, told = _Peers(data, known.others), time.monotonic(), ""
     while True:
-        peers.ask(absent_too=bool(told))
-        with _revived(data) as local:
-            me = _settled(data, local)._replace(node=known.node, name=fact("NODE"))
+        peers.start_queries(absent_too=bool(told))
+        with _start_server_and_connect(data) as local:
+            me = _wait_for_local_replay(data, local)._replace(node=known.node, name=fact_from_daemon("NODE"))
             waited_ms = known.waited_ms + int((time.monotonic() - began) * 1000)
-            now = known._replace(others=peers.answers(), waited_ms=waited_ms, holding=known.holding or _entitled(me, known))
+            now = known._replace(
+                others=peers.wait_for_answers(), waited_ms=waited_ms, holding=known.holding or _is_rightful_primary(me, known)
+            )
             verdict = promotion.decide_next_step(me, now)
             if verdict.step is Step.PROMOTE:
-                _promote(data, local, me, now)
+                _promote_local_server(data, local, me, now)
                 return
             if verdict.step is Step.FETCH and me.state != databases.PRIMARY:
-                _fetch(data, local, verdict)
+                _fetch_missing_wal(data, local, verdict)
                 continue
         if me.state == databases.PRIMARY:  # something else has started it, and it must not accept writes meanwhile
             postmaster.stop(data)
             continue
-        if time.monotonic() > began + _patience_s(verdict):
-            _obey(verdict)
+        if time.monotonic() > began + _polling_time_s(verdict):
+            _raise_if_objection(verdict)
         if told != verdict.why:
-            say(told := verdict.why)
+            log_line(told := verdict.why)
         time.sleep(0.1)
 
 
-def _patience_s(verdict: Verdict) -> float:
+def _polling_time_s(verdict: Verdict) -> float:
     """Return how long one call asks again. Without the core's knowledge, it must last for the whole wait."""
-    if fact("SUCCESSION"):
+    if fact_from_daemon("SUCCESSION"):
         return POLLING_S if verdict.step is Step.WAIT else 0
     return promotion.SILENT_MS / 1000 + 1 if verdict.why.startswith("waiting") else 0
 
 
-def _known(data: Directory) -> Succession:
+def _read_succession(data: Directory) -> Succession:
     """Return what the core knows. A daemon of an earlier release names only the addresses of the members."""
-    members = tuple(Server(address=address) for address in fact("REPLICAS").split())
-    known = databases.loads(fact("SUCCESSION"), Succession()) if fact("SUCCESSION") else Succession(others=members)
-    if fact("SUCCESSION") and not known.node:
+    members = tuple(Server(address=address) for address in fact_from_daemon("REPLICAS").split())
+    known = (
+        databases.loads(fact_from_daemon("SUCCESSION"), Succession())
+        if fact_from_daemon("SUCCESSION")
+        else Succession(others=members)
+    )
+    if fact_from_daemon("SUCCESSION") and not known.node:
         raise Failure("COROLISTENER_SUCCESSION cannot be read")
-    return known if known.lineage.system else known._replace(lineage=Lineage(data.cluster_system()))
+    return known if known.lineage.system else known._replace(lineage=Lineage(data.cluster_system_identifier()))
 
 
-def _entitled(me: Server, known: Succession) -> bool:
+def _is_rightful_primary(me: Server, known: Succession) -> bool:
     """Return whether a running primary is the result of the last promotion, so that it need not wait for other servers."""
     if me.state != databases.PRIMARY or not known.lineage.history:
-        return me.state == databases.PRIMARY and not fact("SUCCESSION")
+        return me.state == databases.PRIMARY and not fact_from_daemon("SUCCESSION")
     last = known.lineage.history[-1]
     return me.history[-1].term > last.term or (me.history[-1], known.node) == (last, known.lineage.node)
 
 
-def _obey(objection: Verdict | None) -> None:
+def _raise_if_objection(objection: Verdict | None) -> None:
     if objection is not None:
         raise Failure(objection.why, LATER) if objection.step is Step.WAIT else Unfit(objection.why)
 
 
-def _revived(data: Directory) -> Link:
+def _start_server_and_connect(data: Directory) -> Link:
     """Return a connection to the local server, which is started or restarted if necessary."""
-    server = postmaster.running(data)
+    server = postmaster.find_running_server(data)
     if server is not None and server.status == "ready":
         try:
-            link = Link.local(data, replication="database")
+            link = Link.connect_local(data, replication="database")
         except NoAnswer as error:
             if error.starting:  # the server recovers by itself from the crash of one of its processes
                 raise
-            say(f"the server is restarted: {error}")
+            log_line(f"the server is restarted: {error}")
             postmaster.kill(data)
         else:
             return link
     elif server is not None and server.status == "stopping":
         postmaster.stop(data)
-    postmaster.start(data)
-    return Link.local(data, replication="database")
+    postmaster.start_as_standby(data)
+    return Link.connect_local(data, replication="database")
 
 
-def _settled(data: Directory, local: Link) -> Server:
+def _wait_for_local_replay(data: Directory, local: Link) -> Server:
     """Return the local server once it has read all the WAL on its disk."""
     end = time.monotonic() + PROMOTE_S
-    about = survey.on_disk(data)
+    about = survey.server_state_from_disk(data)
     while True:
-        me = survey.ask(local, about)
+        me = survey.query_server(local, about)
         if me.server.state == databases.PAUSED:
-            if "max_" in (why := upstream.paused(data, local)):
+            if "max_" in (why := upstream.why_replay_is_paused(data, local)):
                 raise Unfit(why)  # a promotion would shut the server down
-            local.rows("select pg_wal_replay_resume()")
+            local.execute("select pg_wal_replay_resume()")
         elif me.blocked:
-            upstream.end_queries(local)
+            upstream.terminate_active_sessions(local)
         elif me.settled:
             return me.server
         if time.monotonic() > end:
@@ -124,24 +131,24 @@ class _Peers:
         self._found = list(self._reported)
         self._threads: list[threading.Thread] = []
 
-    def ask(self, absent_too: bool) -> None:
+    def start_queries(self, absent_too: bool) -> None:
         """Begin to ask. An absent node usually costs a timeout, so it is asked only if the members do not suffice."""
-        self.answers()
+        self.wait_for_answers()
         asked = [index for index, each in enumerate(self._reported) if absent_too or each.state != databases.ABSENT]
-        self._threads = [threading.Thread(target=self._ask, args=(index,), daemon=True) for index in asked]
+        self._threads = [threading.Thread(target=self._query_server, args=(index,), daemon=True) for index in asked]
         for thread in self._threads:
             thread.start()
 
-    def answers(self) -> tuple[Server, ...]:
+    def wait_for_answers(self) -> tuple[Server, ...]:
         for thread in self._threads:
             thread.join()
         return tuple(self._found)
 
-    def _ask(self, index: int) -> None:
+    def _query_server(self, index: int) -> None:
         self._found[index] = about = self._reported[index]
         try:
-            with Link.remote(self._data, about.address) as link:
-                answer = survey.settle(link, about)
+            with Link.connect_remote(self._data, about.address) as link:
+                answer = survey.wait_until_replayed(link, about)
         except NoAnswer as error:
             if error.starting:
                 self._found[index] = about._replace(state=databases.STARTING)
@@ -153,41 +160,41 @@ class _Peers:
             self._found[index] = about._replace(state=databases.STARTING, system=answer.server.system)
 
 
-def _fetch(data: Directory, local: Link, verdict: Verdict) -> None:
+def _fetch_missing_wal(data: Directory, local: Link, verdict: Verdict) -> None:
     source = verdict.source
-    say(f"{verdict.why}: fetching the missing WAL from it")
+    log_line(f"{verdict.why}: fetching the missing WAL from it")
 
-    def reached(me: survey.Answer) -> bool:
+    def has_caught_up(me: survey.Answer) -> bool:
         return me.server.position >= source.position and me.server.history == source.history
 
-    upstream.attach(data, local, source, reached)
+    upstream.stream_until(data, local, source, has_caught_up)
 
 
-def _promote(data: Directory, local: Link, me: Server, known: Succession) -> None:
+def _promote_local_server(data: Directory, local: Link, me: Server, known: Succession) -> None:
     if me.state != databases.PRIMARY:
         for each in known.others:
             if not each.position and each.state != databases.ABSENT:
-                say(f"the server at {each.address} is not compared: it is {each.state}")
-        timelines.mark(data, me.history[-1].timeline, promotion.next_term(me, known))
-        data.mark("promoting")
+                log_line(f"the server at {each.address} is not compared: it is {each.state}")
+        timelines.tag_next_promotion(data, me.history[-1].timeline, promotion.next_term(me, known))
+        data.write_marker("promoting")
         try:
-            local.rows("select pg_promote(false)")  # its own wait polls only every 100 ms
+            local.execute("select pg_promote(false)")  # its own wait polls only every 100 ms
         except NoAnswer as error:
             if not error.silent:
-                data.unmark("promoting")
+                data.remove_marker("promoting")
             raise Failure(f"pg_promote: {error}") from None
 
-        def writable() -> bool:
-            now = survey.ask(local, me) if local.value("select pg_is_in_recovery()") else None
+        def poll_promotion_done() -> bool:
+            now = survey.query_server(local, me) if local.query_value("select pg_is_in_recovery()") else None
             if now is not None and now.blocked:
-                upstream.end_queries(local)
+                upstream.terminate_active_sessions(local)
             return now is None
 
         try:
-            if not until(writable, PROMOTE_S, 0.005):
+            if not wait_until(poll_promotion_done, PROMOTE_S, 0.005):
                 raise Failure(f"the server is not promoted within {PROMOTE_S} s: see its log", LATER)
         except NoAnswer as error:
             raise Failure(f"the server failed during its promotion, see its log: {error}") from None
-    data.unmark("promoting")
-    data.unmark("copied")
-    data.remember(me.system)
+    data.remove_marker("promoting")
+    data.remove_marker("copied")
+    data.store_cluster_identifier(me.system)

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from corolistener.integrations.postgresql import kept, postmaster, programs, requirements, resync
 from corolistener.integrations.postgresql.connection import Link
 from corolistener.integrations.postgresql.contract import Failure
-from corolistener.integrations.postgresql.directory import Directory, read
+from corolistener.integrations.postgresql.directory import Directory, read_text_or_empty
 
 ROLE = "corolistener"
 NOTICE = "# Written by `corolistener database setup`."
@@ -45,158 +45,168 @@ class Wanted(NamedTuple):
     synchronous: str
 
 
-def steps(data: Directory, wanted: Wanted) -> list[Step]:
+def plan_steps(data: Directory, wanted: Wanted) -> list[Step]:
     """Return what is left to do, in order."""
-    values = _settings(data, wanted.synchronous)
-    found = [*_manual(data), *_password(data, wanted.password), *_access(data, wanted.addresses)]
+    values = _settings_to_change(data, wanted.synchronous)
+    found = [*_plan_manual_start(data), *_plan_password_file(data, wanted.password), *_plan_hba_rules(data, wanted.addresses)]
     if values:
         shown = ", ".join(f"{name} = '{value}'" for name, value in values.items())
         found.append(
-            Step(f"set {shown} in {_own_file(data) or data.inside('postgresql.auto.conf')}", partial(_set, data, values))
+            Step(
+                f"set {shown} in {_own_conf_file_path(data) or data.path_inside('postgresql.auto.conf')}",
+                partial(_write_settings, data, values),
+            )
         )
     if wanted.joins:
-        empty = data.empty()
-        text = f"move the {'empty database' if empty else 'database with its tables'} to {data.beside('kept')}, to get a copy"
-        return [*found, Step(text, partial(_set_aside, data, empty))]
-    found += _role(data, wanted.password)
-    if postmaster.running(data) is not None:
-        with Link.local(data) as link:
-            unapplied = set(requirements.lacking(requirements.in_force(link))) - {"wal_keep_size"}
+        empty = data.has_no_user_data()
+        text = (
+            f"move the {'empty database' if empty else 'database with its tables'} to {data.path_beside('kept')}, to get a copy"
+        )
+        return [*found, Step(text, partial(_back_up_and_remove_data, data, empty))]
+    found += _plan_replication_role(data, wanted.password)
+    if postmaster.find_running_server(data) is not None:
+        with Link.connect_local(data) as link:
+            unapplied = set(requirements.insufficient_settings(requirements.read_active_settings(link))) - {"wal_keep_size"}
         if unapplied:
             found.append(
                 Step("stop the server, which corolistener starts with the new settings", partial(postmaster.stop, data))
             )
         elif found:
-            found.append(Step("make the server read its settings", partial(postmaster.reload, data)))
+            found.append(Step("make the server read its settings", partial(postmaster.reload_settings, data)))
     return found
 
 
-def _rewrite(data: Directory, path: str, text: str) -> None:
+def _replace_config_file(data: Directory, path: str, text: str) -> None:
     """Replace a configuration file, and keep its mode."""
     path = os.path.realpath(path)
     mode = os.stat(path).st_mode & 0o777 if os.path.exists(path) else 0o644
-    data.privileged(partial(data.write, path, text, mode=mode))
+    data.run_with_root_fallback(partial(data.write_atomically, path, text, mode=mode))
 
 
-def _manual(data: Directory) -> Iterator[Step]:
-    path = f"{data.debian()}/start.conf"
-    comments = [line for line in read(path).splitlines() if line.startswith("#")]
+def _plan_manual_start(data: Directory) -> Iterator[Step]:
+    path = f"{data.debian_config_directory()}/start.conf"
+    comments = [line for line in read_text_or_empty(path).splitlines() if line.startswith("#")]
 
-    def do() -> None:
-        _rewrite(data, path, "\n".join([*comments, "manual", ""]))
+    def write_start_conf() -> None:
+        _replace_config_file(data, path, "\n".join([*comments, "manual", ""]))
         if data.unit:
-            programs.systemctl("daemon-reload", within_s=None)
+            programs.run_systemctl("daemon-reload", within_s=None)
 
-    if data.debian() and not re.search(r"(?m)^[ \t]*manual\b", read(path)):
-        yield Step(f"write `manual` into {path}, because only corolistener may start the server", do)
+    if data.debian_config_directory() and not re.search(r"(?m)^[ \t]*manual\b", read_text_or_empty(path)):
+        yield Step(f"write `manual` into {path}, because only corolistener may start the server", write_start_conf)
 
 
-def _password(data: Directory, password: str) -> Iterator[Step]:
+def _plan_password_file(data: Directory, password: str) -> Iterator[Step]:
     role = data.user.replace("\\", "\\\\").replace(":", "\\:")
     if not os.path.exists(data.password_file):
-        write = partial(data.write, data.password_file, f"*:*:*:{role}:{password}\n")
+        write = partial(data.write_atomically, data.password_file, f"*:*:*:{role}:{password}\n")
         yield Step(
-            f"write a password, derived from the cluster's key, into {data.password_file}", partial(data.privileged, write)
+            f"write a password, derived from the cluster's key, into {data.password_file}",
+            partial(data.run_with_root_fallback, write),
         )
 
 
-def _access(data: Directory, addresses: Sequence[str]) -> Iterator[Step]:
+def _plan_hba_rules(data: Directory, addresses: Sequence[str]) -> Iterator[Step]:
     """A standby reaches the cloud IP from an address that corosync.conf need not list, so `samenet` is needed too."""
-    if not data.version and not data.debian():
+    if not data.version and not data.debian_config_directory():
         return  # the file comes with the copy
-    path = requirements.configured(data, "hba_file")
+    path = requirements.read_configured_setting(data, "hba_file")
     role = '"' + data.user.replace('"', '""') + '"'
-    lines = [f"host postgres,replication {role} {each} scram-sha-256" for each in ("samenet", *map(_network, addresses))]
-    text = read(path)
+    lines = [f"host postgres,replication {role} {each} scram-sha-256" for each in ("samenet", *map(_hba_address, addresses))]
+    text = read_text_or_empty(path)
     if not text:
         raise Failure(f"{path} cannot be read by the user {data.owner.pw_name}")
     if missing := [line for line in lines if line not in text.splitlines()]:
         new = "\n".join([NOTICE, *missing, "", text])  # the first line that matches counts
-        yield Step(f"let the role {data.user} connect from the nodes in {path}", partial(_rewrite, data, path, new))
+        yield Step(f"let the role {data.user} connect from the nodes in {path}", partial(_replace_config_file, data, path, new))
 
 
-def _network(address: str) -> str:
+def _hba_address(address: str) -> str:
     try:
         return str(ipaddress.ip_network(address))
     except ValueError:
         return f'"{address}"'  # a host name
 
 
-def _settings(data: Directory, synchronous: str) -> dict[str, str]:
-    if not data.version and not data.debian():
+def _settings_to_change(data: Directory, synchronous: str) -> dict[str, str]:
+    if not data.version and not data.debian_config_directory():
         return {}
-    now = {name: requirements.configured(data, name) for name in requirements.SETTINGS}
-    values = {name: requirements.SETTINGS[name].wanted for name in requirements.lacking(now)}
-    if synchronous and not requirements.configured(data, "synchronous_standby_names"):
+    now = {name: requirements.read_configured_setting(data, name) for name in requirements.SETTINGS}
+    values = {name: requirements.SETTINGS[name].wanted for name in requirements.insufficient_settings(now)}
+    if synchronous and not requirements.read_configured_setting(data, "synchronous_standby_names"):
         values["synchronous_standby_names"] = synchronous
     return values
 
 
-def _own_file(data: Directory) -> str:
+def _own_conf_file_path(data: Directory) -> str:
     """Return the file for our settings in Debian's conf.d; '' if the server does not read that directory."""
-    included = re.search(r"(?m)^[ \t]*include_dir\s*+=?\s*+'conf\.d'", read(data.config()))
-    return os.path.join(os.path.dirname(data.config()), "conf.d/corolistener.conf") if included else ""
+    included = re.search(r"(?m)^[ \t]*include_dir\s*+=?\s*+'conf\.d'", read_text_or_empty(data.config_file_path()))
+    return os.path.join(os.path.dirname(data.config_file_path()), "conf.d/corolistener.conf") if included else ""
 
 
-def _set(data: Directory, values: dict[str, str]) -> None:
-    if path := _own_file(data):
-        lines = [line for line in read(path).splitlines() or [NOTICE] if line.partition("=")[0].strip() not in values]
-        _rewrite(data, path, "".join(f"{line}\n" for line in (*lines, *(f"{name} = '{it}'" for name, it in values.items()))))
+def _write_settings(data: Directory, values: dict[str, str]) -> None:
+    if path := _own_conf_file_path(data):
+        lines = [
+            line for line in read_text_or_empty(path).splitlines() or [NOTICE] if line.partition("=")[0].strip() not in values
+        ]
+        _replace_config_file(
+            data, path, "".join(f"{line}\n" for line in (*lines, *(f"{name} = '{it}'" for name, it in values.items())))
+        )
     # Without that file, or if a later one overrides it, postgresql.auto.conf has the last word.
-    left = _settings(data, values.get("synchronous_standby_names", ""))
+    left = _settings_to_change(data, values.get("synchronous_standby_names", ""))
     if left and data.version:
-        data.configure(**left)
+        data.update_auto_conf(**left)
 
 
-def _set_aside(data: Directory, empty: bool) -> None:
+def _back_up_and_remove_data(data: Directory, empty: bool) -> None:
     data.lock()
     postmaster.stop(data)
-    if empty and not data.empty():
+    if empty and not data.has_no_user_data():
         raise Failure(f"{data.path} is not empty any more")
-    kept.need_room(data)
+    kept.require_room_for_backup(data)
     if empty:
-        kept.keep(data, kept.Loss(), "the empty database of the installation", in_place=False)
+        kept.back_up_data(data, kept.Loss(), "the empty database of the installation", in_place=False)
     else:
-        kept.keep(data, kept.Loss(None, None), "another database, replaced by `database setup`", in_place=False)
-    resync.remove(data)
+        kept.back_up_data(data, kept.Loss(None, None), "another database, replaced by `database setup`", in_place=False)
+    resync.remove_data(data)
 
 
-def _role(data: Directory, password: str) -> Iterator[Step]:
+def _plan_replication_role(data: Directory, password: str) -> Iterator[Step]:
     """Standbys get the role from the primary."""
-    if not data.version or data.marked("rewinding") or os.path.exists(data.inside("standby.signal")):
+    if not data.version or data.has_marker("rewinding") or os.path.exists(data.path_inside("standby.signal")):
         return
-    if postmaster.running(data) is not None:
-        with Link.local(data) as link:
-            if link.value("select rolreplication or rolsuper from pg_roles where rolname = %s", data.user):
+    if postmaster.find_running_server(data) is not None:
+        with Link.connect_local(data) as link:
+            if link.query_value("select rolreplication or rolsuper from pg_roles where rolname = %s", data.user):
                 return
-    yield Step(f"create the role {data.user} for replication and pg_rewind", partial(_create, data, password))
+    yield Step(f"create the role {data.user} for replication and pg_rewind", partial(_create_replication_role, data, password))
 
 
-def _create(data: Directory, derived: str) -> None:
-    entries = [re.split(r"(?<!\\):", line, maxsplit=4) for line in read(data.password_file).splitlines()]
+def _create_replication_role(data: Directory, derived: str) -> None:
+    entries = [re.split(r"(?<!\\):", line, maxsplit=4) for line in read_text_or_empty(data.password_file).splitlines()]
     stored = [each[4] for each in entries if len(each) == 5 and each[3] in ("*", data.user)]
     password = re.sub(r"\\(.)", r"\1", stored[0]) if stored else derived
     role = '"' + data.user.replace('"', '""') + '"'
     # Before version 15, only a superuser may ask for the checkpoint that pg_rewind needs.
     rights = "grant pg_checkpoint, pg_read_all_stats to {}" if int(data.version) >= 15 else "alter role {} superuser"
-    create = f"create role {role} login password '{_verifier(password)}'"
+    create = f"create role {role} login password '{_scram_verifier(password)}'"
     script = (
         f"set synchronous_commit = local; do $role$ begin {create}; exception when duplicate_object then null; end $role$;"
         f" alter role {role} replication; {rights.format(role)};"
         f" grant execute on function {', '.join(requirements.REWIND_FUNCTIONS)} to {role}"
     )
-    if postmaster.running(data) is not None:
-        with Link.local(data) as link:
-            link.rows(script)
+    if postmaster.find_running_server(data) is not None:
+        with Link.connect_local(data) as link:
+            link.execute(script)
         return
-    options = ("-D", data.path, "-c", f"config_file={data.config()}", "-c", "exit_on_error=on")
+    options = ("-D", data.path, "-c", f"config_file={data.config_file_path()}", "-c", "exit_on_error=on")
     quiet = ("-c", "synchronous_commit=local", "-c", "log_min_error_statement=panic")
-    ended = programs.postgresql(data, "postgres", "--single", *options, *quiet, "postgres", stdin=script + "\n")
+    ended = programs.run_postgresql_program(data, "postgres", "--single", *options, *quiet, "postgres", stdin=script + "\n")
     if ended.code:
         raise Failure(f"the role cannot be created: {ended.why}")
 
 
-def _verifier(password: str) -> str:
+def _scram_verifier(password: str) -> str:
     """Return the SCRAM verifier (RFC 5802) of a password. The password itself would reach the log with `log_statement`."""
     salt = os.urandom(16)
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(errors="surrogateescape"), salt, ITERATIONS)

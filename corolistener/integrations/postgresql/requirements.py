@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from corolistener.core.model.databases import format_bytes
 from corolistener.integrations.postgresql import kept, postmaster, programs, survey
-from corolistener.integrations.postgresql.connection import Link, NoAnswer, conninfo
-from corolistener.integrations.postgresql.contract import Failure, fact
+from corolistener.integrations.postgresql.connection import Link, NoAnswer, connection_string
+from corolistener.integrations.postgresql.contract import Failure, fact_from_daemon
 from corolistener.integrations.postgresql.directory import Directory
 from corolistener.integrations.postgresql.upstream import LIMITS
 
@@ -35,12 +35,14 @@ class Setting(NamedTuple):
     or_else: str
 
 
-def _everywhere(addresses: str) -> bool:
+def _listens_on_all_addresses(addresses: str) -> bool:
     return bool({"*", "0.0.0.0", "::"} & {each.strip() for each in addresses.split(",")})
 
 
 SETTINGS = {
-    "listen_addresses": Setting(_everywhere, "*", ERROR, "the server does not listen on the cloud IP when it arrives"),
+    "listen_addresses": Setting(
+        _listens_on_all_addresses, "*", ERROR, "the server does not listen on the cloud IP when it arrives"
+    ),
     "wal_level": Setting("minimal".__ne__, "replica", ERROR, "nothing is replicated"),
     "max_wal_senders": Setting(lambda count: int(count) >= 10, "10", WARNING, "standbys, copies and checks may be refused"),
     "hot_standby": Setting("on".__eq__, "on", ERROR, "a standby cannot be compared with the others"),
@@ -49,21 +51,23 @@ SETTINGS = {
 }
 
 
-def configured(data: Directory, name: str) -> str:
+def read_configured_setting(data: Directory, name: str) -> str:
     """Return the value that a setting has when the server starts next. Raises Failure."""
-    ended = programs.postgresql(data, "postgres", "-C", name, "-D", data.path, "-c", f"config_file={data.config()}")
+    ended = programs.run_postgresql_program(
+        data, "postgres", "-C", name, "-D", data.path, "-c", f"config_file={data.config_file_path()}"
+    )
     if ended.code:
-        raise Failure(f"{data.config()}: {ended.why}")
+        raise Failure(f"{data.config_file_path()}: {ended.why}")
     return ended.out.strip()
 
 
-def in_force(link: Link) -> dict[str, str]:
+def read_active_settings(link: Link) -> dict[str, str]:
     """Return the settings that matter here, as a running server uses them."""
     names = (*SETTINGS, *LIMITS.values(), "data_checksums", "synchronous_standby_names", "synchronous_commit")
-    return dict(link.rows("select name, setting from pg_settings where name in %s", names))
+    return dict(link.execute("select name, setting from pg_settings where name in %s", names))
 
 
-def lacking(values: dict[str, str]) -> list[str]:
+def insufficient_settings(values: dict[str, str]) -> list[str]:
     """Return the names of the settings whose values are not enough. Checksums do for pg_rewind what wal_log_hints does."""
     values = values | ({"wal_log_hints": "on"} if values.get("data_checksums") == "on" else {})
     return [name for name, setting in SETTINGS.items() if not setting.enough(values[name])]
@@ -71,10 +75,10 @@ def lacking(values: dict[str, str]) -> list[str]:
 
 def check(data: Directory) -> None:
     """Print the findings, as a JSON list of pairs of level and text."""
-    print(json.dumps([*_password(data), *_server(data), *_kept(data)]))
+    print(json.dumps([*_password_file_findings(data), *_server_findings(data), *_kept_data_findings(data)]))
 
 
-def _password(data: Directory) -> Iterator[Finding]:
+def _password_file_findings(data: Directory) -> Iterator[Finding]:
     if not data.password_file:
         return
     try:
@@ -88,50 +92,50 @@ def _password(data: Directory) -> Iterator[Finding]:
         yield OK, f"only {data.owner.pw_name} can read {data.password_file}"
 
 
-def _server(data: Directory) -> Iterator[Finding]:
-    if not data.version or data.marked("rewinding"):
+def _server_findings(data: Directory) -> Iterator[Finding]:
+    if not data.version or data.has_marker("rewinding"):
         return
-    if data.cluster_system() not in ("", data.system()):
-        mend = SETUP if data.empty() else "`corolistener database rejoin`"
+    if data.cluster_system_identifier() not in ("", data.system_identifier()):
+        mend = SETUP if data.has_no_user_data() else "`corolistener database rejoin`"
         yield ERROR, f"{data.path} is not a copy of the cluster's database: {mend} moves it aside, and the node gets one"
-    if postmaster.running(data) is None:
-        yield from _settings({name: configured(data, name) for name in SETTINGS})
+    if postmaster.find_running_server(data) is None:
+        yield from _setting_findings({name: read_configured_setting(data, name) for name in SETTINGS})
         return
     try:
-        with Link.local(data, ANSWER_S) as link:
-            values = in_force(link)
-            slots = link.rows("select slot_name from pg_replication_slots where not active and restart_lsn is not null")
+        with Link.connect_local(data, ANSWER_S) as link:
+            values = read_active_settings(link)
+            slots = link.execute("select slot_name from pg_replication_slots where not active and restart_lsn is not null")
     except NoAnswer as error:
         yield WARNING, f"the local server does not answer the user {data.owner.pw_name}: {error}"
         return
-    yield from _settings(values)
+    yield from _setting_findings(values)
     for (slot,) in slots:
         yield WARNING, f"the unused slot {slot} keeps WAL until the disk is full: `select pg_drop_replication_slot('{slot}')`"
-    for address in filter(None, dict.fromkeys((fact("ADDRESS"), fact("PRIMARY")))):
-        yield from _access(data, address, values)
+    for address in filter(None, dict.fromkeys((fact_from_daemon("ADDRESS"), fact_from_daemon("PRIMARY")))):
+        yield from _access_findings(data, address, values)
 
 
-def _settings(values: dict[str, str]) -> Iterator[Finding]:
-    for name in lacking(values):
+def _setting_findings(values: dict[str, str]) -> Iterator[Finding]:
+    for name in insufficient_settings(values):
         setting = SETTINGS[name]
         yield setting.level, f"{name} is '{values[name]}', so {setting.or_else}: {SETUP} sets '{setting.wanted}'"
-    if not lacking(values):
+    if not insufficient_settings(values):
         yield OK, f"the server's settings allow replication: {', '.join(SETTINGS)}"
 
 
-def _access(data: Directory, address: str, mine: dict[str, str]) -> Iterator[Finding]:
+def _access_findings(data: Directory, address: str, mine: dict[str, str]) -> Iterator[Finding]:
     """Try the role as a standby and pg_rewind would. This tests the password, pg_hba.conf and the role itself."""
     who = f"the role {data.user or data.owner.pw_name} at {address}"
     try:
-        Link(conninfo(data, address, replication="true", application_name="corolistener"), ANSWER_S).close()
+        Link(connection_string(data, address, replication="true", application_name="corolistener"), ANSWER_S).close()
     except NoAnswer as error:
         yield WARNING if error.silent or error.starting else ERROR, f"{who} cannot replicate: {error}; see {SETUP} on that node"
         return
     try:
-        with Link(conninfo(data, address, dbname="postgres"), ANSWER_S) as link:
-            theirs = in_force(link)
+        with Link(connection_string(data, address, dbname="postgres"), ANSWER_S) as link:
+            theirs = read_active_settings(link)
             allowed = "select bool_and(has_function_privilege(name, 'execute')) from unnest(%s) name"
-            rewinds = link.value(allowed, list(REWIND_FUNCTIONS))
+            rewinds = link.query_value(allowed, list(REWIND_FUNCTIONS))
     except NoAnswer as error:
         yield WARNING, f"{who} cannot use the database postgres, which pg_rewind needs: {error}"
         return
@@ -139,13 +143,15 @@ def _access(data: Directory, address: str, mine: dict[str, str]) -> Iterator[Fin
     for name in LIMITS.values():
         if mine[name] != theirs[name]:
             yield WARNING, f"{name} is {mine[name]} here and {theirs[name]} on the primary: a standby with less cannot replay"
-    here, there = (survey.confirmations(it["synchronous_standby_names"], it["synchronous_commit"]) for it in (mine, theirs))
+    here, there = (
+        survey.synchronous_standby_count(it["synchronous_standby_names"], it["synchronous_commit"]) for it in (mine, theirs)
+    )
     if here != there:
         yield WARNING, f"commits would wait for {here} standbys here, but for {there} on the primary: make the settings equal"
 
 
-def _kept(data: Directory) -> Iterator[Finding]:
-    for each in kept.listed(data):
+def _kept_data_findings(data: Directory) -> Iterator[Finding]:
+    for each in kept.list_backups(data):
         commits = "an unknown number of" if each.transactions is None else each.transactions
         text = f"replaced data with {commits} commits of its own is kept in {each.path}: `corolistener database kept`"
         yield NOTE if each.transactions == 0 else WARNING, text

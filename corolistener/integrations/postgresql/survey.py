@@ -7,9 +7,9 @@ from corolistener.core.model import databases
 from corolistener.core.model.databases import Server, Stream
 from corolistener.integrations.postgresql import postmaster, timelines
 from corolistener.integrations.postgresql.connection import Link, NoAnswer
-from corolistener.integrations.postgresql.contract import until
-from corolistener.integrations.postgresql.directory import Directory, entries
-from corolistener.integrations.postgresql.timelines import position
+from corolistener.integrations.postgresql.contract import wait_until
+from corolistener.integrations.postgresql.directory import Directory, list_directory
+from corolistener.integrations.postgresql.timelines import parse_lsn
 
 RECOVERY = """
 select pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn(), case when pg_is_in_recovery() then pg_is_wal_replay_paused() end,
@@ -43,30 +43,30 @@ class Answer(NamedTuple):
         return self.waits.startswith(BLOCKED)
 
 
-def ask(link: Link, about: Server) -> Answer:
+def query_server(link: Link, about: Server) -> Answer:
     """Return `about` with what the server says. `link` is a replication connection. Raises NoAnswer."""
     if link.sql:
-        [(received, replayed, paused, waits, receiver, standby, names, commit)] = link.rows(RECOVERY)
+        [(received, replayed, paused, waits, receiver, standby, names, commit)] = link.execute(RECOVERY)
     else:
         received = replayed = paused = waits = receiver = None
-        standby, names, commit = link.value("SHOW in_hot_standby") == "on", "", ""
-    [(system, timeline, end, _)] = link.rows("IDENTIFY_SYSTEM")
-    text = link.rows(f"TIMELINE_HISTORY {int(timeline)}")[0][1] if int(timeline) > 1 else ""
+        standby, names, commit = link.query_value("SHOW in_hot_standby") == "on", "", ""
+    [(system, timeline, end, _)] = link.execute("IDENTIFY_SYSTEM")
+    text = link.execute(f"TIMELINE_HISTORY {int(timeline)}")[0][1] if int(timeline) > 1 else ""
     state = databases.STREAMING if receiver else databases.STANDBY
     server = about._replace(
         state=databases.PRIMARY if not standby else databases.PAUSED if paused else state,
         system=system,
-        history=timelines.parse(text if isinstance(text, str) else bytes(text).decode(errors="replace"), int(timeline)),
-        position=position(end),
-        replayed=position(replayed if standby and replayed else end),
-        sync=confirmations(names, commit),
+        history=timelines.parse_history(text if isinstance(text, str) else bytes(text).decode(errors="replace"), int(timeline)),
+        position=parse_lsn(end),
+        replayed=parse_lsn(replayed if standby and replayed else end),
+        sync=synchronous_standby_count(names, commit),
     )
     # A standby asks for a stream only after the WAL on its disk. Its position lags while it enters a new timeline.
-    settled = not standby or waits == IDLE or 0 < position(received) <= server.position
+    settled = not standby or waits == IDLE or 0 < parse_lsn(received) <= server.position
     return Answer(server, settled, waits or "", receiver or 0)
 
 
-def confirmations(names: str, commit: str) -> int:
+def synchronous_standby_count(names: str, commit: str) -> int:
     """Return how many standbys confirm a commit, given synchronous_standby_names and synchronous_commit."""
     if not names.strip() or commit in ("off", "local"):
         return 0
@@ -74,42 +74,42 @@ def confirmations(names: str, commit: str) -> int:
     return int(counted[1]) if counted else 1
 
 
-def on_disk(data: Directory) -> Server:
+def server_state_from_disk(data: Directory) -> Server:
     """Return what is known about the local server without a connection."""
-    if data.marked("rewinding"):
-        return Server(state=databases.COPYING if entries(data.path) else databases.NO_DATA)
+    if data.has_marker("rewinding"):
+        return Server(state=databases.COPYING if list_directory(data.path) else databases.NO_DATA)
     if not data.version:
         return Server(state=databases.NO_DATA)
-    if server := postmaster.running(data):
+    if server := postmaster.find_running_server(data):
         state = databases.STARTING if server.status == "starting" else databases.SILENT
     else:
-        state = databases.FAILED if data.marked("failed") else databases.STOPPED
-    system = data.system()
-    return Server(state=state, system=system, empty=system != data.cluster_system() and data.empty())
+        state = databases.FAILED if data.has_marker("failed") else databases.STOPPED
+    system = data.system_identifier()
+    return Server(state=state, system=system, empty=system != data.cluster_system_identifier() and data.has_no_user_data())
 
 
-def local(data: Directory) -> Answer:
+def query_local_server(data: Directory) -> Answer:
     """Return all that is known about the local server, also if it does not answer."""
-    about = on_disk(data)
+    about = server_state_from_disk(data)
     if about.state != databases.SILENT:
         return Answer(about, False)
     try:
-        with Link.local(data, replication="database") as link:
-            answer = ask(link, about)
-            rows = link.rows(STREAMS) if answer.server.state == databases.PRIMARY else []
+        with Link.connect_local(data, replication="database") as link:
+            answer = query_server(link, about)
+            rows = link.execute(STREAMS) if answer.server.state == databases.PRIMARY else []
     except NoAnswer as error:
         return Answer(about._replace(state=databases.STARTING if error.starting else about.state, why=str(error)), False)
-    streams = tuple(sorted(Stream(name, position(received), position(replayed)) for name, received, replayed in rows))
+    streams = tuple(sorted(Stream(name, parse_lsn(received), parse_lsn(replayed)) for name, received, replayed in rows))
     return answer._replace(server=answer.server._replace(streams=streams))
 
 
-def settle(link: Link, about: Server) -> Answer:
+def wait_until_replayed(link: Link, about: Server) -> Answer:
     """Ask until the server has read all the WAL on its disk, or until it has stood still for a second. Raises NoAnswer."""
-    answer = ask(link, about)
+    answer = query_server(link, about)
     while not answer.settled:
         before = answer.server.position
-        until(lambda: ask(link, about).settled, STILL_S)
-        answer = ask(link, about)
+        wait_until(lambda: query_server(link, about).settled, STILL_S)
+        answer = query_server(link, about)
         if answer.server.position == before:
             break
     return answer

@@ -50,7 +50,9 @@ class Demand(NamedTuple):
         return f"{self.kind} {self.name} requires {' or '.join(self.stacks)}"
 
 
-def choose(pool: Pool, installed: Installed, wanted: str = "", heartbeat_srs: Iterable[str] = ()) -> tuple[str, list[Demand]]:
+def choose_stack(
+    pool: Pool, installed: Installed, wanted: str = "", heartbeat_srs: Iterable[str] = ()
+) -> tuple[str, list[Demand]]:
     """Return the stack for `pool.enable_ha`, and the demands that decide it. Raises StackError.
 
     `wanted` is the parameter `cluster_stack`; '' lets the pool choose. Of several possible stacks, an installed one is
@@ -58,8 +60,8 @@ def choose(pool: Pool, installed: Installed, wanted: str = "", heartbeat_srs: It
     """
     if wanted:
         _require_installed(wanted, installed)
-    demands = _demands(pool)
-    possible = _common(demands) if demands else {wanted or pool.default}
+    demands = _stack_demands(pool)
+    possible = _stacks_meeting_all(demands) if demands else {wanted or pool.default}
     if against := next((each for each in demands if wanted and wanted not in each.stacks), None):
         raise StackError("CLUSTER_STACK_CONSTRAINT", (against.name, ",".join(against.stacks)), f"{against}, not {wanted}")
     running = pool.clusters.values()
@@ -70,30 +72,30 @@ def choose(pool: Pool, installed: Installed, wanted: str = "", heartbeat_srs: It
     return stack, demands
 
 
-def plug(pool: Pool, sr: str, kind: str) -> None:
+def require_sr_attachable(pool: Pool, sr: str, kind: str) -> None:
     """Raise StackError if `PBD.plug` must refuse to attach this SR of the type `kind`."""
-    new, active = _of_sr(pool, sr, kind), pool.active or XHAD
+    new, active = _demand_of_sr(pool, sr, kind), pool.active or XHAD
     if pool.active is not None and new.stacks and active not in new.stacks:
         why = f"{new}, but HA is on with {active}: disable HA first"
         raise StackError("INCOMPATIBLE_CLUSTER_STACK_ACTIVE", (",".join(new.stacks),), why)
     if new.stacks:
-        _common(_demands(replace(pool, srs={**pool.srs, sr: kind})))
+        _stacks_meeting_all(_stack_demands(replace(pool, srs={**pool.srs, sr: kind})))
 
 
-def _demands(pool: Pool) -> list[Demand]:
-    srs = [_of_sr(pool, sr, kind) for sr, kind in sorted(pool.srs.items())]
+def _stack_demands(pool: Pool) -> list[Demand]:
+    srs = [_demand_of_sr(pool, sr, kind) for sr, kind in sorted(pool.srs.items())]
     clusters = [Demand("cluster", name, (stack,)) for name, stack in sorted(pool.clusters.items())]
     return [each for each in srs if each.stacks] or clusters
 
 
-def _of_sr(pool: Pool, sr: str, kind: str) -> Demand:
+def _demand_of_sr(pool: Pool, sr: str, kind: str) -> Demand:
     if kind not in pool.types:
         known = ", ".join(sorted(pool.types)) or "none"
         raise StackError("UNKNOWN_SR_TYPE", (sr, kind), f"SR {sr} has the type {kind}; the known types are: {known}")
     return Demand("SR", sr, tuple(sorted(set(pool.types[kind]))))
 
 
-def _common(demands: list[Demand]) -> set[str]:
+def _stacks_meeting_all(demands: list[Demand]) -> set[str]:
     """Return the stacks that meet all demands. The error names only the demands that narrow the choice."""
     possible, sides = set(demands[0].stacks), demands[:1]
     for each in demands:

@@ -27,7 +27,7 @@ exit 127
 """
 
 
-def files(run: str, program: str, settings: str) -> dict[str, tuple[bytes, int]]:
+def stack_files(run: str, program: str, settings: str) -> dict[str, tuple[bytes, int]]:
     """Return the content and the mode of each file, by name."""
     found = {"stack.py": (Path(stack.__file__).read_bytes(), 0o644), "ha_supported_srs": (SUPPORTED_SRS, 0o644)}
     python = shlex.quote(str(Path(program).with_name("python3")))  # a host of xapi may have no other

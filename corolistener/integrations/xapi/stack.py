@@ -14,7 +14,7 @@ CLOCK_BOOTTIME = 7
 AGE_MOST = 2**31 - 1
 
 
-def query(run: str) -> int:
+def print_liveset(run: str) -> int:
     """Print the liveset. The snapshot has the boot id, and then text and instants in turn, separated by NUL."""
     try:
         with open(run + "/xapi.liveset", "rb") as file:
@@ -31,16 +31,16 @@ def query(run: str) -> int:
     return SUCCESS
 
 
-def call(argv: "list[str]") -> int:
+def run_xapi_call(argv: "list[str]") -> int:
     """Run the command. It prints `limit SECONDS` for more time, `print TEXT` for xapi, and at last `exit CODE`."""
     import _signal  # type: ignore[import-not-found]
     import subprocess
 
-    def give_up(number: int, frame: object) -> None:
+    def raise_interrupted(number: int, frame: object) -> None:
         raise InterruptedError("no answer in time" if number == _signal.SIGALRM else "interrupted")
 
     for number in (_signal.SIGALRM, _signal.SIGTERM):
-        _signal.signal(number, give_up)
+        _signal.signal(number, raise_interrupted)
     child, code = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE), SYSTEM_ERROR
     try:
         for line in child.stdout or ():
@@ -69,9 +69,9 @@ def main(run: str, program: str, settings: str, name: str, *words: str) -> int:
         return NOT_ROOT
     try:
         if name == "ha_query_liveset":
-            return INVALID_PARAMETER if words else query(run)
+            return INVALID_PARAMETER if words else print_liveset(run)
         config = ["--config", settings] if settings else []
-        return call([program, *config, "xapi", "call", "--run", run, name, "--", *words])
+        return run_xapi_call([program, *config, "xapi", "call", "--run", run, name, "--", *words])
     except OSError as error:
         print(name + ":", error, file=sys.stderr)
         return SYSTEM_ERROR

@@ -35,10 +35,10 @@ class Host:
         (root / "storage/in-test.xml").write_text(f"<pool><target><path>{self.share}</path></target></pool>")
         managed_list.write_managed_list(str(root), ["web"])
         managed_list.write_shared_storages(str(root), ["pool:in-test"])
-        monkeypatch.setattr(protection, "protect", self.protect)
-        monkeypatch.setattr(protection, "release", self.mounts.difference_update)
+        monkeypatch.setattr(protection, "mount_read_only", self.protect)
+        monkeypatch.setattr(protection, "unmount_own_mounts", self.mounts.difference_update)
         monkeypatch.setattr(owners, "os", SimpleNamespace(**vars(os) | {"stat": self.stat, "chown": self.chown}))
-        monkeypatch.setattr(owners.refusals, "log", lambda _, line: self.logged.append(line))
+        monkeypatch.setattr(owners.refusals, "log_to_syslog", lambda _, line: self.logged.append(line))
 
     def stat(self, path):
         name = os.path.basename(path)

@@ -103,7 +103,7 @@ def test_a_mount_that_has_not_got_the_mark_is_undone_at_once(tmp_path, monkeypat
 
     def protect():
         with pytest.raises(OSError, match=r"cannot mount it|has not set") as raised:
-            protection.protect(str(image))
+            protection.mount_read_only(str(image))
         assert not isinstance(raised.value, PermissionError), "the hook would not log that"
         assert str(image) not in [each.point for each in tables.read_mountinfo(protection.MOUNTS)]
 

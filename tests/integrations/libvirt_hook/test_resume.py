@@ -147,6 +147,6 @@ def test_a_check_that_cannot_be_made_allows_the_migration(machine):
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_storage_that_hangs_is_not_waited_for(monkeypatch):
     monkeypatch.setattr(resume, "LIMIT_S", 0.05)
-    monkeypatch.setattr(resume, "_become", lambda _: time.sleep(60))
+    monkeypatch.setattr(resume, "_take_qemu_identity", lambda _: time.sleep(60))
     with pytest.raises(TimeoutError):
-        resume._asked(resume.Qemu(os.getpid(), 0, 0, []), [])
+        resume._find_obstacle_in_child(resume.Qemu(os.getpid(), 0, 0, []), [])

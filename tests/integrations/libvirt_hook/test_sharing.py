@@ -9,7 +9,7 @@ from corolistener.integrations.libvirt_hook import sharing
 
 
 def is_shared(state, path):
-    return sharing.is_shared(str(path), sharing.directories(str(state / managed_list.NAME), str(state)))
+    return sharing.is_shared(str(path), sharing.read_shared_directories(str(state / managed_list.NAME), str(state)))
 
 
 @given(printable_names)

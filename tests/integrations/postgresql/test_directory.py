@@ -14,4 +14,6 @@ def test_the_programs_fit_the_data(version, place, tmp_path, monkeypatch):
         (tmp_path / each / "bin").mkdir(parents=True)
         (tmp_path / each / "bin/pg_ctl").touch()
     (tmp_path / "PG_VERSION").write_text(f"{version}\n")
-    assert directory.Directory(str(tmp_path)).program("pg_ctl") == (f"{tmp_path}/{place}/bin/pg_ctl" if place else "pg_ctl")
+    assert directory.Directory(str(tmp_path)).program_path("pg_ctl") == (
+        f"{tmp_path}/{place}/bin/pg_ctl" if place else "pg_ctl"
+    )

@@ -88,15 +88,17 @@ class Host:
 
     def rewind(self):
         """The stand-ins do not stream, so this is only the middle of `follow`."""
-        me, primary = (survey.ask(_link(each), survey.Server(address=PRIMARY)).server for each in (self.local, self.primary))
-        resync.replace(self.data, primary, me, "it has diverged")
+        me, primary = (
+            survey.query_server(_link(each), survey.Server(address=PRIMARY)).server for each in (self.local, self.primary)
+        )
+        resync.rewind_or_copy(self.data, primary, me, "it has diverged")
 
     def kept_tables(self):
-        return [Path(each.path, "data/table").read_text() for each in kept.listed(self.data)]
+        return [Path(each.path, "data/table").read_text() for each in kept.list_backups(self.data)]
 
 
 def _link(connection):
-    return SimpleNamespace(sql=True, rows=connection.answers.get)
+    return SimpleNamespace(sql=True, execute=connection.answers.get)
 
 
 @pytest.fixture
@@ -112,23 +114,23 @@ def host(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("promoted", [True, False], ids=["promoted", "promoting"])
 def test_a_demoted_primary_is_a_standby(host, promoted):
-    postmaster.start(host.data)
+    postmaster.start_as_standby(host.data)
     if promoted:
         (host.path / "standby.signal").unlink(missing_ok=True)
     else:
-        host.data.mark("promoting")
-    primary = postmaster.running(host.data)
+        host.data.write_marker("promoting")
+    primary = postmaster.find_running_server(host.data)
     demote.demote(host.data)
-    assert postmaster.running(host.data) not in (None, primary)
+    assert postmaster.find_running_server(host.data) not in (None, primary)
     assert (host.path / "standby.signal").exists()
 
 
 def test_a_follower_takes_no_writes_while_it_waits_for_a_primary(host):
-    postmaster.start(host.data)
+    postmaster.start_as_standby(host.data)
     (host.path / "standby.signal").unlink(missing_ok=True)
     host.primary = Connection(standby=True, end="0/20")
     assert "not a primary yet" in host.failure_to_follow()
-    assert not postmaster.writable(host.data)
+    assert not postmaster.accepts_writes(host.data)
 
 
 def test_a_primary_that_has_missed_a_promotion_replaces_nothing(host):
@@ -169,7 +171,7 @@ def test_two_timelines_with_one_number_need_a_copy(host):
 
 
 def test_a_new_copy_with_commits_of_its_own_is_kept(host):
-    host.data.mark("copied")
+    host.data.write_marker("copied")
     host.rewind()
     assert host.kept_tables() == ["commits"]
 
@@ -179,7 +181,7 @@ def test_a_failed_copy_leaves_the_kept_data_and_starts_no_server(host):
     assert "the connection is lost" in host.failure_to_follow()
     assert host.kept_tables() == ["commits"]
     with pytest.raises(postmaster.Damaged):
-        postmaster.start(host.data)
+        postmaster.start_as_standby(host.data)
 
 
 @pytest.mark.parametrize(
@@ -203,5 +205,5 @@ def test_the_kept_data_is_on_the_disk_before_the_rewind(host, monkeypatch):
 
     monkeypatch.setattr(os, "fsync", fsync)
     host.rewind()
-    [found] = kept.listed(host.data)
+    [found] = kept.list_backups(host.data)
     assert {Path(found.path, each).stat().st_ino for each in ("data/table", "data", "..")} <= synced

@@ -16,4 +16,4 @@ def test_a_standby_that_still_replays_may_have_more_than_it_reports(received, wa
         survey.RECOVERY: [(received, "0/5", False, waits, None, True, "", "on")],
         "IDENTIFY_SYSTEM": [("7", 1, "0/5", "postgres")],
     }
-    assert survey.ask(SimpleNamespace(sql=True, rows=answers.get), Server()).settled == settled
+    assert survey.query_server(SimpleNamespace(sql=True, execute=answers.get), Server()).settled == settled

@@ -86,7 +86,7 @@ def test_the_texts_name_both_facts(choose) -> None:
 
 def test_the_order_of_the_input_does_not_matter() -> None:
     found = {
-        choice.choose(choice.Pool({"t": one, "u": other}, dict(srs)), dict.fromkeys("abc"))[0]
+        choice.choose_stack(choice.Pool({"t": one, "u": other}, dict(srs)), dict.fromkeys("abc"))[0]
         for one in permutations("abc")
         for other in permutations("bc")
         for srs in permutations((("x", "t"), ("y", "u")))

@@ -207,7 +207,7 @@ def test_every_end_is_a_code_of_the_table(host):
     hangs.write_text(f"#!/bin/sh\necho limit $LIMIT; touch {host.home}/began; exec sleep 60\n")
     hangs.chmod(0o755)
     program = host.stack / "ha_start_daemon"
-    program.write_bytes(programs.files(str(host.run), str(hangs), "")[program.name][0])
+    program.write_bytes(programs.stack_files(str(host.run), str(hangs), "")[program.name][0])
     with subprocess.Popen([program], env={"PATH": "/usr/bin:/bin", "LIMIT": "60"}) as running:
         while not (host.home / "began").exists() and running.poll() is None:
             time.sleep(0.01)
