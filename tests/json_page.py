@@ -10,7 +10,7 @@ import corolistener.daemon.main  # noqa: F401 - fills VERBS
 from corolistener.answers.typed import keys_of
 from corolistener.cli.common.outputs import OBJECTS, OUTPUTS
 from corolistener.daemon.control.verbs import VERBS, Verb
-from corolistener.logs.pages import escaped
+from corolistener.logs.pages import escape_roff
 
 PAGE = Path(__file__).parents[1] / "docs/man/corolistener-json.7"
 WORDS = {str: "string", int: "number", float: "number", bool: "boolean"} | {kind: name for name, kind in OBJECTS.items()}
@@ -117,8 +117,8 @@ def _roff() -> Iterator[str]:
     shown: dict[type, str] = {}
     yield ".SH OUTPUTS"
     for command, (kind, form) in OUTPUTS.items():
-        yield f'.SS "{escaped(f"corolistener {command} --json")}"'
-        yield escaped(form)
+        yield f'.SS "{escape_roff(f"corolistener {command} --json")}"'
+        yield escape_roff(form)
         yield from _type(kind, f"corolistener {command} --json", shown)
     yield ".SH OBJECTS"
     for name, kind in OBJECTS.items():
@@ -127,8 +127,8 @@ def _roff() -> Iterator[str]:
     yield ".SH REQUESTS"
     for name, verb in sorted(VERBS.items()):
         sockets = "admin socket" if verb.socket == "admin" else "client socket" if verb.exclusive else "both sockets"
-        yield f'.SS "{escaped(name)} ({sockets})"'
-        yield escaped(" ".join(str(inspect.getdoc(verb.method)).partition("\n\n")[0].split()))
+        yield f'.SS "{escape_roff(name)} ({sockets})"'
+        yield escape_roff(" ".join(str(inspect.getdoc(verb.method)).partition("\n\n")[0].split()))
         for at, kind in enumerate(answers(verb)):
             yield f".PP\n{'Or' if at else 'Answer'}: one object."
             yield from _type(kind, name, shown)
@@ -141,7 +141,7 @@ def _type(kind: type, place: str, shown: dict[type, str]) -> Iterator[str]:
     """Yield the keys of a type, or a reference to the place in `shown` that has them."""
     like, keys = described(kind)
     if keys and shown.setdefault(kind, place) != place:
-        yield escaped(f"The keys are those of {shown[kind]}.")
+        yield escape_roff(f"The keys are those of {shown[kind]}.")
         return
     if like:
         yield f"The keys are those of\n.I {like}\n(see OBJECTS)" + (", and these:" if keys else ".")
@@ -151,11 +151,11 @@ def _type(kind: type, place: str, shown: dict[type, str]) -> Iterator[str]:
 def _keys(keys: Entries) -> Iterator[str]:
     for path, key in keys.items():
         yield ".TP"
-        yield f'.BR {escaped(path)} " ({key.type})"'
-        yield escaped(key.meaning)
+        yield f'.BR {escape_roff(path)} " ({key.type})"'
+        yield escape_roff(key.meaning)
         if key.codes:
             codes = (f"{code} ({words.rstrip(':')})" if words else code for code, words in key.codes.items())
-            yield f".br\n{escaped('Codes: ' + '; '.join(codes))}."
+            yield f".br\n{escape_roff('Codes: ' + '; '.join(codes))}."
 
 
 if __name__ == "__main__":

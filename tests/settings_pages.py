@@ -9,7 +9,7 @@ from dataclasses import MISSING, Field, fields
 from pathlib import Path
 from typing import Any, NamedTuple, get_args
 
-from corolistener.logs.pages import escaped
+from corolistener.logs.pages import escape_roff
 from corolistener.settings import schema, showing
 from corolistener.settings.types import LIVE, RESTART, STOP, Trait, kinds_of
 
@@ -165,7 +165,7 @@ def _roff(text: str, between: str) -> str:
 
 def _line(text: str) -> str:
     """Return text for man(7). Words in backticks become bold, and neither they nor paths are hyphenated."""
-    parts = (f"\\%\\fB{escaped(part)}\\fR" if odd % 2 else escaped(part) for odd, part in enumerate(text.split("`")))
+    parts = (f"\\%\\fB{escape_roff(part)}\\fR" if odd % 2 else escape_roff(part) for odd, part in enumerate(text.split("`")))
     return re.sub(r"(?<= )(?=\S*/)(?!\\%)", r"\\%", "".join(parts)).replace("'", "\\(aq")
 
 

@@ -19,48 +19,48 @@ FORMER = (
 )
 
 
-def manual() -> str:
+def render_man_page() -> str:
     """Return the text of docs/man/corolistener-log.7."""
-    return "\n".join(_roff()) + "\n"
+    return "\n".join(_roff_lines()) + "\n"
 
 
-def _roff() -> Iterator[str]:
+def _roff_lines() -> Iterator[str]:
     yield '.TH COROLISTENER-LOG 7 "2026-12-19" "corolistener" "Miscellaneous"'
     yield ".SH NAME"
     yield "corolistener-log \\- what the lines of corolistener's log mean, and what to do"
     yield ".SH DESCRIPTION"
     yield "A line has a time, a severity, a code and fields. Codes do not change between versions."
-    yield escaped(FIELDS)
-    yield escaped(QUOTES)
-    yield escaped(DETAILS)
+    yield escape_roff(FIELDS)
+    yield escape_roff(QUOTES)
+    yield escape_roff(DETAILS)
     yield ".SH CODES"
     for code, entry in sorted(CATALOGUE.items()):
         yield ".TP"
         yield f'.BR {code} " ({logging.getLevelName(entry.severity).lower()})"'
-        yield escaped(entry.meaning)
+        yield escape_roff(entry.meaning)
         if entry.remedy:
             yield ".br"
-            yield escaped(entry.remedy)
+            yield escape_roff(entry.remedy)
         if entry.fields:
             yield ".br"
-            yield escaped(f"Fields: {', '.join(entry.fields)}.")
+            yield escape_roff(f"Fields: {', '.join(entry.fields)}.")
     yield ".SH FORMER NAMES"
-    yield "\n.br\n".join(map(escaped, FORMER))
+    yield "\n.br\n".join(map(escape_roff, FORMER))
     yield ".SH SEE ALSO"
     yield ".BR corolistener (8),"
     yield ".BR corolistener.toml (5)"
 
 
-def escaped(text: str) -> str:
+def escape_roff(text: str) -> str:
     """Escape backslashes and hyphens for man(7), and prevent the text from being read as a roff command."""
     text = text.replace("\\", "\\e").replace("-", "\\-").replace("`", '"')
     return f"\\&{text}" if text.startswith((".", "'")) else text
 
 
-def write(docs: Path) -> None:
+def write_man_page(docs: Path) -> None:
     """Write the manual page corolistener-log(7) into the directory `docs`."""
-    (docs / "man/corolistener-log.7").write_text(manual(), encoding="utf-8")
+    (docs / "man/corolistener-log.7").write_text(render_man_page(), encoding="utf-8")
 
 
 if __name__ == "__main__":
-    write(Path(__file__).parents[2] / "docs")
+    write_man_page(Path(__file__).parents[2] / "docs")

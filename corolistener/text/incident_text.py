@@ -5,7 +5,7 @@ from math import ceil
 
 from corolistener.answers import history as answers
 from corolistener.history.incidents import DUTY, HANDOVER, NODES, POWER, STORAGE, UPLINK
-from corolistener.logs.line import fields_of_nodes, line_of
+from corolistener.logs.line import format_code_and_fields, node_id_fields
 from corolistener.text import render, vm_text
 from corolistener.text.history_text import last_words, meaning, seconds, when
 
@@ -157,12 +157,12 @@ def _timeline(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iter
 
 def logged(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> str:
     """Return the log line of an event, with node ids replaced by node names."""
-    return line_of(step["code"], tuple(named_fields(step, names).items()))
+    return format_code_and_fields(step["code"], tuple(named_fields(step, names).items()))
 
 
 def named_fields(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> dict[str, str]:
     """Return the fields of an event, with node ids replaced by node names."""
     fields = dict(step["fields"])
-    for key in fields.keys() & fields_of_nodes(step["code"]):
+    for key in fields.keys() & node_id_fields(step["code"]):
         fields[key] = ",".join(names.get(int(node), node) if node.isdecimal() else node for node in fields[key].split(","))
     return fields

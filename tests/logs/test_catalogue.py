@@ -153,7 +153,7 @@ def test_what_costs_somebody_a_vm_is_a_warning() -> None:
 
 def test_the_pages_are_the_catalogue(tmp_path: Path) -> None:
     (tmp_path / "man").mkdir()
-    pages.write(tmp_path)
+    pages.write_man_page(tmp_path)
     page = "man/corolistener-log.7"
     assert (ROOT / "docs" / page).read_text() == (tmp_path / page).read_text()
 

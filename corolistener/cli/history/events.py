@@ -14,7 +14,7 @@ from corolistener.effects.store.reader import Reader, Row, Wanted
 from corolistener.effects.store.sharing import Newest
 from corolistener.errors import EffectError
 from corolistener.logs.catalogue import CATALOGUE
-from corolistener.logs.line import line_of
+from corolistener.logs.line import format_code_and_fields
 from corolistener.text import vm_text
 from corolistener.wire import former
 
@@ -131,5 +131,5 @@ def _print_events(events: Iterator[Row], names: dict[int, str], as_json: bool) -
             )
             print(json.dumps(shown), flush=True)
         else:
-            line = line_of(each["code"], tuple(each["fields"].items()))
+            line = format_code_and_fields(each["code"], tuple(each["fields"].items()))
             print(f"{when} {vm_text.called(names, each['node'])} {each['severity']} {line}", flush=True)

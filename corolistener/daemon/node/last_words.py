@@ -9,7 +9,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.daemon.process.log import Log
 from corolistener.effects.store.last_words import WordsFile, read_last_words
 from corolistener.effects.store.record import CLUSTER_STATE, LAST_WORDS, LOSS, Record
-from corolistener.logs.line import line_of
+from corolistener.logs.line import format_code_and_fields
 
 DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.value)
 """Log codes after which the node may be fenced or reset, from least to most informative. If several occur, the most informative
@@ -76,7 +76,7 @@ class LastWords:
     def _store_reason(self, danger: Record) -> None:
         since = danger.moment.boot_ms - RECENT_MS
         warnings = [each for each in tuple(self._warnings) if each is not danger and each.moment.boot_ms >= since]
-        why, *lines = (line_of(each.code, each.fields)[:LINE_MOST] for each in (danger, *warnings))
+        why, *lines = (format_code_and_fields(each.code, each.fields)[:LINE_MOST] for each in (danger, *warnings))
         at = datetime.fromtimestamp(danger.moment.wall, UTC).isoformat(timespec="seconds")
         self._file.write_in_background(
             {"boot": self._boot, "at": at, "why": why, "warnings": "\n".join(lines), "incident": self._incident}

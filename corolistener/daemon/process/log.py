@@ -28,7 +28,7 @@ from corolistener.effects.state import directories
 from corolistener.effects.store.record import Moment, Record
 from corolistener.host import trust
 from corolistener.logs.catalogue import CATALOGUE, HISTORY, severity_of
-from corolistener.logs.line import fields_of_nodes, line_of, nodes_in
+from corolistener.logs.line import format_code_and_fields, mentioned_nodes, node_id_fields
 from corolistener.wire import former, redact
 
 MOST_WAITING = 10_000
@@ -42,7 +42,7 @@ class _Line(NamedTuple):
     fields: tuple[tuple[str, str], ...]
 
     def __str__(self) -> str:
-        return line_of(self.code, self.fields)
+        return format_code_and_fields(self.code, self.fields)
 
 
 class _Format(logging.Formatter):
@@ -60,10 +60,10 @@ class _ForJournal(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         line, names = record.msg, {str(entry.id): entry.name for entry in self._nodes() if entry.name}
         assert isinstance(line, _Line)
-        of_nodes = fields_of_nodes(line.code)
+        of_nodes = node_id_fields(line.code)
         fields = tuple((name, _add_node_names(value, names) if name in of_nodes else value) for name, value in line.fields)
         meaning = f": {CATALOGUE[line.code].meaning}" if line.code in CATALOGUE else ""
-        return with_journal_priority(record.levelno, line_of(line.code, fields) + meaning)
+        return with_journal_priority(record.levelno, format_code_and_fields(line.code, fields) + meaning)
 
 
 def _add_node_names(ids: str, names: dict[str, str]) -> str:
@@ -138,7 +138,7 @@ class Log:
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
         fields = former.with_former_fields(code, tuple((name, redact.urls(value)) for name, value in fields))
         if severity > logging.DEBUG or code in HISTORY:
-            self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))
+            self.keep(Record(moment, logging.getLevelName(severity), code, fields, mentioned_nodes(code, fields)))
         if self.shows(code, severity):
             for name in filter(None, (code, former.CODES.get(code))):
                 record = self._logger.makeRecord("corolistener", severity, "", 0, _Line(name, fields), (), None)

@@ -17,19 +17,19 @@ from corolistener.daemon.process.log import Log
 from corolistener.effects.store.record import Moment
 from corolistener.ids import NodeId
 from corolistener.logs.catalogue import CATALOGUE
-from corolistener.logs.line import line_of
+from corolistener.logs.line import format_code_and_fields
 
 
 @given(st.text(), st.text())
 def test_a_note_is_one_line(one: str, other: str) -> None:
-    text = line_of("master", (("node", one), ("why", other)))
+    text = format_code_and_fields("master", (("node", one), ("why", other)))
     assert len(text.splitlines()) == 1
     assert text.isprintable()
 
 
 @given(st.text(min_size=1))
 def test_a_quoted_value_is_the_same_in_json(value: str) -> None:
-    text = line_of("master", (("why", value),)).removeprefix("master why=")
+    text = format_code_and_fields("master", (("why", value),)).removeprefix("master why=")
     assert (json.loads(text) if text.startswith('"') else text) == value
 
 
@@ -50,11 +50,11 @@ def test_a_quoted_value_is_the_same_in_json(value: str) -> None:
     ],
 )
 def test_only_plain_words_stand_bare(value: str, shown: str) -> None:
-    assert line_of("view", (("members", value),)) == f"view members={shown}"
+    assert format_code_and_fields("view", (("members", value),)) == f"view members={shown}"
 
 
 def test_empty_fields_are_not_told() -> None:
-    assert line_of("address-held", (("kept", ""),)) == "address-held"
+    assert format_code_and_fields("address-held", (("kept", ""),)) == "address-held"
 
 
 def lines(path: Path) -> list[str]:
