@@ -28,7 +28,7 @@ class Access:
     tls: ssl.SSLContext | None = None
     token: bytes = field(default=b"", repr=False)
 
-    def knows(self, host: str, reached: str) -> bool:
+    def accepts_host(self, host: str, reached: str) -> bool:
         """Return whether a Host header means this server. `reached` is the address that the client has connected to.
 
         Another site can point its own name to this machine (DNS rebinding), so other names are refused. The port is not
@@ -45,7 +45,7 @@ class Access:
             return False
         return address.is_loopback or address == ipaddress.ip_address(reached.partition("%")[0])
 
-    def admits(self, authorization: str) -> bool:
+    def is_authorized(self, authorization: str) -> bool:
         """Return whether an Authorization header has the token: as a bearer token, or as the password of any user."""
         scheme, _, value = authorization.partition(" ")
         given = value.strip().encode(errors="replace")

@@ -36,7 +36,7 @@ class Fleet:
     def __init__(self, snapshot: Snapshot) -> None:
         names = vm_text.names_of(snapshot.carriers.values())
         self.revision = snapshot.revision
-        self.rows = sorted((row_of(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
+        self.rows = sorted((vm_row(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
         self.troubled = [row for row in self.rows if level_of_vm(row.vm) or (row.reasons and row.vm["on"])]
         self.tones = {row.state: row.tone for row in reversed(self.rows)}
         """The most urgent tone among the VMs in each state."""
@@ -45,7 +45,7 @@ class Fleet:
             self.on[row.vm["node"]].append(row)
 
 
-def row_of(vm: Vm, names: dict[int, str]) -> VmRow:
+def vm_row(vm: Vm, names: dict[int, str]) -> VmRow:
     """Return the row of a VM. It has the tone of its problem."""
     state = vm_text.state(vm)
     reasons = tuple(vm_text.reasons(vm, names))
@@ -67,7 +67,7 @@ class NodeRow(NamedTuple):
     facts: NodeFacts
 
 
-def nodes(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
+def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     """Return the rows of all nodes. A node has the tone of its most urgent problem."""
     names, found = vm_text.names_of(status["nodes"]), []
     for node in cluster_and_node_facts(status, list(snapshot.carriers.values()))[1]:
@@ -79,7 +79,7 @@ def nodes(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     return found
 
 
-def link(problem: Problem, snapshot: Snapshot) -> str:
+def problem_link(problem: Problem, snapshot: Snapshot) -> str:
     """Return the address of the page that has more about a problem, or ''."""
     if problem["code"].startswith("vms-") and problem["node"] is None:
         return f"vm?{urlencode({'name': problem['subject']})}" if problem["subject"] in snapshot.vms else "vms?state=troubled"

@@ -106,7 +106,7 @@ class Histogram:
             self._sum_s += max(0, ms) / 1000
         return self
 
-    def family(self, name: str, text: str, labels: Mapping[str, str]) -> Metric:
+    def to_metric(self, name: str, text: str, labels: Mapping[str, str]) -> Metric:
         family = HistogramMetricFamily(PREFIX + name, text, labels=list(labels))
         bounds = [*(str(float(each)) for each in self._bounds_s), "+Inf"]
         family.add_metric(list(labels.values()), list(zip(bounds, accumulate(self._counts), strict=True)), self._sum_s)
@@ -134,41 +134,45 @@ class Metrics(Collector):
         snapshot = self._watcher.snapshot
         status = snapshot.status
         if status is None:
-            yield from _gauges("", [("up", [""], False)])
+            yield from _build_gauges("", [("up", [""], False)])
             return
-        cluster, names = status["cluster"], _names(snapshot, status)
+        cluster, names = status["cluster"], _unique_node_labels(snapshot, status)
         me = vm_text.called(names, status["node"]["id"])
         if not snapshot.reachable:
-            yield from _gauges(cluster, [("up", [me], False)])
+            yield from _build_gauges(cluster, [("up", [me], False)])
             return
-        yield from _gauges(cluster, _own(snapshot, status, me))
-        yield from _gauges(cluster, _problems(snapshot, status))
-        yield from _gauges(cluster, _held(status, names))
-        yield from _of_process(snapshot, status, {"cluster": cluster, "node": me})
-        if _agreed(status):
-            yield from _gauges(cluster, (*_cluster(status), *_nodes(status, names), *_database(status, names)))
-            yield from _gauges(cluster, (*_carriers(snapshot, names), *_vms(snapshot)) if snapshot.listed else ())
-            yield from _gauges(cluster, _mirrors(status, names))
-            yield from self._incidents(snapshot, {"cluster": cluster})
+        yield from _build_gauges(cluster, _own_node_samples(snapshot, status, me))
+        yield from _build_gauges(cluster, _problem_samples(snapshot, status))
+        yield from _build_gauges(cluster, _held_node_samples(status, names))
+        yield from _process_metrics(snapshot, status, {"cluster": cluster, "node": me})
+        if _has_quorum_and_lease(status):
+            yield from _build_gauges(
+                cluster, (*_cluster_samples(status), *_node_samples(status, names), *_database_samples(status, names))
+            )
+            yield from _build_gauges(
+                cluster, (*_carrier_samples(snapshot, names), *_vm_samples(snapshot)) if snapshot.listed else ()
+            )
+            yield from _build_gauges(cluster, _mirror_samples(status, names))
+            yield from self._incident_histograms(snapshot, {"cluster": cluster})
 
-    def _incidents(self, snapshot: Snapshot, labels: Mapping[str, str]) -> Iterator[Metric]:
+    def _incident_histograms(self, snapshot: Snapshot, labels: Mapping[str, str]) -> Iterator[Metric]:
         if snapshot.recalled:
-            takeovers = Histogram().observe(each["ms"] or 0 for each in _takeovers(snapshot))
+            takeovers = Histogram().observe(each["ms"] or 0 for each in _ended_takeovers(snapshot))
             found = (takeovers, self._manager, self._vms) if self._ready else (takeovers,)
-            yield from (each.family(*about, labels) for each, about in zip(found, HISTOGRAMS.items(), strict=False))
+            yield from (each.to_metric(*about, labels) for each, about in zip(found, HISTOGRAMS.items(), strict=False))
 
     async def run(self) -> None:
         """Read the report of each incident that has ended, until cancelled."""
         while True:
             if self._watcher.snapshot.recalled:
-                complete = await self.catch_up()
+                complete = await self.count_new_incidents()
                 await asyncio.sleep(0 if complete else RETRY_S)
             await asyncio.sleep(POLL_S)
 
-    async def catch_up(self) -> bool:
+    async def count_new_incidents(self) -> bool:
         """Count the incidents of the snapshot that are not counted yet. Return False if a report could not be read."""
         snapshot, complete = self._watcher.snapshot, True
-        ended = [each["id"] for each in _takeovers(snapshot)]
+        ended = [each["id"] for each in _ended_takeovers(snapshot)]
         if self._counted is None:
             self._counted = set(ended[:-EARLIER])
         new = [each for each in ended if each not in self._counted]
@@ -176,36 +180,36 @@ class Metrics(Collector):
             await asyncio.sleep(random.uniform(0, SPREAD_S * len(snapshot.carriers)))
         for incident in new:
             try:
-                self._count(await self._watcher.report(incident))
+                self._observe_downtimes(await self._watcher.fetch_report(incident))
                 self._counted.add(incident)
             except (ClientError, RequestRefused):
                 complete = False
         self._ready = True
         return complete
 
-    def _count(self, report: Report) -> None:
+    def _observe_downtimes(self, report: Report) -> None:
         self._manager.observe(each["up_ms"] - each["down_ms"] for each in report["manager"] if each["up_ms"] is not None)
         self._vms.observe(each["up_ms"] - each["down_ms"] for each in report["vms"] if each["up_ms"] is not None)
 
 
-def _takeovers(snapshot: Snapshot) -> list[Incident]:
+def _ended_takeovers(snapshot: Snapshot) -> list[Incident]:
     """Return the incidents that have ended, except those of links and storages, which last until an operator repairs them."""
     ended = (each for each in snapshot.incidents if each["ms"] is not None)
     return [each for each in ended if any(it["kind"] not in (UPLINK, RING_LINK, STORAGE) for it in each["failures"])]
 
 
-def _agreed(status: Status) -> bool:
+def _has_quorum_and_lease(status: Status) -> bool:
     return status["quorate"] and status["lease"]["valid"]
 
 
-def _names(snapshot: Snapshot, status: Status) -> dict[int, str]:
+def _unique_node_labels(snapshot: Snapshot, status: Status) -> dict[int, str]:
     """Return the label of each node. Prometheus drops samples with equal labels, so equal names get their ids."""
     names = vm_text.names_of([*snapshot.carriers.values(), *status["nodes"]])
     uses = Counter(names.values())
     return {node: name if uses[name] == 1 else f"{name} ({node})" for node, name in names.items()}
 
 
-def _gauges(cluster: str, samples: Iterable[Sample]) -> Iterable[Metric]:
+def _build_gauges(cluster: str, samples: Iterable[Sample]) -> Iterable[Metric]:
     families = dict[str, GaugeMetricFamily]()
     for name, values, value in samples:
         if value is not None:
@@ -216,16 +220,16 @@ def _gauges(cluster: str, samples: Iterable[Sample]) -> Iterable[Metric]:
     return families.values()
 
 
-def _scaled(value: int | None, factor: float) -> float | None:
+def _scale_optional(value: int | None, factor: float) -> float | None:
     return None if value is None else round(value * factor, 3)
 
 
-def _own(snapshot: Snapshot, status: Status, me: str) -> Iterator[Sample]:
+def _own_node_samples(snapshot: Snapshot, status: Status, me: str) -> Iterator[Sample]:
     yield "up", [me], True
     yield "build_info", [me, status["version"]], 1
     yield "uptime_seconds", [me], status["uptime_ms"] / 1000
     yield "quorate", [me], status["quorate"]
-    yield "lease_valid", [me], _agreed(status)
+    yield "lease_valid", [me], _has_quorum_and_lease(status)
     yield "lease_remaining_seconds", [me], status["lease"]["ms_left"] / 1000
     if (info := snapshot.info) is not None:
         yield "votes", [me], info["votes"]
@@ -233,19 +237,23 @@ def _own(snapshot: Snapshot, status: Status, me: str) -> Iterator[Sample]:
         yield "votes_needed", [me], info["quorum"]
 
 
-def _held(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
+def _held_node_samples(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
     """A node without a lease still hears held nodes, but cannot know that the others are not held."""
     for node in status["nodes"]:
-        if "held" in node or _agreed(status):
+        if "held" in node or _has_quorum_and_lease(status):
             yield "node_held", [names[node["id"]]], "held" in node
 
 
-def _problems(snapshot: Snapshot, status: Status) -> Iterator[Sample]:
-    found = Counter(each["code"] for each in snapshot.diagnosed(status)["problems"])
-    return (("problems", [code, rule.level], found[code]) for code, rule in RULES.items() if rule.local or _agreed(status))
+def _problem_samples(snapshot: Snapshot, status: Status) -> Iterator[Sample]:
+    found = Counter(each["code"] for each in snapshot.diagnose(status)["problems"])
+    return (
+        ("problems", [code, rule.level], found[code])
+        for code, rule in RULES.items()
+        if rule.local or _has_quorum_and_lease(status)
+    )
 
 
-def _of_process(snapshot: Snapshot, status: Status, labels: Mapping[str, str]) -> Iterator[Metric]:
+def _process_metrics(snapshot: Snapshot, status: Status, labels: Mapping[str, str]) -> Iterator[Metric]:
     text = "Messages of other nodes that the daemon could not decode."
     undecodable = CounterMetricFamily(f"{PREFIX}undecodable_messages", text, labels=list(labels))
     undecodable.add_metric(list(labels.values()), status["bad_messages"])
@@ -253,10 +261,10 @@ def _of_process(snapshot: Snapshot, status: Status, labels: Mapping[str, str]) -
     if snapshot.statistics is not None:
         delay = snapshot.statistics["loop_delay"]
         late = Histogram([ms / 1000 for ms in delay["bounds_ms"]], delay["counts"], delay["sum_ms"] / 1000)
-        yield late.family("loop_delay_seconds", "How late the timers of the daemon's event loop were.", labels)
+        yield late.to_metric("loop_delay_seconds", "How late the timers of the daemon's event loop were.", labels)
 
 
-def _cluster(status: Status) -> Iterator[Sample]:
+def _cluster_samples(status: Status) -> Iterator[Sample]:
     yield "panic", [], status["panic"] is not None and not render.disarmed(status)
     yield "disarmed", [], render.disarmed(status)
     yield "ledger_open", [], status["ledger"]["open"]
@@ -266,7 +274,7 @@ def _cluster(status: Status) -> Iterator[Sample]:
         yield "duty_recent_failures", [each["duty"]], each["failures"]
 
 
-def _nodes(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
+def _node_samples(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
     health, unproven = status["health"], {each["node"] for each in status["owed"] if each["proof"] is None}
     unproven.difference_update(hold_text.held(status))
     failures = {
@@ -286,16 +294,16 @@ def _nodes(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
         yield from ((name, label, counts[node["id"]]) for name, counts in failures.items())
 
 
-def _database(status: Status, names: dict[int, str]) -> Iterator[Sample]:
+def _database_samples(status: Status, names: dict[int, str]) -> Iterator[Sample]:
     for each in status["database"]["replicas"] if status["database"] is not None else ():
         label, state = [vm_text.called(names, each["node"])], each["state"]
         yield "database_primary", label, state == "primary"
         yield "database_replica_healthy", label, None if state == "unknown" else state in ("primary", "streaming")
         yield "database_replica_lag_bytes", label, each["lag_bytes"]
-        yield "database_replica_lag_seconds", label, _scaled(each["lag_ms"], 0.001)
+        yield "database_replica_lag_seconds", label, _scale_optional(each["lag_ms"], 0.001)
 
 
-def _mirrors(status: Status, names: dict[int, str]) -> Iterator[Sample]:
+def _mirror_samples(status: Status, names: dict[int, str]) -> Iterator[Sample]:
     copies = [copy for each in status.get("mirrors", ()) if each["stage"] == "ready" for copy in each["copies"]]
     for node in sorted({each["node"] for each in copies}):
         label = vm_text.called(names, node)
@@ -309,16 +317,16 @@ def _mirrors(status: Status, names: dict[int, str]) -> Iterator[Sample]:
             yield "mirror_differing_bytes", [mirror["name"]], mirror["scrub"]["differing"]
 
 
-def _carriers(snapshot: Snapshot, names: Mapping[int, str]) -> Iterator[Sample]:
+def _carrier_samples(snapshot: Snapshot, names: Mapping[int, str]) -> Iterator[Sample]:
     for node, each in snapshot.carriers.items():
         label = [names[node]]
         yield "node_maintenance", label, each["maintenance"] is not None and not each["maintenance"]["leaving"]
-        yield "node_memory_bytes", label, _scaled(each["memory_mib"], MIB)
-        yield "node_memory_free_bytes", label, _scaled(each["free_mib"], MIB)
+        yield "node_memory_bytes", label, _scale_optional(each["memory_mib"], MIB)
+        yield "node_memory_free_bytes", label, _scale_optional(each["free_mib"], MIB)
         yield "node_vms", label, each["vms"]
 
 
-def _vms(snapshot: Snapshot) -> Iterator[Sample]:
+def _vm_samples(snapshot: Snapshot) -> Iterator[Sample]:
     yield from (("vms", [state], snapshot.states.get(state, 0)) for state in dict.fromkeys((*STATES, *snapshot.states)))
     ages = snapshot.statistics["waiting_ms"] if snapshot.statistics is not None else {}
     waiting = defaultdict[str, list[int]](list, {reason: [] for reason in REASONS})

@@ -40,36 +40,36 @@ class View:
 
     def __init__(self, snapshot: Snapshot, status: Status, fleet: cluster.Fleet, questions: Questions, query: Query) -> None:
         self.snapshot, self.fleet, self._questions, self._query = snapshot, fleet, questions, query
-        self.status = snapshot.diagnosed(status)
+        self.status = snapshot.diagnose(status)
         self.names = vm_text.names_of(status["nodes"])
-        self.nodes = cluster.nodes(self.status, snapshot)
+        self.nodes = cluster.node_rows(self.status, snapshot)
 
-    def given(self, name: str) -> str:
+    def query_parameter(self, name: str) -> str:
         """Return a parameter of the address, or ''."""
         return self._query.get(name, [""])[-1]
 
-    async def _ask(self, verb: str, args: Data, basis: object, keep_s: float = KEEP_S, wait_s: float = WAIT_S) -> Answer:
+    async def _ask_daemon(self, verb: str, args: Data, basis: object, keep_s: float = KEEP_S, wait_s: float = WAIT_S) -> Answer:
         return await self._questions.ask(verb, args, basis, keep_s, wait_s)
 
-    async def _report(self, incident: Incident, wait_s: float = WAIT_S) -> Answer:
+    async def _fetch_report(self, incident: Incident, wait_s: float = WAIT_S) -> Answer:
         # A lost node's own events arrive when it is back, and that changes the epoch.
         basis, keep_s = (incident, self.status["epoch"]), ONGOING_S if incident["ms"] is None else 5 * KEEP_S
-        answer = await self._ask("incident", {"id": incident["id"]}, basis, keep_s, wait_s)
+        answer = await self._ask_daemon("incident", {"id": incident["id"]}, basis, keep_s, wait_s)
         outdated = answer.value and (answer.value["ms"], answer.value["failures"]) != (incident["ms"], incident["failures"])
         return Answer() if outdated else answer  # the chart must not contradict its headline
 
-    async def _events(self, **about: object) -> Answer:
-        return await self._ask("events", about, self.snapshot.events[-1:])
+    async def _fetch_events(self, **about: object) -> Answer:
+        return await self._ask_daemon("events", about, self.snapshot.events[-1:])
 
-    def _paged(self, rows: list[Any]) -> Data:
-        last, asked = max(1, -(-len(rows) // ROWS)), self.given("page")[:9]
+    def _paginate(self, rows: list[Any]) -> Data:
+        last, asked = max(1, -(-len(rows) // ROWS)), self.query_parameter("page")[:9]
         page = min(max(int(asked), 1), last) if asked.isdecimal() else 1
         others = [(name, each) for name, some in self._query.items() for each in some if name != "page"]
         links = [f"?{urlencode([*others, ('page', each)])}" if 1 <= each <= last else "" for each in (page - 1, page + 1)]
         first = (page - 1) * ROWS
         return {"rows": rows[first : first + ROWS], "first": first, "total": len(rows), "links": links}
 
-    def _node(self, text: str) -> cluster.NodeRow:
+    def _require_node_row(self, text: str) -> cluster.NodeRow:
         found = [row for row in self.nodes if str(row.id) == text] or [row for row in self.nodes if row.name == text]
         if not found:
             raise Missing(f"There is no node {text!r}.")
@@ -81,39 +81,39 @@ class View:
             "problems": group_by_cause(self.status["problems"]),
             "duties": healthy_duties(self.status),
             "latest": latest,
-            "report": latest and await self._report(latest, 0.05),
+            "report": latest and await self._fetch_report(latest, 0.05),
         }
 
     async def node(self) -> Data:
-        row = self._node(self.given("id"))
+        row = self._require_node_row(self.query_parameter("id"))
         replicas = self.status["database"]["replicas"] if self.status["database"] else []
         return {
             "row": row,
             "problems": [each for each in group_by_cause(self.status["problems"]) if each.concerns_node(row.id)],
             "duties": healthy_duties(self.status) if row.master else [],
             "replica": next((database_text.replica(each) for each in replicas if each["node"] == row.id), ""),
-            "paged": self._paged(self.fleet.on.get(row.id, [])),
-            "events": await self._events(node=row.id, most=40),
+            "paged": self._paginate(self.fleet.on.get(row.id, [])),
+            "events": await self._fetch_events(node=row.id, most=40),
         }
 
     async def vms(self) -> Data:
-        part, state = self.given("name").strip().casefold(), self.given("state")
+        part, state = self.query_parameter("name").strip().casefold(), self.query_parameter("state")
         rows = self.fleet.troubled if state == "troubled" else [row for row in self.fleet.rows if state in ("", row.state)]
-        return {"paged": self._paged([row for row in rows if part in row.vm["name"].casefold()])}
+        return {"paged": self._paginate([row for row in rows if part in row.vm["name"].casefold()])}
 
     async def vm(self) -> Data:
-        name = self.given("name")
+        name = self.query_parameter("name")
         if (vm := self.snapshot.vms.get(name)) is None:
             raise Missing(f"No managed VM is named {name!r}." if self.snapshot.listed else "The VMs are still being fetched.")
         plan, explained, decision, events = await asyncio.gather(
-            self._ask("plan", {"lose": [vm["node"]]}, self.snapshot.revision),
-            self._ask("vms", {"names": [name], "explain": True}, self.snapshot.revision),
-            self._ask("decision", {"vm": name}, (vm["node"], vm["to"], vm["generation"]), 5 * KEEP_S),
-            self._events(vm=name, most=40),
+            self._ask_daemon("plan", {"lose": [vm["node"]]}, self.snapshot.revision),
+            self._ask_daemon("vms", {"names": [name], "explain": True}, self.snapshot.revision),
+            self._ask_daemon("decision", {"vm": name}, (vm["node"], vm["to"], vm["generation"]), 5 * KEEP_S),
+            self._fetch_events(vm=name, most=40),
         )
         candidates = (explained.value or {}).get("candidates", ()) if self.status["quorate"] else ()
         return {
-            "row": cluster.row_of(vm, self.names),
+            "row": cluster.vm_row(vm, self.names),
             "plan": plan,
             "candidates": sorted(candidates, key=lambda each: (bool(each["obstacle"]), -each["free_mib"])),
             "decision": decision,
@@ -121,37 +121,37 @@ class View:
         }
 
     async def incidents(self) -> Data:
-        return {"paged": self._paged(list(reversed(self.snapshot.incidents)))}
+        return {"paged": self._paginate(list(reversed(self.snapshot.incidents)))}
 
     async def incident(self) -> Data:
-        found = next((each for each in self.snapshot.incidents if each["id"] == self.given("id")), None)
+        found = next((each for each in self.snapshot.incidents if each["id"] == self.query_parameter("id")), None)
         if found is None:
-            raise Missing(self.snapshot.no_history or f"No incident {self.given('id')!r} is known.")
-        report = await self._report(found)
-        return {"incident": found, "report": report, "paged": self._paged(report.value["vms"] if report.value else [])}
+            raise Missing(self.snapshot.no_history or f"No incident {self.query_parameter('id')!r} is known.")
+        report = await self._fetch_report(found)
+        return {"incident": found, "report": report, "paged": self._paginate(report.value["vms"] if report.value else [])}
 
     async def events(self) -> Data:
-        answer, words = await self._events(), self.given("text").casefold().split()
+        answer, words = await self._fetch_events(), self.query_parameter("text").casefold().split()
         shown = {"all": lambda _: True, "problems": lambda each: each["severity"] != "INFO"}.get(
-            self.given("show"), event_text.told
+            self.query_parameter("show"), event_text.told
         )
-        events = [each for each in filter(shown, (answer.value or {}).get("events", ())) if self._mentions(each, words)]
+        events = [each for each in filter(shown, (answer.value or {}).get("events", ())) if self._mentions_all(each, words)]
         return {"events": answer, "shown": events}
 
-    def _mentions(self, event: Event, words: list[str]) -> bool:
+    def _mentions_all(self, event: Event, words: list[str]) -> bool:
         text = (
             f"{vm_text.called(self.names, event['node'])} {event['code']} {event_text.sentence(event, self.names)}".casefold()
         )
         return all(word in text for word in words)
 
     async def plan(self) -> Data:
-        lose = sorted({self._node(each).id for each in self._query.get("lose", ())})
-        plan = await self._ask("plan", {"lose": lose}, self.snapshot.revision) if lose else Answer()
+        lose = sorted({self._require_node_row(each).id for each in self._query.get("lose", ())})
+        plan = await self._ask_daemon("plan", {"lose": lose}, self.snapshot.revision) if lose else Answer()
         answer, gains = plan.value or {}, dict[int, int]()
         for each in answer.get("placements", ()):
             gains[each["to"]] = gains.get(each["to"], 0) + 1
         rows = [*answer.get("owed", ()), *answer.get("frozen", ()), *answer.get("placements", ())]
-        return {"lose": lose, "plan": plan, "gains": gains, "paged": self._paged(rows)}
+        return {"lose": lose, "plan": plan, "gains": gains, "paged": self._paginate(rows)}
 
 
 PAGES: dict[str, Callable[[View], Awaitable[Data]]] = {
@@ -166,25 +166,25 @@ PAGES: dict[str, Callable[[View], Awaitable[Data]]] = {
 }
 
 
-def _shown(value: object) -> object:
+def _make_printable(value: object) -> object:
     """Replace control characters, changes of the writing direction and invalid Unicode: escaping would leave them."""
     return one_line(value) if type(value) is str and not value.isprintable() else value
 
 
-def _said(sentence: str) -> Markup:
+def _mark_up_commands(sentence: str) -> Markup:
     """Escape a sentence, and set the commands in it, which are between backticks, as code."""
-    parts = str(_shown(sentence)).split("`")
+    parts = str(_make_printable(sentence)).split("`")
     if len(parts) % 2 == 0:
         parts = ["`".join(parts)]
     return Markup().join(Markup("<code>{}</code>").format(part) if at % 2 else part for at, part in enumerate(parts))
 
 
-def _ago(time: str) -> str:
+def _format_age(time: str) -> str:
     ms = int((datetime.now(UTC) - datetime.fromisoformat(time)).total_seconds() * 1000)
     return "just now" if ms < 10_000 else f"{' '.join(render.duration(ms).split()[:2])} ago"
 
 
-def _clock(time: str) -> str:
+def _format_time_or_date(time: str) -> str:
     """Return the time of day, or the date if it is not today."""
     return time[11:19] if time[:10] == datetime.now(UTC).date().isoformat() else time[:10]
 
@@ -197,7 +197,7 @@ class Pages:
         self._templates = jinja2.Environment(
             loader=jinja2.FileSystemLoader(Path(__file__).with_name("templates")),
             autoescape=True,
-            finalize=_shown,
+            finalize=_make_printable,
             undefined=jinja2.StrictUndefined,
             auto_reload=False,
             trim_blocks=True,
@@ -206,8 +206,13 @@ class Pages:
         texts = (database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text, cluster)
         self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in texts}
         self._templates.globals |= {"edition": edition, "Picture": Picture}
-        self._templates.filters |= {"said": _said, "ago": _ago, "memory": vm_text.memory, "duration": render.duration}
-        self._templates.filters["clock"] = _clock
+        self._templates.filters |= {
+            "said": _mark_up_commands,
+            "ago": _format_age,
+            "memory": vm_text.memory,
+            "duration": render.duration,
+        }
+        self._templates.filters["clock"] = _format_time_or_date
         self._templates.tests["told"] = event_text.told
         self._templates.filters["quoted"] = lambda text: urlencode({"": text}, errors="replace")[1:]
         for name in self._templates.list_templates():
@@ -217,15 +222,17 @@ class Pages:
         """Return the page at a path of PAGES. Raises Missing."""
         snapshot = self._watcher.snapshot
         if snapshot.status is None:
-            return self._filled("base", path, snapshot, {})
+            return self._render_template("base", path, snapshot, {})
         if self._fleet.revision != snapshot.revision:
             self._fleet = cluster.Fleet(snapshot)
         view = View(snapshot, snapshot.status, self._fleet, self._questions, query)
-        return self._filled(PAGES[path].__name__, path, snapshot, {"view": view, "names": view.names} | await PAGES[path](view))
+        return self._render_template(
+            PAGES[path].__name__, path, snapshot, {"view": view, "names": view.names} | await PAGES[path](view)
+        )
 
-    def missing(self, path: str, missing: Missing) -> str:
+    def render_not_found(self, path: str, missing: Missing) -> str:
         """Return the page that says what does not exist."""
-        return self._filled("base", path, self._watcher.snapshot, {"missing": str(missing)})
+        return self._render_template("base", path, self._watcher.snapshot, {"missing": str(missing)})
 
-    def _filled(self, template: str, path: str, snapshot: Snapshot, data: Data) -> str:
+    def _render_template(self, template: str, path: str, snapshot: Snapshot, data: Data) -> str:
         return self._templates.get_template(f"{template}.html").render(data, path=path, s=snapshot, status=snapshot.status)

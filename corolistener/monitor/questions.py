@@ -48,14 +48,14 @@ class Questions:
         kept = self._kept[key] = self._kept.pop(key, _Kept())
         if kept.task is None and (basis != kept.basis or time.monotonic() >= kept.until):
             if sum(each.task is not None for each in self._kept.values()) >= WAITING_MOST:
-                self._trim()
+                self._evict_old_answers()
                 return kept.answer
-            kept.task = asyncio.create_task(self._renew(kept, verb, args, basis, keep_s))
+            kept.task = asyncio.create_task(self._renew_answer(kept, verb, args, basis, keep_s))
         if kept.task is not None:
             await asyncio.wait([kept.task], timeout=wait_s)
         return kept.answer
 
-    async def _renew(self, kept: _Kept, verb: str, args: dict[str, Any], basis: object, keep_s: float) -> None:
+    async def _renew_answer(self, kept: _Kept, verb: str, args: dict[str, Any], basis: object, keep_s: float) -> None:
         turn = self._turns[verb in SLOW]
         await turn.acquire()
         try:
@@ -67,9 +67,9 @@ class Questions:
             asyncio.get_running_loop().call_later(PAUSE_S, turn.release)
             kept.task = None
         kept.basis, kept.until, kept.size = basis, time.monotonic() + keep_s, len(json.dumps(kept.answer))
-        self._trim(kept)
+        self._evict_old_answers(kept)
 
-    def _trim(self, spared: _Kept | None = None) -> None:
+    def _evict_old_answers(self, spared: _Kept | None = None) -> None:
         size = sum(each.size for each in self._kept.values())
         for key, each in list(self._kept.items()):
             if each.task is None and each is not spared and (len(self._kept) > KEPT_MOST or size > BYTES_MOST):

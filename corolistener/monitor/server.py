@@ -77,9 +77,11 @@ class Route(web.RequestHandler):
 
     def prepare(self) -> None:
         stream = self.request.connection.stream  # type: ignore[union-attr]
-        if stream.closed() or not self.access.knows(self.request.headers.get("Host", ""), stream.socket.getsockname()[0]):
+        if stream.closed() or not self.access.accepts_host(
+            self.request.headers.get("Host", ""), stream.socket.getsockname()[0]
+        ):
             raise web.HTTPError(421)
-        if not self.access.admits(self.request.headers.get("Authorization", "")):
+        if not self.access.is_authorized(self.request.headers.get("Authorization", "")):
             raise web.HTTPError(401)
         if self.request.method not in ("GET", "HEAD"):
             raise web.HTTPError(405)
@@ -119,7 +121,7 @@ class Page(Route):
             self.write(await pages.render(self.request.path, query))
         except Missing as missing:
             self.set_status(404)
-            self.write(pages.missing(self.request.path, missing))
+            self.write(pages.render_not_found(self.request.path, missing))
 
 
 class Static(Route):
@@ -141,7 +143,7 @@ class Scrape(Route):
         self.write(body)
 
 
-def application(access: Access, watcher: Watcher, questions: Questions, metrics: Metrics) -> web.Application:
+def build_application(access: Access, watcher: Watcher, questions: Questions, metrics: Metrics) -> web.Application:
     """Return the routes. All files are read now, because an upgrade replaces them while the process runs."""
     files = {each.name: each.read_bytes() for each in sorted(Path(__file__).with_name("static").iterdir())}
     edition = hashlib.sha256(b"".join(files.values())).hexdigest()[:12]
@@ -166,7 +168,7 @@ async def serve(access: Access, run_dir: str, ready: Callable[[str], None]) -> N
     logging.getLogger("tornado.general").setLevel(logging.ERROR)  # its lines about invalid requests quote their headers
     watcher = Watcher(run_dir)
     metrics = Metrics(watcher)
-    routes = application(access, watcher, Questions(run_dir), metrics)
+    routes = build_application(access, watcher, Questions(run_dir), metrics)
     server = Server(
         routes,
         ssl_options=access.tls,

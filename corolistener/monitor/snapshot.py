@@ -82,7 +82,7 @@ class Snapshot:
     recalled: bool = False
     no_history: str = ""
 
-    def diagnosed(self, status: Status) -> Diagnosed:
+    def diagnose(self, status: Status) -> Diagnosed:
         """Return `status`, which is known to have arrived, with the other answers and the problems."""
         parts = {"info": self.info, "vms": self.summary, "tolerance": self.tolerance, "failover": self.failover}
         answers = cast(Answers, status | {key: part for key, part in parts.items() if part is not None})
@@ -117,30 +117,42 @@ class Watcher:
     async def run(self) -> None:
         """Refresh the snapshot until cancelled. Each part has its own session, so a slow part does not delay the status."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._repeat(self._status, POLL_S, vital=True))
-            for part, pause_s in ((self._vms, 0.5), (self._tolerance, 0.5), (self._events, 2.0), (self._incidents, 2.0)):
-                tasks.create_task(self._repeat(part, pause_s))
+            tasks.create_task(self._poll_forever(self._refresh_status, POLL_S, vital=True))
+            for part, pause_s in (
+                (self._refresh_vms, 0.5),
+                (self._refresh_tolerance, 0.5),
+                (self._refresh_events, 2.0),
+                (self._refresh_incidents, 2.0),
+            ):
+                tasks.create_task(self._poll_forever(part, pause_s))
 
-    async def once(self) -> Snapshot:
+    async def fetch_once(self) -> Snapshot:
         """Return a complete snapshot, for a reader that does not `run`. Raises ClientError, RequestRefused."""
         async with await aio.connect(self._run_dir, name=self._name) as daemon:
-            await self._status(daemon)
+            await self._refresh_status(daemon)
             daemon.timeout_s = SLOW_S
             # Each slow part ages the status.
-            for part in (self._incidents, self._events, self._status, self._vms, self._tolerance, self._status):
+            for part in (
+                self._refresh_incidents,
+                self._refresh_events,
+                self._refresh_status,
+                self._refresh_vms,
+                self._refresh_tolerance,
+                self._refresh_status,
+            ):
                 await part(daemon)
         return self.snapshot
 
-    async def report(self, incident: str) -> Report:
+    async def fetch_report(self, incident: str) -> Report:
         """Ask the daemon for an incident in detail. Raises ClientError, RequestRefused."""
         async with await aio.connect(self._run_dir, SLOW_S, self._name) as daemon:
             found: Report = await daemon.request("incident", {"id": incident})
             return found
 
-    def _set(self, **changes: Any) -> None:
+    def _update_snapshot(self, **changes: Any) -> None:
         self.snapshot = replace(self.snapshot, **changes)
 
-    async def _repeat(self, part: Callable[[aio.Client], Awaitable[None]], pause_s: float, vital: bool = False) -> None:
+    async def _poll_forever(self, part: Callable[[aio.Client], Awaitable[None]], pause_s: float, vital: bool = False) -> None:
         while True:
             try:
                 async with await aio.connect(self._run_dir, STALE_S if vital else SLOW_S, self._name) as daemon:
@@ -152,27 +164,28 @@ class Watcher:
                 self._seen.pop(part.__name__, None)
                 if vital and error.why != self.snapshot.error:
                     log.warning("%s", error.why)
-                    self._set(error=error.why)
+                    self._update_snapshot(error=error.why)
             await asyncio.sleep(POLL_S)
 
-    def _changed(self, part: str, basis: object) -> bool:
+    def _record_basis(self, part: str, basis: object) -> bool:
+        """Remember what a part is based on now, and return whether that has changed."""
         before, self._seen[part] = self._seen.get(part), basis
         return basis != before
 
-    async def _status(self, daemon: aio.Client) -> None:
+    async def _refresh_status(self, daemon: aio.Client) -> None:
         status, info = await daemon.status(), await daemon.request("info", {})
         try:
             statistics = await daemon.request("statistics", {})
         except RequestRefused:
             statistics = None
-        self._set(status=status, info=info, statistics=statistics, taken=time.monotonic(), error="")
+        self._update_snapshot(status=status, info=info, statistics=statistics, taken=time.monotonic(), error="")
         self._answered.set()
 
-    async def _vms(self, daemon: aio.Client) -> None:
+    async def _refresh_vms(self, daemon: aio.Client) -> None:
         await self._answered.wait()
         status = self.snapshot.status
         assert status is not None
-        since = self._revision if "_vms" in self._seen else None
+        since = self._revision if "_refresh_vms" in self._seen else None
         try:
             news = await daemon.request("revision", {"since": since})
         except RequestRefused:  # an older daemon
@@ -183,17 +196,17 @@ class Watcher:
         failed = health["storages"], health["devices"], health["state_disks"], health["findings"], status["drills"]
         nodes = [each | {"disk_beat_ms": 0} for each in status["nodes"]]
         standing = (status["quorate"], status["panic"], status.get("arbiter"), failed, nodes, time.monotonic() // RENEW_S)
-        everything = self._changed("_vms", (debts, standing))
-        if self._changed("ledger", self._revision) or everything:
-            await self._list(daemon, None if everything else self._outdated(news.get("changed")))
+        everything = self._record_basis("_refresh_vms", (debts, standing))
+        if self._record_basis("ledger", self._revision) or everything:
+            await self._fetch_vm_list(daemon, None if everything else self._outdated_vms(news.get("changed")))
 
-    def _outdated(self, changed: list[str] | None) -> set[str] | None:
+    def _outdated_vms(self, changed: list[str] | None) -> set[str] | None:
         """Return the VMs to fetch, or None for all. Why a VM does not run can depend on any other VM."""
         unwell = (name for name, vm in self.snapshot.vms.items() if vm["on"] and vm["state"] != "running")
         names = {*(changed or ()), *unwell}
         return names if changed is not None and len(names) <= NAMES_MOST else None
 
-    async def _list(self, daemon: aio.Client, names: set[str] | None) -> None:
+    async def _fetch_vm_list(self, daemon: aio.Client, names: set[str] | None) -> None:
         # The daemon ignores `revision`. It keeps a cached answer from before the change from being returned.
         asked: dict[str, object] = {"most": PAGE, "revision": self._revision}
         vms, before = dict[str, Vm](), self.snapshot.vms
@@ -212,7 +225,7 @@ class Watcher:
         summary = await daemon.request("vms", {"most": 0})
         if names is None:
             self._forecast_at = 0.0
-        self._set(
+        self._update_snapshot(
             summary=vm_counts(summary),
             listed=True,
             vms=dict(sorted(vms.items())),
@@ -222,30 +235,32 @@ class Watcher:
             revision=self.snapshot.revision + 1,
         )
 
-    async def _tolerance(self, daemon: aio.Client) -> None:
-        early = "_tolerance" in self._seen and time.monotonic() < self._forecast_at
-        if early or not self._changed("_tolerance", self.snapshot.revision):
+    async def _refresh_tolerance(self, daemon: aio.Client) -> None:
+        early = "_refresh_tolerance" in self._seen and time.monotonic() < self._forecast_at
+        if early or not self._record_basis("_refresh_tolerance", self.snapshot.revision):
             return
         self._forecast_at = time.monotonic() + FORECAST_S * len(self.snapshot.vms)
         with contextlib.suppress(RequestRefused):  # an older daemon
-            self._set(failover=await daemon.request("failover", {}))
+            self._update_snapshot(failover=await daemon.request("failover", {}))
         try:
             layout = await daemon.request("layout", {}) if self.snapshot.vms else None
         except RequestRefused:  # no quorum, or the ledger is not open
             layout = None
-        if self._changed("layout", layout):
-            self._set(tolerance=layout and await run_in_thread(lambda: tolerance.summary(layout)))
+        if self._record_basis("layout", layout):
+            self._update_snapshot(tolerance=layout and await run_in_thread(lambda: tolerance.summary(layout)))
 
-    async def _events(self, daemon: aio.Client) -> None:
-        with contextlib.suppress(RequestRefused):  # `_incidents` reports why
-            self._set(events=(await daemon.request("events", {"most": EVENTS}))["events"])
+    async def _refresh_events(self, daemon: aio.Client) -> None:
+        with contextlib.suppress(RequestRefused):  # `_refresh_incidents` reports why
+            self._update_snapshot(events=(await daemon.request("events", {"most": EVENTS}))["events"])
 
-    async def _incidents(self, daemon: aio.Client) -> None:
+    async def _refresh_incidents(self, daemon: aio.Client) -> None:
         try:
             marks = await daemon.request("events", {"most": 1, "codes": MARKS})
-            if self._changed("_incidents", (marks, self.snapshot.status and self.snapshot.status["epoch"])):
+            if self._record_basis("_refresh_incidents", (marks, self.snapshot.status and self.snapshot.status["epoch"])):
                 await asyncio.sleep(random.uniform(0, SPREAD_S * len(self.snapshot.carriers)))
-                self._set(incidents=(await daemon.request("incidents", {}))["incidents"], recalled=True, no_history="")
+                self._update_snapshot(
+                    incidents=(await daemon.request("incidents", {}))["incidents"], recalled=True, no_history=""
+                )
         except RequestRefused as refusal:
-            self._seen.pop("_incidents", None)
-            self._set(no_history=refusal.why)
+            self._seen.pop("_refresh_incidents", None)
+            self._update_snapshot(no_history=refusal.why)

@@ -44,13 +44,13 @@ class Completed(Watcher):
     def __init__(self, run: Path, *story: str) -> None:
         super().__init__(str(run))
         with simulated(str(run), *story):
-            found = asyncio.run(self.once())
+            found = asyncio.run(self.fetch_once())
         past = [incident("8.0", 4200), incident("9.0.1", 10**8, "ring-link"), incident("12.0", None)]
         self.snapshot = replace(found, taken=found.taken + 3600, statistics=STATISTICS, incidents=past, recalled=True)
         self.asked: list[str] = []
         self.refuses = False
 
-    async def report(self, incident: str) -> Any:
+    async def fetch_report(self, incident: str) -> Any:
         self.asked.append(incident)
         if self.refuses:
             raise RequestRefused("timeout", "the stores did not answer")
@@ -73,7 +73,7 @@ def values(served: Metrics) -> dict[str, float]:
 def complete(tmp_path_factory: pytest.TempPathFactory) -> Metrics:
     """Return the metrics of a cluster that has all features, and has just lost a node."""
     served = Metrics(Completed(tmp_path_factory.mktemp("run"), *CLUSTER, *LOSS))
-    asyncio.run(served.catch_up())
+    asyncio.run(served.count_new_incidents())
     return served
 
 
@@ -153,13 +153,13 @@ def test_each_incident_counts_once_and_only_when_it_has_ended(tmp_path: Path, mo
     past = [incident(f"{n}.0", 1000) for n in range(metrics.EARLIER + 5)]
     watcher.snapshot = replace(watcher.snapshot, incidents=[*past, incident("99.0", None)])
     assert "manager_downtime_seconds_count" not in values(served), "a restart must not look like a reset"
-    assert asyncio.run(served.catch_up())
+    assert asyncio.run(served.count_new_incidents())
     assert watcher.asked == [each["id"] for each in past[5:]]
     watcher.snapshot, watcher.refuses = replace(watcher.snapshot, incidents=[*past, incident("99.0", 1000)]), True
-    assert not asyncio.run(served.catch_up())
+    assert not asyncio.run(served.count_new_incidents())
     watcher.refuses = False
-    assert asyncio.run(served.catch_up())
-    assert asyncio.run(served.catch_up())
+    assert asyncio.run(served.count_new_incidents())
+    assert asyncio.run(served.count_new_incidents())
     found = values(served)
     assert (found["takeover_seconds_count"], found["manager_downtime_seconds_count"]) == (len(past) + 1, metrics.EARLIER + 1)
 

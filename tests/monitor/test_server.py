@@ -58,7 +58,7 @@ def test_every_route_needs_the_token_and_the_right_host(tmp_path: Path, secrets:
     [("192.0.2.1:5410", True), ("192.0.2.2", False), ("localhost.example.org", False), ("localhost@x", False), ("", False)],
 )
 def test_an_address_is_a_name_only_if_the_client_has_reached_it(host: str, known: bool) -> None:
-    assert Access("0.0.0.0", 0).knows(host, "192.0.2.1") == known
+    assert Access("0.0.0.0", 0).accepts_host(host, "192.0.2.1") == known
 
 
 def test_mistakes_cost_one_line(tmp_path: Path, secrets: list[str], capfd: pytest.CaptureFixture[str], monkeypatch) -> None:

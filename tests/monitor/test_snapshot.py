@@ -33,8 +33,8 @@ def test_only_changed_vms_are_fetched_unless_rules_or_members_change(tmp_path: P
 
     async def fetched(watcher: Watcher) -> object:
         async with await aio.connect(str(tmp_path / "run")) as daemon:
-            await watcher._status(daemon)
-            await watcher._vms(daemon)
+            await watcher._refresh_status(daemon)
+            await watcher._refresh_vms(daemon)
         return list(watcher.snapshot.vms.items()), watcher.snapshot.summary
 
     with cluster.daemon():
@@ -60,7 +60,7 @@ def test_a_change_is_fetched_once_although_the_status_shows_it_later(tmp_path: P
         return watcher.snapshot.revision - before
 
     with cluster.daemon():
-        assert asyncio.run(fetches(watcher._status, watcher._vms)) == 1
+        assert asyncio.run(fetches(watcher._refresh_status, watcher._refresh_vms)) == 1
         cluster.play("vm stop a", "advance 10s")
-        assert asyncio.run(fetches(watcher._vms, watcher._status, watcher._vms)) == 1
+        assert asyncio.run(fetches(watcher._refresh_vms, watcher._refresh_status, watcher._refresh_vms)) == 1
         assert not watcher.snapshot.vms["a"]["on"]

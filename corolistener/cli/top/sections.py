@@ -27,7 +27,7 @@ def from_snapshot(snapshot: Snapshot) -> list[Section]:
     """Return the sections of the screen, from the top."""
     if snapshot.status is None:
         return [Section([Row(text=f"NO DATA: {snapshot.error}", level="alarm")])]
-    status = snapshot.diagnosed(snapshot.status)
+    status = snapshot.diagnose(snapshot.status)
     names = vm_text.names_of([*snapshot.carriers.values(), *status["nodes"]])
     columns = Row(
         ("node", "role", "state", "links", "disk" * any("disk" in each for each in status["nodes"]), "VMs", "memory", "")

@@ -37,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
     """Show the cluster, and return 0. Raises ConfigError. A single report also raises ClientError and RequestRefused."""
     watcher, console = Watcher(session.run_directory(args.config), "top"), terminal.make_console()
     if args.once or not waiting.can_redraw():
-        for line in screen.lay_out(console, sections.from_snapshot(asyncio.run(watcher.once()))):
+        for line in screen.lay_out(console, sections.from_snapshot(asyncio.run(watcher.fetch_once()))):
             console.print(line, soft_wrap=True)
         return 0
     logging.disable()  # the screen shows why the daemon is unreachable

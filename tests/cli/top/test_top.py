@@ -36,7 +36,7 @@ def words(text: str) -> str:
 
 
 def taken(root: Path) -> Snapshot:
-    return asyncio.run(Watcher(str(root / "run")).once())
+    return asyncio.run(Watcher(str(root / "run")).fetch_once())
 
 
 def drawn(snapshot: Snapshot, width: int, height: int | None) -> list[str]:
