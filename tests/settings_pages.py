@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, get_args
 
 from corolistener.logs.pages import escape_roff
 from corolistener.settings import schema, showing
-from corolistener.settings.types import LIVE, RESTART, STOP, Trait, kinds_of
+from corolistener.settings.types import LIVE, RESTART, STOP, Trait, key_types_of
 
 TOP = Path(__file__).parents[1]
 HELP = TOP / "docs/settings-help.toml"
@@ -62,7 +62,7 @@ def _key(table: str, declared: type[Any], field: Field[Any], text: dict[str, Any
     if not isinstance(own, Trait) or len(own & (LIVE | RESTART | STOP)) != 1:
         raise Incomplete(f"{table}.{field.name} needs exactly one of LIVE, RESTART and STOP in settings/schema")
     labels = [traits[str(each.name)]["label"] for each in own & ~LIVE]
-    notes = " ".join([f"Value: {kinds_of(declared)[field.name].expected}.", *labels])
+    notes = " ".join([f"Value: {key_types_of(declared)[field.name].expected}.", *labels])
     if field.default is MISSING:
         instead = "required"
     elif "/vmmgr_hooks/" in str(field.default):  # the path depends on the installation
@@ -81,7 +81,7 @@ def _key(table: str, declared: type[Any], field: Field[Any], text: dict[str, Any
 def _toml(value: object) -> str:
     if isinstance(value, dict):
         return "{ " + ", ".join(f"{name} = {_toml(each)}" for name, each in value.items()) + " }"
-    return showing.toml(value)
+    return showing.format_toml_value(value)
 
 
 def _paragraphs(text: str) -> Iterator[list[str]]:
@@ -148,7 +148,7 @@ def manual(texts: dict[str, Any]) -> str:
             lines += [".TP", _line(f"`{key.name}` ({default})"), _roff(f"{key.help.strip()}\n\n{key.notes}", ".IP")]
     lines.append(".SH SPECIAL KEYS")
     for name, trait in texts["traits"].items():
-        keys = ", ".join(f"`{key}`" for key in schema.KNOWN.keys(Trait[name]))
+        keys = ", ".join(f"`{key}`" for key in schema.KNOWN.keys_with_traits(Trait[name]))
         lines += [".TP", _line(trait["label"]), _line(trait["help"]), ".IP", ".na", _line(keys), ".ad"]
     lines += [".SH SECURITY", _roff(texts["pages"]["security"], ".PP")]
     lines += [".SH SEE ALSO", ".BR corolistener (8),", ".BR corosync.conf (5)"]

@@ -12,7 +12,7 @@ from lab.manual import TOP
 from corolistener.cli import verbs
 from corolistener.cli.common import watch
 from corolistener.cli.common.parser import Parser
-from corolistener.settings.schema import problems
+from corolistener.settings.schema import find_problems
 
 PAGES = manual.pages()
 ROOTS = (TOP, TOP / "corolistener")
@@ -116,4 +116,4 @@ def test_commands_are_understood(page: Path) -> None:
 def test_examples_of_settings_are_valid(page: Path, tmp_path: Path) -> None:
     for example in manual.settings(page.read_text(encoding="utf-8")):
         (tmp_path / "settings.toml").write_text(example)
-        assert problems(str(tmp_path / "settings.toml")) == []
+        assert find_problems(str(tmp_path / "settings.toml")) == []

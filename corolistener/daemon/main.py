@@ -262,7 +262,7 @@ def _start_background_task(node: Node, name: str, work: Coroutine[Any, Any, None
 def _save_last_good_settings(settings: Settings, path: str | None, log: Log) -> None:
     """Save a copy of the valid settings, as a fallback in case the settings file is unusable at a later start."""
     try:
-        last_good.keep(settings, path)
+        last_good.save(settings, path)
     except OSError as error:
         log.say("settings-not-kept", why=error.strerror or error)
 
@@ -337,12 +337,12 @@ def _create_pull_server(settings: Settings, node: Node) -> PullServer | None:
         return None
     read = Versions(settings.cluster.corosync_conf).read_bytes
     own: Callable[[], bytes] = Path(settings.path).read_bytes if settings.path else bytes
-    place = settings.events()
+    place = settings.event_store_location()
     events = partial(sharing.answer_remote_query, place.local) if place is not None else lambda wanted: b""
     server = PullServer(node.config.me, keyring.keys, read, own, RecentLinks(), events, keyring)
     server.persist_tokens(Path(settings.paths.run, join_tokens.FILE), boot_id())
     server.restart = partial(restart_if_harmless, node)
-    server.shared = node.shared.store.find
+    server.shared = node.shared.store.find_by_checksum
     if node.vms.belongings is not None:
         server.copy = node.vms.belongings.store.read_copy
     return server

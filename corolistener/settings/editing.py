@@ -14,8 +14,8 @@ def with_values(text: str, values: Mapping[str, object]) -> str:
     document: Any = tomlkit.parse(text)
     for name, value in values.items():
         for tables in (wanted, document):
-            _put(tables, *name.split(".", 1), value=value)
-    return _checked(document, wanted)
+            _set_or_remove_key(tables, *name.split(".", 1), value=value)
+    return _dump_verified(document, wanted)
 
 
 def with_agents(text: str, agents: Sequence[Mapping[str, Any]]) -> str:
@@ -23,12 +23,12 @@ def with_agents(text: str, agents: Sequence[Mapping[str, Any]]) -> str:
     wanted = tomllib.loads(text)
     document: Any = tomlkit.parse(text)
     before = wanted.get("fencing", {}).get("agent", [])
-    _put(wanted, "fencing", "agent", value=list(agents) or None)
+    _set_or_remove_key(wanted, "fencing", "agent", value=list(agents) or None)
     tables = document.get("fencing", {}).get("agent")
     if isinstance(tables, AoT):
         for position in reversed([position for position, agent in enumerate(before) if agent not in agents]):
             del tables[position]
-    return _checked(document, wanted, "".join(_agent_text(agent) for agent in agents if agent not in before))
+    return _dump_verified(document, wanted, "".join(_format_agent_table(agent) for agent in agents if agent not in before))
 
 
 def without_fencing_of(text: str, node: int, name: str) -> str:
@@ -43,10 +43,10 @@ def without_fencing_of(text: str, node: int, name: str) -> str:
         if others != agent["nodes"]:
             agent["nodes"] = others or [f"removed-{name or node}"]
             document["fencing"]["agent"][position]["nodes"] = agent["nodes"]
-    return text if wanted == tomllib.loads(text) else _checked(document, wanted, "")
+    return text if wanted == tomllib.loads(text) else _dump_verified(document, wanted, "")
 
 
-def _put(tables: Any, table: str, key: str, *, value: object) -> None:
+def _set_or_remove_key(tables: Any, table: str, key: str, *, value: object) -> None:
     if value is not None:
         tables.setdefault(table, {})
         tables[table][key] = value
@@ -56,12 +56,12 @@ def _put(tables: Any, table: str, key: str, *, value: object) -> None:
             del tables[table]
 
 
-def _agent_text(agent: Mapping[str, Any]) -> str:
-    lines = (f"{key} = {_item(value)}\n" for key, value in agent.items())
+def _format_agent_table(agent: Mapping[str, Any]) -> str:
+    lines = (f"{key} = {_format_toml_value(value)}\n" for key, value in agent.items())
     return "\n[[fencing.agent]]\n" + "".join(lines)
 
 
-def _item(value: Any) -> str:
+def _format_toml_value(value: Any) -> str:
     if not isinstance(value, dict):
         return str(tomlkit.item(value).as_string())
     table: InlineTable = tomlkit.inline_table()
@@ -69,7 +69,7 @@ def _item(value: Any) -> str:
     return table.as_string()
 
 
-def _checked(document: Any, wanted: dict[str, Any], more: str = "") -> str:
+def _dump_verified(document: Any, wanted: dict[str, Any], more: str = "") -> str:
     """Return the edited text if it means what is wanted. Some layouts cannot be edited in place, and lose their comments."""
     text = (tomlkit.dumps(document).rstrip() + "\n" + more).lstrip("\n")
     try:

@@ -22,7 +22,7 @@ SAID = re.compile(r"^[ \t]*+(state|run)\s*+=\s*+[\"'](/[^\"'\n]+)[\"']?", re.MUL
 MOST = 1 << 20
 
 
-def keep(settings: Settings, path: str | None) -> None:
+def save(settings: Settings, path: str | None) -> None:
     """Save `settings`, which were read from the file `path`, as the last valid settings. Raises OSError."""
     directory = Path(settings.paths.state)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -51,22 +51,22 @@ def load(path: str | None) -> tuple[Settings, ConfigError | None]:
     try:
         return settings_module.load_to_run(path), None
     except ConfigError as error:
-        kept = _kept(path)
-        if kept is None or any(trust.untrusted_program_errors(kept.programs())):
+        kept = _load_saved_settings(path)
+        if kept is None or any(trust.untrusted_program_errors(kept.programs_run_as_root())):
             raise
         return kept, error
 
 
-def daemons_directory(path: str | None) -> str | None:
+def guess_run_directory(path: str | None) -> str | None:
     """Return the daemon's run directory without loading the settings file `path`. Return None if the directory is unknown.
 
     Ordinary users may be unable to read the settings file, because it can contain passwords. The directory is taken from the
     last valid settings, or else extracted from the file. If neither source is available and `path` is the default settings
     file, the default run directory is assumed.
     """
-    kept = _kept(path)
+    kept = _load_saved_settings(path)
     usual = Paths().run if path in (None, PATH) else None
-    return kept.paths.run if kept is not None else _said(path).get("run", usual)
+    return kept.paths.run if kept is not None else _extract_directories(path).get("run", usual)
 
 
 def run_directory(path: str | None) -> str:
@@ -74,11 +74,11 @@ def run_directory(path: str | None) -> str:
     try:
         return load(path)[0].paths.run
     except ConfigError:
-        return _said(path).get("run", Paths().run)
+        return _extract_directories(path).get("run", Paths().run)
 
 
-def _kept(path: str | None) -> Settings | None:
-    for directory in dict.fromkeys((_said(path).get("state", Paths().state), Paths().state)):
+def _load_saved_settings(path: str | None) -> Settings | None:
+    for directory in dict.fromkeys((_extract_directories(path).get("state", Paths().state), Paths().state)):
         file = Path(directory, NAME)
         try:
             found = file.lstat()
@@ -92,7 +92,7 @@ def _kept(path: str | None) -> Settings | None:
     return None
 
 
-def _said(path: str | None) -> dict[str, str]:
+def _extract_directories(path: str | None) -> dict[str, str]:
     """Extract the state and run directories from a settings file, even if the file is invalid."""
     try:
         if not Path(path or PATH).is_file():  # opening a named pipe would hang

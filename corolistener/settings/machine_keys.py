@@ -9,27 +9,27 @@ from corolistener.host import text_files
 KEYS = ("mirror_group", "enabled")
 
 
-def kept(own: Path, copied: bytes) -> bytes:
+def merge_own_values(own: Path, copied: bytes) -> bytes:
     """Return another node's file with the values of the file `own`. Without `copied`, the own file stays anyway."""
     try:
-        ours = _values(own.read_bytes()) or {}
+        ours = _machine_key_values(own.read_bytes()) or {}
     except OSError:
         ours = {}
-    if not copied or _values(copied) in (None, ours):
+    if not copied or _machine_key_values(copied) in (None, ours):
         return copied
     from corolistener.settings import editing
 
-    return editing.with_values(_text(copied), {f"vms.{key}": ours.get(key) for key in KEYS}).encode() or b"\n"
+    return editing.with_values(_decode_settings(copied), {f"vms.{key}": ours.get(key) for key in KEYS}).encode() or b"\n"
 
 
-def _text(data: bytes) -> str:
+def _decode_settings(data: bytes) -> str:
     return text_files.decode(data, "the settings")
 
 
-def _values(text: bytes) -> dict[str, object] | None:
-    """Return None for a text that is not valid."""
+def _machine_key_values(text: bytes) -> dict[str, object] | None:
+    """Return the values of KEYS in a settings file, or None if its text is not valid."""
     try:
-        table = tomllib.loads(_text(text)).get("vms", {})
+        table = tomllib.loads(_decode_settings(text)).get("vms", {})
     except (ValueError, ConfigError):
         return None
     if not isinstance(table, dict):

@@ -19,22 +19,22 @@ FLAGS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "of
 NEVER = (words.NONE, "never", "off")
 
 
-def meant(key: str, kind: Kind, text: str) -> object | None:
+def parse_typed_value(key: str, kind: Kind, text: str) -> object | None:
     """Return the first reading of the text that is valid for the key, or None."""
-    for value in _nothing(kind) if words.clears(text) else _readings(key, kind, text):
+    for value in _values_for_none(kind) if words.means_no_value(text) else _candidate_values(key, kind, text):
         with contextlib.suppress(ValueError, OverflowError):
             kind.accept(value)
             return value
     return None
 
 
-def _nothing(kind: Kind) -> Iterator[object]:
+def _values_for_none(kind: Kind) -> Iterator[object]:
     """Yield the values by which a type expresses `none`. A type of names accepts any word, so its description decides."""
     yield from (word for word in (words.NONE, "off") if f"'{word}'" in kind.expected.replace('"', "'"))
     yield 0 if kind is kinds.TIMEOUT_OR_NEVER else []
 
 
-def _readings(key: str, kind: Kind, text: str) -> Iterator[object]:
+def _candidate_values(key: str, kind: Kind, text: str) -> Iterator[object]:
     with contextlib.suppress(ValueError, RecursionError):
         yield tomllib.loads(f"value = {text}")["value"] if text.isprintable() else None
     if kind is kinds.COMMAND and " " in text and not os.path.exists(text):
@@ -48,9 +48,9 @@ def _readings(key: str, kind: Kind, text: str) -> Iterator[object]:
         yield 0
     with contextlib.suppress(ValueError):
         if kind is kinds.LAG and not text.endswith("M"):
-            yield f"{words.duration(text, 's', '')}s"
+            yield f"{words.parse_duration(text, 's', '')}s"
         elif (unit := key.rpartition("_")[2]) in UNITS:
-            number = words.duration(text, unit)
+            number = words.parse_duration(text, unit)
             yield int(number) if number.denominator == 1 else float(number)
     with contextlib.suppress(ValueError):
-        yield kinds.storages_in(text) if kind is kinds.STORAGES else words.listed(text)
+        yield kinds.parse_storage_list(text) if kind is kinds.STORAGES else words.parse_list(text)

@@ -15,47 +15,49 @@ MAILBOX = re.compile(
 SERVER = re.compile(r"(?:[A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]+)?")
 
 
-def _ascii(value: object) -> str:
+def _validate_ascii(value: object) -> str:
     if not isinstance(value, str) or not 0 < len(value) <= TEXT_MOST or not (value.isascii() and value.isprintable()):
         raise ValueError
     return value
 
 
-def _mailbox(value: object) -> str:
-    if not MAILBOX.fullmatch(text := _ascii(value)) or len(text) > 254:
+def _validate_mailbox(value: object) -> str:
+    if not MAILBOX.fullmatch(text := _validate_ascii(value)) or len(text) > 254:
         raise ValueError
     return text
 
 
-def _recipients(value: object) -> tuple[str, ...]:
+def _validate_recipients(value: object) -> tuple[str, ...]:
     listed = value if isinstance(value, list) else [value]
     if len(listed) > RECIPIENTS_MOST:
         raise ValueError
-    return tuple(dict.fromkeys(map(_mailbox, listed)))
+    return tuple(dict.fromkeys(map(_validate_mailbox, listed)))
 
 
-def _server(value: object) -> str:
-    parts = urlsplit(f"//{_ascii(value)}")
+def _validate_server(value: object) -> str:
+    parts = urlsplit(f"//{_validate_ascii(value)}")
     if not SERVER.fullmatch(str(value)) or parts.port == 0:
         raise ValueError
     (parts.hostname or "").encode("idna")  # rejects an empty or long label
     return str(value)
 
 
-def _webhook(value: object) -> str:
-    parts = urlsplit(url := _ascii(value))
+def _validate_webhook(value: object) -> str:
+    parts = urlsplit(url := _validate_ascii(value))
     if parts.scheme not in ("http", "https") or " " in url:
         raise ValueError
-    _server(parts.netloc.rpartition("@")[2])
+    _validate_server(parts.netloc.rpartition("@")[2])
     return url
 
 
-RECIPIENTS = Kind(f"a mail address such as 'ops@example.org', or a list of at most {RECIPIENTS_MOST}", _recipients)
-SENDER = Kind("a mail address such as 'cluster@example.org'", _mailbox)
-SMTP_SERVER = Kind("HOST or HOST:PORT, with an IPv6 address in brackets", _server)
-USER = Kind("a user name in printable ASCII", _ascii)
-PASSWORD = Kind("a password in printable ASCII", _ascii, secret=True)
-WEBHOOK = Kind(f"a URL that begins with https:// or http://, of at most {TEXT_MOST} ASCII characters", _webhook, secret=True)
+RECIPIENTS = Kind(f"a mail address such as 'ops@example.org', or a list of at most {RECIPIENTS_MOST}", _validate_recipients)
+SENDER = Kind("a mail address such as 'cluster@example.org'", _validate_mailbox)
+SMTP_SERVER = Kind("HOST or HOST:PORT, with an IPv6 address in brackets", _validate_server)
+USER = Kind("a user name in printable ASCII", _validate_ascii)
+PASSWORD = Kind("a password in printable ASCII", _validate_ascii, secret=True)
+WEBHOOK = Kind(
+    f"a URL that begins with https:// or http://, of at most {TEXT_MOST} ASCII characters", _validate_webhook, secret=True
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +66,7 @@ class Notify:
 
     mail: Annotated[tuple[str, ...], RECIPIENTS, LIVE] = ()
     webhook: Annotated[str | None, WEBHOOK, LIVE] = field(default=None, repr=False)
-    delay_s: Annotated[float, kinds.seconds(1, 3600), LIVE] = 60.0
+    delay_s: Annotated[float, kinds.seconds_between(1, 3600), LIVE] = 60.0
     mail_from: Annotated[str | None, SENDER, LIVE] = None
     smtp_server: Annotated[str, SMTP_SERVER, LIVE] = "localhost:25"
     smtp_tls: Annotated[bool, kinds.FLAG, LIVE] = True
@@ -72,11 +74,11 @@ class Notify:
     smtp_password: Annotated[str | None, PASSWORD, LIVE] = field(default=None, repr=False)
     ca_file: Annotated[str | None, kinds.PATH, LIVE] = None
 
-    def channels(self) -> list[str]:
+    def configured_channels(self) -> list[str]:
         """Return the names of the channels that have a receiver."""
         return [name for name in ("mail", "webhook") if getattr(self, name)]
 
-    def contradiction(self) -> tuple[str, str] | None:
+    def find_contradiction(self) -> tuple[str, str] | None:
         """Return a key that does not fit the others, and the reason."""
         if bool(self.smtp_user) != bool(self.smtp_password):
             return "smtp_user" if self.smtp_user else "smtp_password", "a login needs both smtp_user and smtp_password"

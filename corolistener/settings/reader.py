@@ -13,8 +13,8 @@ from typing import Any, NamedTuple, TypeVar
 from corolistener.errors import ConfigError
 from corolistener.host import text_files, trust
 from corolistener.settings import meanings, toml_text
-from corolistener.settings.toml_lines import line_of, lines_of
-from corolistener.settings.types import Kind, Trait, having, kinds_of
+from corolistener.settings.toml_lines import find_key_line, index_key_lines
+from corolistener.settings.types import Kind, Trait, fields_with_traits, key_types_of
 from corolistener.settings.vmmgr import Given
 from corolistener.wire import redact
 
@@ -56,15 +56,15 @@ class Known(NamedTuple):
     elements: Mapping[str, type[Any]]
     later: Mapping[str, tuple[str, ...]]
 
-    def names(self, table: str) -> list[str]:
+    def keys_of_table(self, table: str) -> list[str]:
         """Return every valid key of this table."""
         arrays = [name.rpartition(".")[2] for name in self.elements if name.rpartition(".")[0] == table]
-        own = list(kinds_of(self.tables[table])) if table in self.tables else []
+        own = list(key_types_of(self.tables[table])) if table in self.tables else []
         return [*own, *arrays, *self.later.get(table, ())]
 
-    def keys(self, traits: Trait) -> list[str]:
+    def keys_with_traits(self, traits: Trait) -> list[str]:
         """Return the keys that have any of these traits, each as `table.key`."""
-        return [f"{name}.{each.name}" for name, table in self.tables.items() for each in having(table, traits)]
+        return [f"{name}.{each.name}" for name, table in self.tables.items() for each in fields_with_traits(table, traits)]
 
 
 class Reading:
@@ -85,15 +85,15 @@ class Reading:
             data = trust.read_trusted(self.path, toml_text.MOST)
         except FileNotFoundError:
             if must_exist:
-                self.refuse(0, "there is no such file")
+                self.add_error(0, "there is no such file")
         except ConfigError as error:
             self.problems.append(error)
         except OSError as error:
-            self.refuse(0, error.strerror or str(error))
+            self.add_error(0, error.strerror or str(error))
         else:
-            self.take_toml(data)
+            self.parse_toml(data)
 
-    def take_toml(self, data: bytes) -> None:
+    def parse_toml(self, data: bytes) -> None:
         """Read the content of the file."""
         try:
             text = text_files.decode(data, self.path)
@@ -102,12 +102,12 @@ class Reading:
         except ConfigError as error:
             self.problems.append(error)
             return
-        self._lines = lines_of(text)
-        self._take_tables(tables)
+        self._lines = index_key_lines(text)
+        self._read_tables(tables)
         if len(self.problems) >= PROBLEMS_MOST:
-            self.refuse(max(each.line for each in self.problems), f"reading stopped after {len(self.problems)} errors")
+            self.add_error(max(each.line for each in self.problems), f"reading stopped after {len(self.problems)} errors")
 
-    def inherit(self, other: "Reading") -> tuple[tuple[str, ...], tuple[str, ...]]:
+    def inherit_values(self, other: "Reading") -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Add the values of `other` that this file does not set, and its elements after this file's elements.
 
         Returns the keys that were added, and the keys for which this file has another value.
@@ -121,99 +121,111 @@ class Reading:
                 elif own.value != given.value:
                     overridden.append(f"{table}.{key}")
         for name, elements in other.elements.items():
-            own_elements = [_plain(each) for each in self.elements[name]]
-            self.elements[name] += [each for each in elements if _plain(each) not in own_elements]
+            own_elements = [_without_locations(each) for each in self.elements[name]]
+            self.elements[name] += [each for each in elements if _without_locations(each) not in own_elements]
         self.present |= other.present
         self.problems += other.problems
         self.warnings += other.warnings
         return tuple(added), tuple(overridden)
 
-    def _until_too_many(self, items: Iterable[Item]) -> Iterator[Item]:
+    def _until_too_many_errors(self, items: Iterable[Item]) -> Iterator[Item]:
         return takewhile(lambda _: len(self.problems) < PROBLEMS_MOST, items)
 
-    def _take_tables(self, tables: dict[str, Any]) -> None:
+    def _read_tables(self, tables: dict[str, Any]) -> None:
         names = [*self.known.tables, *self.known.later]
-        for name, table in self._until_too_many(tables.items()):
+        for name, table in self._until_too_many_errors(tables.items()):
             if name not in names:
-                self.refuse(self.line(name), f"unknown table [{name[:SHOWN_MOST]}]" + _nearest(name, names))
+                self.add_error(
+                    self.line_number(name), f"unknown table [{name[:SHOWN_MOST]}]" + _suggest_similar_name(name, names)
+                )
             elif not isinstance(table, dict):
-                self.refuse(self.line(name), f"{name} is a table: write [{name}]")
+                self.add_error(self.line_number(name), f"{name} is a table: write [{name}]")
             else:
                 self.present.add(name)
-                self._take_table(name, table)
+                self._read_table(name, table)
 
-    def _take_table(self, name: str, table: dict[str, Any]) -> None:
-        kinds = kinds_of(self.known.tables[name]) if name in self.known.tables else {}
-        for key, value in self._until_too_many(table.items()):
-            line = self.line(name, key)
+    def _read_table(self, name: str, table: dict[str, Any]) -> None:
+        kinds = key_types_of(self.known.tables[name]) if name in self.known.tables else {}
+        for key, value in self._until_too_many_errors(table.items()):
+            line = self.line_number(name, key)
             if key in kinds:
-                self.take_value(self.given[name], key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
+                self.validate_and_add_value(self.given[name], key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
             elif f"{name}.{key}" in self.known.elements:
-                self._take_elements(f"{name}.{key}", value)
+                self._read_array_of_tables(f"{name}.{key}", value)
             elif key in self.known.later.get(name, ()):
-                self.warn(line, f"{name}.{key} has no effect in this version")
+                self.add_warning(line, f"{name}.{key} has no effect in this version")
             else:
-                self.refuse(line, f"unknown key {_found(key)} in [{name}]" + _nearest(key, self.known.names(name)))
+                self.add_error(
+                    line,
+                    f"unknown key {_format_for_error(key)} in [{name}]"
+                    + _suggest_similar_name(key, self.known.keys_of_table(name)),
+                )
 
-    def _take_elements(self, name: str, value: object) -> None:
+    def _read_array_of_tables(self, name: str, value: object) -> None:
         if not isinstance(value, list) or not all(isinstance(element, dict) for element in value):
-            self.refuse(self.line(*name.split(".")), f"{name} is an array of tables: write [[{name}]]")
+            self.add_error(self.line_number(*name.split(".")), f"{name} is an array of tables: write [[{name}]]")
             return
-        kinds = kinds_of(self.known.elements[name])
-        for position, element in self._until_too_many(enumerate(value)):
-            self.elements[name].append(self._element(name, kinds, position, element))
+        kinds = key_types_of(self.known.elements[name])
+        for position, element in self._until_too_many_errors(enumerate(value)):
+            self.elements[name].append(self._read_array_element(name, kinds, position, element))
 
-    def _element(self, name: str, kinds: dict[str, Kind], position: int, element: dict[str, Any]) -> Values:
+    def _read_array_element(self, name: str, kinds: dict[str, Kind], position: int, element: dict[str, Any]) -> Values:
         values = Values()
         place = (*name.split("."), str(position))
-        for key, value in self._until_too_many(element.items()):
-            line = self.line(*place, key)
+        for key, value in self._until_too_many_errors(element.items()):
+            line = self.line_number(*place, key)
             if key in kinds:
-                self.take_value(values, key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
+                self.validate_and_add_value(values, key, kinds[key], Given(value, self.path, line), f"{name}.{key}")
             else:
-                self.refuse(line, f"unknown key {_found(key)} in [[{name}]]" + _nearest(key, list(kinds)))
+                self.add_error(
+                    line, f"unknown key {_format_for_error(key)} in [[{name}]]" + _suggest_similar_name(key, list(kinds))
+                )
         for each in fields(self.known.elements[name]):
             if each.default is MISSING and each.name not in element:
                 expected = kinds[each.name].expected
-                self.refuse(self.line(*place), f"{name}.{each.name} is missing: expected {expected}")
+                self.add_error(self.line_number(*place), f"{name}.{each.name} is missing: expected {expected}")
         return values
 
-    def take_value(self, values: Values, key: str, kind: Kind, given: Given, shown: str) -> None:
+    def validate_and_add_value(self, values: Values, key: str, kind: Kind, given: Given, shown: str) -> None:
         """Add a value to `values` if it is valid for its type, else record an error. `shown` is the key's name in errors."""
         try:
             value = kind.accept(given.value)
         except (ValueError, OverflowError):
-            found = "something else" if kind.secret else _found(given.value) + _hint(key, kind, given.value)
+            found = (
+                "something else"
+                if kind.secret
+                else _format_for_error(given.value) + _format_spelling_hint(key, kind, given.value)
+            )
             why = f"{shown}: expected {kind.expected}, found {found}"
             self.problems.append(ConfigError(given.path, int(given.line), why))
         else:
             values[key] = Given(value, given.path, given.line)
 
-    def made(self, name: str) -> Any:
+    def build_table(self, name: str) -> Any:
         """Return the table as its dataclass, with defaults for missing keys."""
-        return self.known.tables[name](**_plain(self.given[name]))
+        return self.known.tables[name](**_without_locations(self.given[name]))
 
-    def made_elements(self, name: str) -> tuple[Any, ...]:
+    def build_array_of_tables(self, name: str) -> tuple[Any, ...]:
         """Return the array of tables as a tuple of its dataclass, in the order of the file."""
-        return tuple(self.known.elements[name](**_plain(values)) for values in self.elements[name])
+        return tuple(self.known.elements[name](**_without_locations(values)) for values in self.elements[name])
 
-    def lines(self) -> dict[str, int]:
+    def line_numbers_by_key(self) -> dict[str, int]:
         """Return a map from each key's dotted name to its line number in the file."""
         return {f"{name}.{key}": int(given.line) for name, values in self.given.items() for key, given in values.items()}
 
-    def line(self, *path: str) -> int:
-        line = Line(line_of(self._lines, *path))
+    def line_number(self, *path: str) -> int:
+        line = Line(find_key_line(self._lines, *path))
         line.path = self.path
         return line
 
-    def refuse(self, line: int, why: str) -> None:
+    def add_error(self, line: int, why: str) -> None:
         self.problems.append(ConfigError(getattr(line, "path", self.path), int(line), why))
 
-    def warn(self, line: int, text: str) -> None:
+    def add_warning(self, line: int, text: str) -> None:
         self.warnings.append(Remark(getattr(line, "path", self.path), int(line), text))
 
 
-def _found(value: object) -> str:
+def _format_for_error(value: object) -> str:
     if isinstance(value, dict) or (isinstance(value, list) and any(isinstance(each, dict) for each in value)):
         return "a table"  # it may contain passwords
     try:
@@ -222,18 +234,18 @@ def _found(value: object) -> str:
         return "a number with too many digits"
 
 
-def _hint(key: str, kind: Kind, value: object) -> str:
+def _format_spelling_hint(key: str, kind: Kind, value: object) -> str:
     """Return how to write the number, flag or list that a text means; otherwise ""."""
-    meant = meanings.meant(key, kind, value) if isinstance(value, str) and len(value) <= SHOWN_MOST else None
+    meant = meanings.parse_typed_value(key, kind, value) if isinstance(value, str) and len(value) <= SHOWN_MOST else None
     if isinstance(meant, int | float):
         return f"; write {json.dumps(meant)} without quotes"
     return "" if meant is None else redact.message(f"; write {json.dumps(meant, ensure_ascii=False)}")
 
 
-def _plain(values: Values) -> dict[str, Any]:
+def _without_locations(values: Values) -> dict[str, Any]:
     return {key: given.value for key, given in values.items()}
 
 
-def _nearest(word: str, known: list[str]) -> str:
+def _suggest_similar_name(word: str, known: list[str]) -> str:
     near = difflib.get_close_matches(word[:SHOWN_MOST], [name for name in known if "." not in name], 1, 0.5)
     return f"; did you mean {near[0]!r}?" if near else ""

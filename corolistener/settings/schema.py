@@ -40,7 +40,7 @@ from corolistener.settings.file_reading import FileReading
 from corolistener.settings.notify import Notify
 from corolistener.settings.reader import Known, Reading, Remark
 from corolistener.settings.shared import Inherited
-from corolistener.settings.types import ALL_OR_NONE, LIVE, LOCAL, RESTART, SAME, STOP, kinds_of
+from corolistener.settings.types import ALL_OR_NONE, LIVE, LOCAL, RESTART, SAME, STOP, key_types_of
 from corolistener.wire.control.frames import RUN_DIRECTORY
 from corolistener.wire.pull import PORT
 
@@ -50,7 +50,7 @@ LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.l
 VOLUME_GROUP = re.compile(r"/dev/(?!(?:mapper|disk|shm)$)[A-Za-z0-9+_.][A-Za-z0-9+_.-]*")
 
 
-def shipped(name: str) -> str:
+def shipped_file_path(name: str) -> str:
     """Return the path of a data file that ships outside the Python package, in a source checkout or in share/corolistener."""
     beside = Path(corolistener.__file__).resolve().parent.parent
     installed = [Path(prefix, "share/corolistener") for prefix in (sysconfig.get_path("data"), sys.prefix)]
@@ -58,9 +58,9 @@ def shipped(name: str) -> str:
     return str(next((place for place in places if place.exists()), places[1]))
 
 
-def shipped_hook(name: str) -> str:
+def shipped_hook_path(name: str) -> str:
     """Return the path of a program in vmmgr_hooks/."""
-    return shipped(f"vmmgr_hooks/{name}")
+    return shipped_file_path(f"vmmgr_hooks/{name}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,15 +88,15 @@ class Cloud:
 class Service:
     """[service]: the service that runs only on the master. The shipped hook controls the systemd unit `unit`, if it is set."""
 
-    hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook("service")
+    hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook_path("service")
     unit: Annotated[str | None, kinds.SERVICE_UNIT, LIVE | SAME] = None
     moved: Annotated[str | None, kinds.PATH, LIVE] = None
     relocate: Annotated[str | None, kinds.PATH, LIVE | ALL_OR_NONE] = None
-    timeout_s: Annotated[float, kinds.seconds(1, 3600), LIVE | SAME] = 60.0
+    timeout_s: Annotated[float, kinds.seconds_between(1, 3600), LIVE | SAME] = 60.0
     killable: Annotated[bool, kinds.FLAG, LIVE] = True
     placed: Annotated[str | None, kinds.PATH, LIVE | ALL_OR_NONE] = None
-    check_interval_s: Annotated[float, kinds.seconds(0.1, 3600), LIVE] = 1.0
-    max_restarts: Annotated[int, kinds.whole(0, 1000), LIVE | SAME] = Serving().max_restarts
+    check_interval_s: Annotated[float, kinds.seconds_between(0.1, 3600), LIVE] = 1.0
+    max_restarts: Annotated[int, kinds.integer_between(0, 1000), LIVE | SAME] = Serving().max_restarts
 
     def systemd_unit(self) -> str:
         """Return the unit that runs the service, or '' if there is none."""
@@ -112,10 +112,10 @@ class Database:
     port: Annotated[int, kinds.PORT, LIVE | SAME] = 5432
     user: Annotated[str | None, kinds.ROLE, LIVE | SAME] = None
     password_file: Annotated[str | None, kinds.PATH, LIVE] = None
-    hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook("database")
+    hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook_path("database")
     max_lag: Annotated[str, kinds.LAG, LIVE | SAME] = "30s"
 
-    def facts(self) -> dict[str, str]:
+    def hook_facts(self) -> dict[str, str]:
         """Return the settings for the database hook; empty if corolistener does not control the PostgreSQL server."""
         given = {each.name: getattr(self, each.name) for each in fields(self)} if self.directory is not None else {}
         return {f"database_{name}": str(value) for name, value in given.items() if value is not None and name != "max_lag"}
@@ -151,25 +151,25 @@ class Fencing:
     """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/internals/safety.md)."""
 
     proofs: Annotated[tuple[ProofKind, ...], kinds.PROOFS, LIVE | SAME] = VmConfig().proofs
-    heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000), LIVE | SAME] = 500
-    lease_ms: Annotated[int | None, kinds.milliseconds(100, 3_600_000), LIVE | SAME] = None
-    grace_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 2000
-    margin_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 1000
-    restart_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 5000
-    hello_ms: Annotated[int, kinds.milliseconds(100, 600_000), LIVE | SAME] = 2000
-    reconcile_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE] = 90_000
-    watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000), STOP | SAME] = 10_000
+    heartbeat_ms: Annotated[int, kinds.milliseconds_between(20, 60_000), LIVE | SAME] = 500
+    lease_ms: Annotated[int | None, kinds.milliseconds_between(100, 3_600_000), LIVE | SAME] = None
+    grace_ms: Annotated[int, kinds.milliseconds_between(0, 600_000), LIVE | SAME] = 2000
+    margin_ms: Annotated[int, kinds.milliseconds_between(0, 600_000), LIVE | SAME] = 1000
+    restart_ms: Annotated[int, kinds.milliseconds_between(0, 600_000), LIVE | SAME] = 5000
+    hello_ms: Annotated[int, kinds.milliseconds_between(100, 600_000), LIVE | SAME] = 2000
+    reconcile_ms: Annotated[int, kinds.milliseconds_between(1000, 3_600_000), LIVE] = 90_000
+    watchdog_timeout_ms: Annotated[int, kinds.milliseconds_between(1000, 600_000), STOP | SAME] = 10_000
     watchdog: Annotated[Literal["required", "automatic", "off"], STOP | SAME] = "automatic"
     watchdog_device: Annotated[str, kinds.PATH, STOP] = "/dev/watchdog"
     disallowed: Annotated[Literal["kill", "hold"], LIVE | SAME] = "kill"
     weak_watchdogs: Annotated[bool, kinds.FLAG, LIVE | SAME] = False
-    start_grace_s: Annotated[float, kinds.seconds(0, 3600), LIVE | SAME] = 60.0
-    slave_delay_s: Annotated[float, kinds.seconds(0, 600), LIVE] = 5.0
+    start_grace_s: Annotated[float, kinds.seconds_between(0, 3600), LIVE | SAME] = 60.0
+    slave_delay_s: Annotated[float, kinds.seconds_between(0, 600), LIVE] = 5.0
     witness: Annotated[Literal["off", "ping"], LIVE | SAME] = "off"
-    witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE | SAME] = 30_000
+    witness_hold_ms: Annotated[int, kinds.milliseconds_between(1000, 3_600_000), LIVE | SAME] = 30_000
     watchdog_module: Annotated[str | None, kinds.MODULE, STOP] = None
-    isolation_watchdog_ms: Annotated[int | None, kinds.milliseconds(5000, 600_000), LIVE] = None
-    hold_s: Annotated[int | None, kinds.whole(0, 2_592_000), LIVE] = None
+    isolation_watchdog_ms: Annotated[int | None, kinds.milliseconds_between(5000, 600_000), LIVE] = None
+    hold_s: Annotated[int | None, kinds.integer_between(0, 2_592_000), LIVE] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +183,7 @@ class Agent:
     nodes: Annotated[tuple[int | str, ...], kinds.NODES, LIVE]
     program: Annotated[str, kinds.AGENT, LIVE]
     options: Annotated[tuple[tuple[str, str], ...], kinds.OPTIONS, LIVE] = field(default=(), repr=False)
-    timeout_s: Annotated[float, kinds.seconds(1, 3600), LIVE] = 60.0
+    timeout_s: Annotated[float, kinds.seconds_between(1, 3600), LIVE] = 60.0
     then: Annotated[Literal["on", "off"], LIVE] = "on"
     group: Annotated[str | None, kinds.LABEL, LIVE] = None
 
@@ -196,47 +196,49 @@ class Vms:
     migrate_uri: Annotated[str, kinds.PEER_URI, RESTART | SAME] = "qemu+tls://{address}/system"
     manage: Annotated[Literal["shared", "tagged", "all"], RESTART | SAME] = "shared"
     shared_storage: Annotated[tuple[str, ...], kinds.STORAGES, RESTART | SAME] = ()
-    reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent"), RESTART] = 10
-    max_per_node: Annotated[int | None, kinds.whole(1, 10_000), RESTART] = None
-    parallel_starts: Annotated[int, kinds.whole(1, 64), LIVE] = VmConfig().parallel_starts
+    reserved_memory_percent: Annotated[int, kinds.integer_between(0, 90, "percent"), RESTART] = 10
+    max_per_node: Annotated[int | None, kinds.integer_between(1, 10_000), RESTART] = None
+    parallel_starts: Annotated[int, kinds.integer_between(1, 64), LIVE] = VmConfig().parallel_starts
     on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], LIVE | SAME] = "migrate"
     migrate_tls: Annotated[bool, kinds.FLAG, RESTART | SAME] = True
     migrate_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
-    migrate_bandwidth_mib: Annotated[int | None, kinds.whole(1, 1_000_000, "MiB per second"), LIVE] = None
+    migrate_bandwidth_mib: Annotated[int | None, kinds.integer_between(1, 1_000_000, "MiB per second"), LIVE] = None
     migrate_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER, LIVE] = VmConfig().migration.timeout_ms // 1000
     migrate_throttle: Annotated[bool, kinds.FLAG, LIVE] = True
-    migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000), LIVE] = VmConfig().migration.downtime_ms
+    migrate_downtime_ms: Annotated[int, kinds.milliseconds_between(0, 60_000), LIVE] = VmConfig().migration.downtime_ms
     activation: Annotated[Literal["none", "lvm"], RESTART | SAME] = "none"
     mirrors: Annotated[bool, kinds.FLAG, RESTART] = False
     mirror_group: Annotated[str | None, kinds.LVM_GROUP, RESTART | LOCAL] = None
     mirror_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
-    mirror_verify_days: Annotated[int | None, kinds.whole(0, 3650, "days"), LIVE | SAME] = None
-    resync_bandwidth_mib: Annotated[int | None, kinds.whole(1, 2500, "MiB per second"), LIVE | SAME] = None
-    storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
+    mirror_verify_days: Annotated[int | None, kinds.integer_between(0, 3650, "days"), LIVE | SAME] = None
+    resync_bandwidth_mib: Annotated[int | None, kinds.integer_between(1, 2500, "MiB per second"), LIVE | SAME] = None
+    storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook_path("storage")
     release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
-    shutdown_timeout_s: Annotated[int, kinds.whole(10, 600), LIVE | SAME] = VmConfig().shutdown_ms // 1000
+    shutdown_timeout_s: Annotated[int, kinds.integer_between(10, 600), LIVE | SAME] = VmConfig().shutdown_ms // 1000
     storage_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER, LIVE | SAME] = VmConfig().storage_ms // 1000
-    tolerate: Annotated[int, kinds.whole(0, 64, "nodes"), LIVE | SAME] = 0
+    tolerate: Annotated[int, kinds.integer_between(0, 64, "nodes"), LIVE | SAME] = 0
     on_overcommit: Annotated[Literal["refuse", "warn"], LIVE | SAME] = "refuse"
-    memory_overcommit_percent: Annotated[int, kinds.whole(100, 400, "percent"), RESTART] = 100
+    memory_overcommit_percent: Annotated[int, kinds.integer_between(100, 400, "percent"), RESTART] = 100
     return_after_maintenance: Annotated[bool, kinds.FLAG, LIVE | SAME] = False
     balance: Annotated[Literal["off", "rules", "memory"], LIVE | SAME] = "off"
-    balance_threshold_percent: Annotated[int, kinds.whole(1, 100, "percent"), LIVE | SAME] = VoluntaryConfig().threshold_percent
-    hold_off_s: Annotated[int, kinds.whole(1, 86_400, "seconds"), LIVE | SAME] = VoluntaryConfig().hold_off_ms // 1000
+    balance_threshold_percent: Annotated[int, kinds.integer_between(1, 100, "percent"), LIVE | SAME] = (
+        VoluntaryConfig().threshold_percent
+    )
+    hold_off_s: Annotated[int, kinds.integer_between(1, 86_400, "seconds"), LIVE | SAME] = VoluntaryConfig().hold_off_ms // 1000
     enabled: Annotated[bool, kinds.FLAG, RESTART | LOCAL] = True
 
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""
         named = self.shared_storage if self.activation == "lvm" and self.uri is not None else ()
-        return tuple(each for each in named if VOLUME_GROUP.fullmatch(each) and not self.is_mirrors(each))
+        return tuple(each for each in named if VOLUME_GROUP.fullmatch(each) and not self.is_mirror_storage(each))
 
-    def is_mirrors(self, storage: str) -> bool:
+    def is_mirror_storage(self, storage: str) -> bool:
         """Return whether a shared storage stands for the mirrors. A cluster may also have a volume group of that name."""
         return storage == DIRECTORY and (self.mirrors or self.mirror_group is not None)
 
     def has_mirrors(self) -> bool:
         """Return whether the cluster uses mirrors. This node may hold none."""
-        return any(map(self.is_mirrors, self.shared_storage))
+        return any(map(self.is_mirror_storage, self.shared_storage))
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,12 +246,12 @@ class Disk:
     """[disk]: the heartbeat disk (docs/guide/storage.md#the-heartbeat-disk). Without a `device` there is no such disk."""
 
     device: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
-    beat_ms: Annotated[int, kinds.milliseconds(100, 60_000), RESTART | SAME] = DiskConfig().beat_ms
-    stale_ms: Annotated[int, kinds.milliseconds(300, 600_000), RESTART | SAME] = DiskConfig().stale_ms
+    beat_ms: Annotated[int, kinds.milliseconds_between(100, 60_000), RESTART | SAME] = DiskConfig().beat_ms
+    stale_ms: Annotated[int, kinds.milliseconds_between(300, 600_000), RESTART | SAME] = DiskConfig().stale_ms
     arbiter: Annotated[bool, kinds.FLAG, RESTART | SAME] = True
     prefer: Annotated[str, kinds.PREFERRED, RESTART | SAME] = DiskConfig().prefer
 
-    def config(self, xapi: bool = False) -> DiskConfig | None:
+    def core_config(self, xapi: bool = False) -> DiskConfig | None:
         """Return the core's settings for the disk. In xapi mode, the state file's device has one."""
         return DiskConfig(self.beat_ms, self.stale_ms, self.arbiter, self.prefer) if self.device or xapi else None
 
@@ -269,7 +271,7 @@ class Control:
     """[control]: the Unix group that may use the client socket, and the timeout for shutdown votes."""
 
     group: Annotated[str | None, kinds.GROUP, RESTART] = None
-    shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000), LIVE] = 5000
+    shutdown_timeout_ms: Annotated[int, kinds.milliseconds_between(1, 3_600_000), LIVE] = 5000
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,9 +279,9 @@ class Store:
     """[store]: the location and the retention of the event history."""
 
     url: Annotated[str | None, kinds.STORE, RESTART] = None
-    retention_days: Annotated[int, kinds.whole(1, 36_500, "days"), RESTART] = 90
-    retention_events: Annotated[int, kinds.whole(1000, 1_000_000_000, "events"), RESTART] = 300_000
-    retention_mib: Annotated[int, kinds.whole(16, 1_000_000, "MiB"), RESTART] = 1024
+    retention_days: Annotated[int, kinds.integer_between(1, 36_500, "days"), RESTART] = 90
+    retention_events: Annotated[int, kinds.integer_between(1000, 1_000_000_000, "events"), RESTART] = 300_000
+    retention_mib: Annotated[int, kinds.integer_between(16, 1_000_000, "MiB"), RESTART] = 1024
 
 
 TABLES: dict[str, type[Any]] = {
@@ -339,7 +341,7 @@ class Settings:
         """Return the fence agents of the node's own file."""
         return self.agents[: len(self.agents) - self.shared.agents]
 
-    def place(self, key: str) -> tuple[str, int]:
+    def file_and_line_of(self, key: str) -> tuple[str, int]:
         """Return the file and the line that set this key."""
         return self.shared.path if key in self.shared.keys else self.path, self.lines.get(key, 0)
 
@@ -348,7 +350,7 @@ class Settings:
         """The log file. Without `paths.log`, it is LOG_SEED if VMmanager's directory exists, and LOG otherwise."""
         return self.paths.log or (LOG_SEED if Path(LOG_SEED).parent.is_dir() else LOG)
 
-    def hooks(self) -> tuple[str, ...]:
+    def master_hooks(self) -> tuple[str, ...]:
         """Return the hook programs that a node needs in order to be master."""
         hooks = (
             self.service.hook,
@@ -390,7 +392,7 @@ class Settings:
             ),
         )
 
-    def serving(self) -> Serving:
+    def service_config(self) -> Serving:
         """Return the core's settings for the service. Without a hook or a unit, the service is VMmanager."""
         service, database = self.service, self.database
         hook = service.hook if service.hook != Service().hook else ""
@@ -405,17 +407,17 @@ class Settings:
             hook=hook if exists else None,
             database_hook=database.hook if database.hook != Database().hook else "",
             max_restarts=service.max_restarts,
-            max_lag=kinds.max_lag(database.max_lag),
+            max_lag=kinds.parse_max_lag(database.max_lag),
             absent=optional and not exists and database.directory is None,
         )
 
-    def xapi_mode(self) -> XapiConfig | None:
+    def xapi_config(self) -> XapiConfig | None:
         """Return the core's settings for xapi mode. Fence agents can replace a watchdog that is not required."""
         needed = self.fencing.watchdog == "required" or (self.fencing.watchdog == "automatic" and not self.agents)
         patient = "fencing.watchdog_timeout_ms" not in self.lines
         return XapiConfig(needed, self.disk.device is None, patient) if self.xapi.config is not None else None
 
-    def facts(self) -> dict[str, str]:
+    def hook_facts(self) -> dict[str, str]:
         """Return the values that are passed to every hook. A hook can use `program` and `settings` to call corolistener."""
         program = Path(sys.executable).with_name("corolistener")
         return {
@@ -426,7 +428,7 @@ class Settings:
             "ihttpd_conf": self.vmmgr.ihttpd_conf,
         }
 
-    def events(self) -> Place | None:
+    def event_store_location(self) -> Place | None:
         """Return the location of the event history; None if the store is switched off."""
         local = f"{self.paths.state}/store.db"
         url = self.store.url or f"{kinds.SQLITE}{local}"
@@ -434,13 +436,13 @@ class Settings:
             return None
         return Place(url.removeprefix(kinds.SQLITE)) if url.startswith(kinds.SQLITE) else Place(local, url)
 
-    def programs(self) -> tuple[str, ...]:
+    def programs_run_as_root(self) -> tuple[str, ...]:
         """Return the programs that the daemon runs as root: the service's hooks, mgrctl and the fence agents."""
         mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
         storage = [self.vms.storage_hook] if self.vms.volume_groups() or self.vms.release_locks else []
         xapi = [self.xapi.health_check, self.xapi.restart[0]] if self.xapi.config is not None else []
-        mirror = [shipped_hook("mirror")] if self.vms.mirror_group else []
-        return (*self.hooks(), *mgrctl, *storage, *mirror, *xapi, *(agent.program for agent in self.agents))
+        mirror = [shipped_hook_path("mirror")] if self.vms.mirror_group else []
+        return (*self.master_hooks(), *mgrctl, *storage, *mirror, *xapi, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
         """Return the minimum lease duration in ms. A lease must outlast a membership change (proofs.md, "The numbers")."""
@@ -450,7 +452,7 @@ class Settings:
         """Return these settings without `lease_ms`, so that the lease follows corosync's timers."""
         return replace(self, fencing=replace(self.fencing, lease_ms=None))
 
-    def timing(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> Timing:
+    def derive_timing(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> Timing:
         """Derive the core's timeouts from corosync's timers (runtime.config.totem.*, and sync_timeout of a quorum device).
         Raises ConfigError if `lease_ms` is shorter than these timers allow."""
         given = self.fencing
@@ -458,7 +460,7 @@ class Settings:
         if given.lease_ms is not None and given.lease_ms < least:
             device = f" + sync_timeout {device_ms}" if device_ms else ""
             raise ConfigError(
-                *self.place("fencing.lease_ms"),
+                *self.file_and_line_of("fencing.lease_ms"),
                 f"lease_ms {given.lease_ms} would end during a membership change: it must be at least token {token_ms}"
                 f" + consensus {consensus_ms}{device} + 2 * heartbeat_ms {given.heartbeat_ms} + {LEASE_SLACK_MS}"
                 f" = {least} ms",
@@ -479,7 +481,7 @@ class Settings:
 def load(path: str | None = None) -> Settings:
     """Load the settings from `path`, or from the optional default file if `path` is None. Raises the first ConfigError
     found."""
-    examined = examine(path)
+    examined = load_with_diagnostics(path)
     if examined.settings is None:
         raise examined.problems[0]
     return examined.settings
@@ -491,25 +493,25 @@ def load_to_run(path: str | None = None) -> Settings:
     Raises ConfigError if a user other than root can modify any of those programs.
     """
     settings = load(path)
-    for problem in trust.untrusted_program_errors(settings.programs()):
+    for problem in trust.untrusted_program_errors(settings.programs_run_as_root()):
         raise problem
     return settings
 
 
-def problems(path: str | None = None) -> list[ConfigError]:
+def find_problems(path: str | None = None) -> list[ConfigError]:
     """Return all errors in the settings, by file and line; empty if load() would succeed."""
-    return examine(path).problems
+    return load_with_diagnostics(path).problems
 
 
 class Examined(NamedTuple):
-    """The result of examine(). `settings` is None if there are problems."""
+    """The result of load_with_diagnostics(). `settings` is None if there are problems."""
 
     settings: Settings | None
     problems: list[ConfigError]
     warnings: list[Remark]
 
 
-def examine(path: str | None = None, offered: bytes | None = None, optional: bool = False) -> Examined:
+def load_with_diagnostics(path: str | None = None, offered: bytes | None = None, optional: bool = False) -> Examined:
     """Read the settings, and return all errors and warnings together. `offered` replaces the installed shared settings.
 
     With `optional`, the file at `path` may be missing.
@@ -519,11 +521,11 @@ def examine(path: str | None = None, offered: bytes | None = None, optional: boo
     reading.check_agents()
     inherited = reading.read_shared(offered)
     reading.read_vmmgr()
-    address = reading.address()
-    reading.check_together()
+    address = reading.build_cloud_address()
+    reading.check_consistency()
     settings = None
     if not reading.problems:
-        settings = reading.settings(address, inherited)
+        settings = reading.build_settings(address, inherited)
     reading.problems.sort(key=lambda problem: (problem.path != reading.path, problem.path, problem.line))
     return Examined(settings, reading.problems, reading.warnings)
 
@@ -536,23 +538,23 @@ class _Reading(ConsistentReading):
         said = self.given["vmmgr"].get("conf")
         path = str(said.value) if said else Vmmgr().conf
         if said and not Path(path).exists():
-            self.refuse(said.line, f"vmmgr.conf: there is no file {path}")
+            self.add_error(said.line, f"vmmgr.conf: there is no file {path}")
         try:
-            found = vmmgr.read(path, tuple(VMMGR_NAMES))
+            found = vmmgr.read_settings(path, tuple(VMMGR_NAMES))
         except ConfigError as error:
             self.problems.append(error)
             return
         for name, given in found.items():
             key = VMMGR_NAMES[name]
             if key not in self.given["cloud"]:
-                self.take_value(self.given["cloud"], key, kinds_of(Cloud)[key], given, shown=name)
+                self.validate_and_add_value(self.given["cloud"], key, key_types_of(Cloud)[key], given, shown=name)
 
-    def address(self) -> CloudAddress | None:
+    def build_cloud_address(self) -> CloudAddress | None:
         """Return the cloud IP with its prefix length, or None without a cloud IP."""
         cloud = self.given["cloud"]
         if "ip" not in cloud:
             # After errors, the IP may be set but invalid, so the warning could be wrong. Only a service needs a cloud IP.
-            if not self.problems and "config" not in self.given["xapi"] and self.made("service").unit != NO_SERVICE:
+            if not self.problems and "config" not in self.given["xapi"] and self.build_table("service").unit != NO_SERVICE:
                 self.warnings.append(Remark("", 0, "no cloud IP is configured: no address will follow the master"))
             return None
         ip = str(cloud["ip"].value)
@@ -571,23 +573,23 @@ class _Reading(ConsistentReading):
         device = cloud["device"].value if "device" in cloud else Cloud().device
         return CloudAddress(ip, prefix, str(device))
 
-    def settings(self, address: CloudAddress | None, inherited: Inherited) -> Settings:
+    def build_settings(self, address: CloudAddress | None, inherited: Inherited) -> Settings:
         """Return the settings. Call this only if reading them produced no errors."""
-        tables = {name: self.made(name) for name in TABLES}
+        tables = {name: self.build_table(name) for name in TABLES}
         if not tables["vms"].enabled:
             tables["vms"] = Vms(enabled=False)
         return Settings(
             path=self.path if self.exists else "",
             replicated="database" in self.present,
             address=address,
-            agents=self.made_elements("fencing.agent"),
+            agents=self.build_array_of_tables("fencing.agent"),
             warnings=tuple(self.warnings),
-            lines=self.lines(),
+            lines=self.line_numbers_by_key(),
             shared=inherited,
             **tables,
         )
 
 
-def read_alone(text: bytes, path: str) -> Reading:
+def read_shared_alone(text: bytes, path: str) -> Reading:
     """Read a text of shared settings without a node's own file. Values that must fit together are not compared."""
-    return FileReading.of_shared(text, path, KNOWN)
+    return FileReading.from_shared_text(text, path, KNOWN)

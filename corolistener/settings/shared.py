@@ -45,7 +45,7 @@ class Inherited:
     agents: int = 0
 
 
-def read(path: str) -> bytes:
+def read_installed(path: str) -> bytes:
     """Return the installed text, or b"" if there is no such file. Raises ConfigError, OSError."""
     try:
         return trust.read_trusted(path, SETTINGS_MOST)
@@ -53,29 +53,29 @@ def read(path: str) -> bytes:
         return b""
 
 
-def identity(text: bytes) -> ConfigId:
+def version_and_checksum(text: bytes) -> ConfigId:
     """Return the version and the checksum. A text without the first lines has version 0."""
     head = HEAD.match(text)
     return ConfigId(int(head[1]) if head else 0, hashlib.sha256(text).hexdigest()) if text else NO_SETTINGS
 
 
-def origin(text: bytes) -> str:
+def origin_of(text: bytes) -> str:
     """Return when and where this version was made; "" if that is unknown."""
     return head[2].decode(errors="replace") if (head := HEAD.match(text)) else ""
 
 
-def unmarked(text: bytes) -> bytes:
+def uncomment_newer_keys(text: bytes) -> bytes:
     """Return the text without the marks of earlier releases."""
     return re.sub(rb"(?m)^" + re.escape(MARK) + NEWER_KEY, b"", text)
 
 
-def body(text: bytes, path: str = NAME) -> str:
+def toml_body(text: bytes, path: str = NAME) -> str:
     """Return the text without its first lines. Raises ConfigError."""
-    text = unmarked(text)
+    text = uncomment_newer_keys(text)
     return text_files.decode(text[head.end() :] if (head := HEAD.match(text)) else text, path)
 
 
-def stamped(toml: str, version: int, by: str) -> bytes:
+def add_version_header(toml: str, version: int, by: str) -> bytes:
     """Return the text of a new version. Raises ConfigError if it is too long."""
     if len(encoded := toml.encode()) > MOST:
         raise ConfigError(NAME, 0, f"{len(encoded)} bytes are too many: at most {MOST}")

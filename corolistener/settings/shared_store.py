@@ -24,54 +24,58 @@ class SharedStore:
     def __init__(self, settings: Settings) -> None:
         self.path, self.directory = shared_settings_path(Path(settings.path or PATH)), Path(settings.paths.state, "settings")
 
-    def installed(self) -> bytes:
+    def read_installed(self) -> bytes:
         """Return the version in use; b"" if this node has no shared settings."""
-        return shared.read(str(self.path))
+        return shared.read_installed(str(self.path))
 
-    def kept(self, version: int) -> bytes:
+    def read_version(self, version: int) -> bytes:
         """Return a version that this node has used; b"" if it is not kept."""
-        if shared.identity(text := self.installed()).version == version:
+        if shared.version_and_checksum(text := self.read_installed()).version == version:
             return text
-        return shared.read(str(self.directory / f"{version}.toml"))
+        return shared.read_installed(str(self.directory / f"{version}.toml"))
 
-    def versions(self) -> list[int]:
+    def kept_versions(self) -> list[int]:
         """Return the numbers of the kept versions, in ascending order."""
         return sorted(int(path.stem) for path in self.directory.glob("*.toml") if path.stem.isdecimal())
 
-    def find(self, sha256: str) -> bytes:
+    def find_by_checksum(self, sha256: str) -> bytes:
         """Return the text with this checksum, or for "" the version in use; b"" if this node does not have it."""
         paths = itertools.chain(self.directory.glob(f"*.{sha256}.offered"), [self.path], self.directory.glob("*.toml"))
-        texts = (shared.read(str(path)) for path in paths)
-        return next((text for text in texts if shared.identity(text).sha256 == sha256), b"") if sha256 else self.installed()
+        texts = (shared.read_installed(str(path)) for path in paths)
+        return (
+            next((text for text in texts if shared.version_and_checksum(text).sha256 == sha256), b"")
+            if sha256
+            else self.read_installed()
+        )
 
-    def stage(self, text: bytes) -> None:
+    def stage_offer(self, text: bytes) -> None:
         """Store an offered version, so that it survives a loss of power."""
         self.directory.mkdir(mode=0o700, exist_ok=True)
         files.sync_directory(self.directory.parent)
-        found = shared.identity(text)
+        found = shared.version_and_checksum(text)
         write_private_file(self.directory / f"{found.version}.{found.sha256}.offered", text)
 
     def install(self, text: bytes) -> Path | None:
         """Put a version into use. If the present file was edited by hand, or differs under the same number, it is kept at the
         returned path."""
         self.directory.mkdir(mode=0o700, exist_ok=True)
-        before, aside, new = self.installed(), None, shared.identity(text)
+        before, aside, new = self.read_installed(), None, shared.version_and_checksum(text)
         if before not in (b"", text):
-            old = shared.identity(before).version
+            old = shared.version_and_checksum(before).version
             copy = self.directory / f"{old}.toml"
-            if old in (0, new.version) or shared.read(str(copy)) not in (b"", before):
+            if old in (0, new.version) or shared.read_installed(str(copy)) not in (b"", before):
                 copy = aside = self.path.with_name(f"{self.path.name}.edited")
             write_private_file(copy, before)
         write_private_file(self.directory / f"{new.version}.toml", text)
         self.path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         write_private_file(self.path, text)
-        self._prune(new)
+        self._prune_old_files(new)
         return aside
 
-    def _prune(self, used: ConfigId) -> None:
+    def _prune_old_files(self, used: ConfigId) -> None:
         """Delete the offers that can no longer win, and the oldest versions."""
         offers = {path: path.name.partition(".")[0] for path in self.directory.glob("*.offered")}
         lost = [path for path, version in offers.items() if version.isdecimal() and int(version) <= used.version]
-        for path in (*lost, *(self.directory / f"{version}.toml" for version in self.versions()[:-KEPT])):
+        for path in (*lost, *(self.directory / f"{version}.toml" for version in self.kept_versions()[:-KEPT])):
             with contextlib.suppress(OSError):
                 path.unlink()

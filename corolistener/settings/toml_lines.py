@@ -13,11 +13,11 @@ SEARCHED = 200
 """The number of characters that are searched in each line."""
 
 
-def _parts(dotted: str) -> tuple[str, ...]:
+def _split_dotted_key(dotted: str) -> tuple[str, ...]:
     return tuple(part.strip("\"'") for part in PART.findall(dotted))
 
 
-def lines_of(text: str) -> dict[tuple[str, ...], int]:
+def index_key_lines(text: str) -> dict[tuple[str, ...], int]:
     """Map the path of each key and table header to the number of its first line. Line numbers start at 1.
 
     In an array of tables, the path includes the element's index as a string. For example, `key` in the first `[[a.b]]` has the
@@ -28,18 +28,18 @@ def lines_of(text: str) -> dict[tuple[str, ...], int]:
     elements: dict[tuple[str, ...], int] = {}
     for number, line in enumerate(text.split("\n"), start=1):
         if header := HEADER.match(line[:SEARCHED]):
-            table = _within(_parts(header[2]), elements)
+            table = _full_table_path(_split_dotted_key(header[2]), elements)
             if header[1] == "[[":
                 found.setdefault(table, number)
                 elements[table] = elements.get(table, -1) + 1
                 table = (*table, str(elements[table]))
             found.setdefault(table, number)
         elif key := KEY.match(line[:SEARCHED]):
-            found.setdefault((*table, *_parts(key[1])), number)
+            found.setdefault((*table, *_split_dotted_key(key[1])), number)
     return found
 
 
-def _within(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tuple[str, ...]:
+def _full_table_path(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tuple[str, ...]:
     """Return the full path of a table. A table nested in an array of tables belongs to the array's latest element."""
     for length in range(1, len(table)):
         if table[:length] in elements:
@@ -47,8 +47,8 @@ def _within(table: tuple[str, ...], elements: dict[tuple[str, ...], int]) -> tup
     return table
 
 
-def line_of(lines: dict[tuple[str, ...], int], *path: str) -> int:
-    """Return the line number of the key at `path`. `lines` is the result of `lines_of`.
+def find_key_line(lines: dict[tuple[str, ...], int], *path: str) -> int:
+    """Return the line number of the key at `path`. `lines` is the result of `index_key_lines`.
 
     If the key is not found, return the line of the innermost enclosing table, or else the line of the first key nested under
     `path`. If neither exists, return 0.

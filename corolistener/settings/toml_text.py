@@ -48,32 +48,32 @@ def parse(text: str, path: str) -> dict[str, Any]:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         at, curly = re.search(r"\(at line (\d+)", str(error)), CURLY.search(text)
-        line = int(at[1]) if at else _line_at(text, curly.start() if curly else len(text.rstrip()))
-        cause = _cause(text.split("\n")[line - 1], bare.split("\n")[line - 1])
+        line = int(at[1]) if at else _line_number_at(text, curly.start() if curly else len(text.rstrip()))
+        cause = _advice_for_bad_line(text.split("\n")[line - 1], bare.split("\n")[line - 1])
         raise ConfigError(path, line, f"not TOML: {cause or str(error)[:200]}") from None
     except ValueError:  # Python refuses to convert a very long number
         digits = re.search(r"[\d_]{100}", bare)
-        raise ConfigError(path, _line_at(bare, digits.start()) if digits else 0, "not TOML: too many digits") from None
+        raise ConfigError(path, _line_number_at(bare, digits.start()) if digits else 0, "not TOML: too many digits") from None
 
 
-def _line_at(text: str, position: int) -> int:
+def _line_number_at(text: str, position: int) -> int:
     return text.count("\n", 0, position) + 1
 
 
 def _check_limits(bare: str, path: str) -> None:
     if key := LONG_KEY.search(bare):
-        raise ConfigError(path, _line_at(bare, key.start()), f"too many dots: a key has at most {PARTS_MOST} parts")
+        raise ConfigError(path, _line_number_at(bare, key.start()), f"too many dots: a key has at most {PARTS_MOST} parts")
     depth = 0
     for count, mark in enumerate(re.finditer(r"[][{}=,.]", bare)):
         depth += (mark[0] in "[{") - (mark[0] in "]}")
         if depth > DEPTH_MOST:
-            raise ConfigError(path, _line_at(bare, mark.start()), f"nested too deeply: at most {DEPTH_MOST} levels")
+            raise ConfigError(path, _line_number_at(bare, mark.start()), f"nested too deeply: at most {DEPTH_MOST} levels")
         if count >= VALUES_MOST:
             why = f"too large for settings: more than {VALUES_MOST} of the characters = , . [ ] {{ }} outside strings"
-            raise ConfigError(path, _line_at(bare, mark.start()), why)
+            raise ConfigError(path, _line_number_at(bare, mark.start()), why)
 
 
-def _cause(line: str, bare: str) -> str:
+def _advice_for_bad_line(line: str, bare: str) -> str:
     """Return the advice for a line that tomllib has refused, or "". `bare` is the line without its strings and comment."""
     if CURLY.search(bare) or any(CURLY.search(each) and each[0] not in ("#", each[-1]) for each in OPAQUE.findall(line)):
         return 'curly quotes, as a word processor makes them: type straight quotes (")'

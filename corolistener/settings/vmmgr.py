@@ -32,27 +32,27 @@ class Given(NamedTuple):
     line: int
 
 
-def read(path: str, names: tuple[str, ...]) -> dict[str, Given]:
+def read_settings(path: str, names: tuple[str, ...]) -> dict[str, Given]:
     """Return the values of the given settings from the file and its drop-ins; empty if no file exists. Raises ConfigError."""
     found: dict[str, Given] = {}
     left = TOGETHER_MOST
-    for source in [Path(path), *_drop_ins(Path(path + ".d"))]:
-        text = _text(source)
+    for source in [Path(path), *_list_drop_in_files(Path(path + ".d"))]:
+        text = _read_trusted_text(source)
         if (left := left - len(text)) < 0:
             raise ConfigError(str(source), 0, f"{path} and its drop-ins have more than {TOGETHER_MOST} characters together")
         for name in names:
             # The greedy beginning finds the last line with this name.
             if line := re.match(rf"(?s:.*)^[^\S\n]*+(?i:{name}){AFTER_NAME}(.*)", text, re.MULTILINE):
-                found[name] = Given(_value(line[1]), str(source), text.count("\n", 0, line.end()) + 1)
+                found[name] = Given(_strip_comment_and_quotes(line[1]), str(source), text.count("\n", 0, line.end()) + 1)
     return found
 
 
-def _value(text: str) -> str:
+def _strip_comment_and_quotes(text: str) -> str:
     value = re.split(r"\s#", text, maxsplit=1)[0].strip()
     return value[1:-1].strip() if len(value) > 1 and value[0] in QUOTES and value[-1] in QUOTES else value
 
 
-def _drop_ins(directory: Path) -> list[Path]:
+def _list_drop_in_files(directory: Path) -> list[Path]:
     trust.require_trusted(directory)
     try:
         entries = sorted(directory.iterdir())
@@ -63,7 +63,7 @@ def _drop_ins(directory: Path) -> list[Path]:
     return [entry for entry in entries if entry.is_file() and entry.name[0] != "." and entry.name[-1] != "~"]
 
 
-def _text(path: Path) -> str:
+def _read_trusted_text(path: Path) -> str:
     try:
         return text_files.decode(trust.read_trusted(path, MOST), str(path), "surrogateescape")
     except FileNotFoundError:

@@ -27,12 +27,12 @@ SECONDS = {
 TERM = re.compile(r"([0-9]++(?:\.[0-9]++)?|\.[0-9]++) ?([^\W\d]*+) ?")
 
 
-def clears(text: str) -> bool:
+def means_no_value(text: str) -> bool:
     """Return whether the text asks for no value: `none`, or nothing."""
     return text.strip().lower() in (NONE, "")
 
 
-def listed(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
+def parse_list(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
     """Return the items of a list; no item for `none`. Raises ValueError if `none` is one of several items.
 
     Commas separate items. Blanks do so only if `is_item` is true for each word, so that "/mnt/my disk" can stay one path.
@@ -41,14 +41,14 @@ def listed(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
     for part in filter(None, map(str.strip, text.split(","))):
         words = part.split()
         items += words if all(map(is_item, words)) else [part]
-    if not any(map(clears, items)):
+    if not any(map(means_no_value, items)):
         return items
     if len(items) > 1:
         raise ValueError(f"expected either a list or '{NONE}', found {text!r}")
     return []
 
 
-def duration(text: str, unit: str, bare: str | None = None) -> Fraction:
+def parse_duration(text: str, unit: str, bare: str | None = None) -> Fraction:
     """Return a duration such as 500ms, 1.5s or "1h 30min" as a number of `unit`. Raises ValueError.
 
     `bare` is the unit of a number that has no unit; by default `unit`. With "", such a number is refused.
@@ -70,9 +70,9 @@ def duration(text: str, unit: str, bare: str | None = None) -> Fraction:
     raise ValueError(f"expected a duration such as 300ms, 5s or 2min, found {text!r}")
 
 
-def milliseconds(text: str, bare: str = "") -> int:
+def parse_milliseconds(text: str, bare: str = "") -> int:
     """Return a duration in whole milliseconds. Raises ValueError."""
-    found = duration(text, "ms", bare)
+    found = parse_duration(text, "ms", bare)
     if found.denominator != 1:
         raise ValueError(f"expected whole milliseconds, found {text!r}")
     return int(found)

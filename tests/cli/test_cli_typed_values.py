@@ -83,8 +83,8 @@ def test_no_setting_echoes_a_secret():
     for secret in SECRETS:
         for form in ('{} = "{}"', '{} = ["{}"]', '{} = {{ a = "{}" }}'):
             for table in schema.TABLES:
-                text = "\n".join(form.format(key, secret) for key in showing.keys() if key.startswith(f"{table}."))
-                problems = schema.read_alone(text.encode(), "x").problems
+                text = "\n".join(form.format(key, secret) for key in showing.kinds_by_key() if key.startswith(f"{table}."))
+                problems = schema.read_shared_alone(text.encode(), "x").problems
                 assert "hunter" not in str(problems).lower()
 
 
@@ -111,6 +111,6 @@ def test_only_our_own_escape_codes_reach_the_terminal(capsys, monkeypatch):
 
 
 def test_a_file_gets_hints_for_durations_and_lists():
-    read = schema.read_alone(b'[vms]\nshared_storage = ["/a /b"]\nhold_off_s = "2min"\n', "x")
+    read = schema.read_shared_alone(b'[vms]\nshared_storage = ["/a /b"]\nhold_off_s = "2min"\n', "x")
     assert "'/a /b' is one path" in str(read.warnings[0])
     assert str(read.problems[0]).endswith("; write 120 without quotes")

@@ -192,12 +192,12 @@ def test_the_last_good_settings_are_used_and_what_is_wrong_is_told(here: Path) -
     agent = '[[fencing.agent]]\nnodes = [2]\nprogram = "/bin/true"\noptions = { verbose = false }\n'
     path = written(here, f"[fencing]\ngrace_ms = 1234\n{agent}")
     good = schema.load(path)
-    last_good.keep(good, path)
+    last_good.save(good, path)
     written(here, "[fencing]\ngrace_ms = twelve\n")
     used, wrong = last_good.load(path)
     assert used == good
     assert used.fencing.grace_ms == 1234
-    assert used.timing(1000, 1200) == good.timing(1000, 1200)
+    assert used.derive_timing(1000, 1200) == good.derive_timing(1000, 1200)
     assert wrong is not None
     assert "not TOML" in str(wrong)
 
@@ -207,7 +207,7 @@ def test_they_are_not_used_where_others_can_change_a_program_that_they_name(here
     hook.write_text("#!/bin/sh\n")
     hook.chmod(0o755)
     path = written(here, f'[service]\nhook = "{hook}"\n')
-    last_good.keep(schema.load(path), path)
+    last_good.save(schema.load(path), path)
     written(here, "nonsense\n")
     assert last_good.load(path)[0].service.hook == str(hook)
     hook.chmod(0o777)
@@ -217,13 +217,13 @@ def test_they_are_not_used_where_others_can_change_a_program_that_they_name(here
 
 def test_they_hold_passwords_so_nobody_else_may_read_them(here: Path) -> None:
     path = written(here)
-    last_good.keep(schema.load(path), path)
+    last_good.save(schema.load(path), path)
     assert (here / "state" / last_good.NAME).stat().st_mode & 0o077 == 0
 
 
 def test_those_of_another_file_or_of_somebody_else_do_not_count(here: Path) -> None:
     path = written(here)
-    last_good.keep(schema.load(path), path)
+    last_good.save(schema.load(path), path)
     written(here, "nonsense\n")
     other = here / "other.toml"
     other.write_text(Path(path).read_text())

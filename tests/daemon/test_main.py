@@ -70,7 +70,7 @@ def corosync_conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path.write_bytes(conf(5, nodes=((1, "n1.example", 1),)))
     monkeypatch.setattr(settings_module, "load_to_run", lambda _: Settings(cluster=settings_module.Cluster(str(path))))
     monkeypatch.setattr(socket, "getaddrinfo", never)
-    monkeypatch.setattr(last_good, "keep", lambda *_: None)
+    monkeypatch.setattr(last_good, "save", lambda *_: None)
     return path
 
 

@@ -38,7 +38,7 @@ ODD = (
     True,
 )
 KINDS = sorted(name for name, value in vars(types).items() if isinstance(value, Kind))
-MADE = {"seconds": types.seconds(0, 60), "whole": types.whole(0, 60), "words": types.one_of("a", "b")}
+MADE = {"seconds": types.seconds_between(0, 60), "whole": types.integer_between(0, 60), "words": types.one_of("a", "b")}
 
 
 @pytest.mark.parametrize("name", [*KINDS, *MADE])

@@ -26,7 +26,7 @@ def test_the_previous_release_reads_and_changes_them(tmp_path):
         pytest.skip("this checkout lacks the release")
     own = tmp_path / "corolistener.toml"
     own.touch()
-    shared_settings_path(own).write_bytes(shared.stamped(TEXT, 1, "init"))
+    shared_settings_path(own).write_bytes(shared.add_version_header(TEXT, 1, "init"))
     shared_settings_path(own).write_bytes(subprocess.check_output([sys.executable, "-c", EDIT, own], cwd=tree))
     settings = schema.load(str(own))
     assert (settings.vms.tolerate, settings.fencing.isolation_watchdog_ms) == (1, 10_000)
@@ -47,8 +47,8 @@ def test_the_previous_release_reads_and_changes_them(tmp_path):
     ],
 )
 def test_a_key_behind_the_mark_of_an_earlier_release_counts(line):
-    assert shared.body(f"#0.4.0: {line}\n".encode()) == f"{line}\n"
+    assert shared.toml_body(f"#0.4.0: {line}\n".encode()) == f"{line}\n"
 
 
 def test_no_mark_is_written():
-    assert shared.stamped(TEXT, 1, "init").endswith(TEXT.encode())
+    assert shared.add_version_header(TEXT, 1, "init").endswith(TEXT.encode())

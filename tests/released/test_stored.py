@@ -139,7 +139,7 @@ def test_the_last_good_settings(copy, tmp_path):
     settings, stored = tmp_path / "corolistener.toml", json.loads(copy.read_text())
     settings.write_text(f'[paths]\nstate = "{tmp_path}"\n[broken')
     copy.write_text(json.dumps({**stored, "from": str(settings)}))
-    assert list(lost(stored["settings"], json.loads(msgspec.json.encode(last_good._kept(str(settings)))))) == []
+    assert list(lost(stored["settings"], json.loads(msgspec.json.encode(last_good._load_saved_settings(str(settings)))))) == []
 
 
 @releases_with("node/run/held.json")

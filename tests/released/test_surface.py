@@ -92,7 +92,7 @@ def test_the_table_database_may_hold_anything_unless_it_names_a_directory(tmp_pa
     assert loaded.replicated
     assert (2, "unknown key 'host' in [database] is ignored") in [(each.line, each.text) for each in loaded.warnings]
     path.write_text('[database]\nhost = "db"\ndirectory = "/srv/data"\n')
-    assert [each.line for each in schema.problems(str(path))] == [2]
+    assert [each.line for each in schema.find_problems(str(path))] == [2]
 
 
 def test_the_log_has_former_codes_and_fields(tmp_path: Path) -> None:

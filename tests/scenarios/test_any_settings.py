@@ -10,7 +10,7 @@ from gate import few
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, VmName
 from corolistener.settings import schema
-from corolistener.settings.types import kinds_of
+from corolistener.settings.types import key_types_of
 from corolistener.sim.corosync.votequorum import read_quorum
 from corolistener.sim.runs import cluster
 from corolistener.sim.world.options import Options, VmOptions, read_vm
@@ -20,7 +20,9 @@ SEEDS = (6, 15, 21, 24, 0, 1, 2, 3)
 """The first four have found faults."""
 TOKEN_MS, CONSENSUS_MS, SYNC_MS = 1650, 1980, 2000
 """The timers of the simulated corosync, and of its quorum device."""
-KEYS = [(table, key) for table in ("fencing", "disk") for key in kinds_of(schema.TABLES[table]) if key.endswith(("_ms", "_s"))]
+KEYS = [
+    (table, key) for table in ("fencing", "disk") for key in key_types_of(schema.TABLES[table]) if key.endswith(("_ms", "_s"))
+]
 VALUES_MS = (0, 20, 100, 300, 1000, 2500, 15_000, 60_000, 600_000, 3_600_000)
 """These include both ends of every range."""
 CLUSTERS = {"three": (3, ""), "three with a disk": (3, "disk"), "two_node": (2, "two_node"), "arbiter": (2, "disk arbiter")}
@@ -35,7 +37,7 @@ def accepted(directory: Path, chosen: dict[tuple[str, str], int], sync_ms: int) 
     path.write_text("".join(f"[{table}]\n{text}" for table, text in tables.items()))
     try:
         settings = schema.load(str(path))
-        settings.timing(TOKEN_MS, CONSENSUS_MS, sync_ms)
+        settings.derive_timing(TOKEN_MS, CONSENSUS_MS, sync_ms)
     except ConfigError:
         return None
     return settings
@@ -62,13 +64,13 @@ def test_a_healthy_cluster_stays_unharmed(seed: int, tmp_path: Path) -> None:
     dice, (count, words) = Random(seed), list(CLUSTERS.values())[seed % len(CLUSTERS)]
     sync_ms = SYNC_MS if "arbiter" in words else 0
     drawn = [draw(dice, tmp_path, sync_ms) for _ in range(3)]
-    first, shared, own = (each.timing(TOKEN_MS, CONSENSUS_MS, sync_ms) for each in drawn)
+    first, shared, own = (each.derive_timing(TOKEN_MS, CONSENSUS_MS, sync_ms) for each in drawn)
     print(words, drawn[0].disk, drawn[0].fencing.watchdog_timeout_ms, first, shared, own, sep="\n")
     options = Options(
         timing=first,
         two_node="two_node" in words,
         quorum=read_quorum(["device=1", "arbiter"] if sync_ms else []),
-        disk=drawn[0].disk.config() if "disk" in words else None,
+        disk=drawn[0].disk.core_config() if "disk" in words else None,
         vms=VmOptions(watchdog_ms=drawn[0].fencing.watchdog_timeout_ms, agents=True, locks=True),
     )
     world = cluster.world([50, 40, 30][:count], options)

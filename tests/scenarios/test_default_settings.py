@@ -16,7 +16,7 @@ EQUIPMENT = ("hypervisor", "capacity", "agents", "weak", "unlocked", "lock_ms", 
 def has_defaults(plan: Plan) -> bool:
     shipped = Settings()
     options = plan.options
-    timing = shipped.timing(1650, 1980, 2000 if options.quorum.arbiter else 0)  # corosync's timers in the simulator
+    timing = shipped.derive_timing(1650, 1980, 2000 if options.quorum.arbiter else 0)  # corosync's timers in the simulator
     if options.timing != timing or options.on_takeover != shipped.cluster.on_takeover:
         return False
     if options.vms is None:

@@ -4,7 +4,7 @@ import pytest
 
 from corolistener.cli.setup import mirroring
 from corolistener.settings import schema, shared
-from corolistener.settings.meanings import meant
+from corolistener.settings.meanings import parse_typed_value
 from corolistener.settings.types import NETWORK
 
 VMS = '[service]\nunit = "none"\n[vms]\nuri = "qemu:///system"\n'
@@ -13,7 +13,7 @@ VMS = '[service]\nunit = "none"\n[vms]\nuri = "qemu:///system"\n'
 def examined(tmp_path, own, common=""):
     path = tmp_path / "corolistener.toml"
     path.write_text(f"[vms]\n{own}\n")
-    return schema.examine(str(path), shared.stamped(VMS + common, 1, "test"))
+    return schema.load_with_diagnostics(str(path), shared.add_version_header(VMS + common, 1, "test"))
 
 
 @pytest.mark.parametrize("name", ["", "-a", "a b", "vg0/lv", "..", "mirror", "v" * 128])
@@ -52,4 +52,4 @@ def test_a_typed_address_names_its_network_but_a_file_must_have_the_form_that_0_
     (fault,) = examined(tmp_path, "", 'mirror_network = "10.0.0.1/24"').problems
     assert 'write "10.0.0.0/24"' in str(fault)
     assert mirroring.parse_network("10.0.0.1/24") == "10.0.0.0/24"
-    assert meant("mirror_network", NETWORK, "10.0.0.1/24") == "10.0.0.0/24"
+    assert parse_typed_value("mirror_network", NETWORK, "10.0.0.1/24") == "10.0.0.0/24"

@@ -30,7 +30,7 @@ def write(tmp_path: Path):
 
 
 def whys(path: str) -> list[str]:
-    return [str(problem).replace(path, "FILE").replace(os.path.dirname(path), "DIR") for problem in schema.problems(path)]
+    return [str(problem).replace(path, "FILE").replace(os.path.dirname(path), "DIR") for problem in schema.find_problems(path)]
 
 
 def test_an_empty_file_gives_the_defaults_of_the_behaviour(write) -> None:
@@ -126,7 +126,7 @@ def test_every_key_can_be_set(write) -> None:
     storages = ("/srv/vms", "pool:san", "rbd")
     peers = "qemu+tcp://{address}/system"
     assert got.vms == schema.Vms("qemu:///system", peers, "tagged", storages, 0, 7, 2, "refuse", False)
-    assert got.timing(1000, 1200).margin_ms == 2
+    assert got.derive_timing(1000, 1200).margin_ms == 2
     assert (got.control.group, got.replicated, got.database.port) == ("adm", True, 5433)
 
 
@@ -266,7 +266,7 @@ def test_options_of_an_agent_are_refused_without_being_shown(write, options: str
 
 def test_options_in_a_table_of_their_own_have_their_own_line(write) -> None:
     path = write(f"{ONE}\n{ONE}[fencing.agent.options]\nip = 1.5")
-    assert [problem.line for problem in schema.problems(path)] == [8]
+    assert [problem.line for problem in schema.find_problems(path)] == [8]
     assert schema.load(write(f"{ONE}[fencing.agent.options]\nip = 1\n")).agents[0].options == (("ip", "1"),)
 
 
@@ -284,19 +284,21 @@ def test_one_agent_serves_several_nodes_when_told_which(write, option: str) -> N
 
 def test_without_a_hypervisor_there_is_none_and_nothing_in_care_is_said(write) -> None:
     assert schema.load(write("")).vms == schema.Vms(uri=None)
-    lines = [warning for warning in schema.examine(write("[vms]\nparallel_starts = 2")).warnings if warning.line]
+    lines = [warning for warning in schema.load_with_diagnostics(write("[vms]\nparallel_starts = 2")).warnings if warning.line]
     assert [(each.line, each.text[:27]) for each in lines] == [(2, "[vms] has no effect without")]
-    lines = [warning for warning in schema.examine(write('[vms]\nuri = "test:///default"')).warnings if warning.line]
+    lines = [
+        warning for warning in schema.load_with_diagnostics(write('[vms]\nuri = "test:///default"')).warnings if warning.line
+    ]
     assert [(each.line, each.text[:37]) for each in lines] == [(2, "vms.shared_storage names no storage: ")]
     for good in ('shared_storage = ["rbd"]', 'manage = "all"'):
-        found = schema.examine(write(f'[vms]\nuri = "test:///default"\n{good}')).warnings
+        found = schema.load_with_diagnostics(write(f'[vms]\nuri = "test:///default"\n{good}')).warnings
         assert not [warning for warning in found if warning.line]
 
 
 def test_keys_of_later_versions_are_known_but_said_to_have_no_effect(write) -> None:
     path = write('[metrics]\nlisten = "::1"\n')
-    assert schema.problems(path) == []
-    later = [warning for warning in schema.examine(path).warnings if warning.line]
+    assert schema.find_problems(path) == []
+    later = [warning for warning in schema.load_with_diagnostics(path).warnings if warning.line]
     assert [(warning.line, warning.text.split()[0]) for warning in later] == [(2, "metrics.listen")]
 
 
@@ -371,7 +373,7 @@ def test_what_others_can_write_is_not_read(write, tmp_path: Path, name: str) -> 
     assert schema.load(path).address is not None
     open_to_all = (tmp_path / name).resolve()
     open_to_all.chmod(0o777)
-    [said, *_] = [str(problem) for problem in schema.problems(path)]
+    [said, *_] = [str(problem) for problem in schema.find_problems(path)]
     assert f"{open_to_all} (mode 0777): chmod go-w {open_to_all}" in said
     assert "every user" in said
 
@@ -389,7 +391,7 @@ def test_the_daemon_runs_no_program_that_others_can_change(write, tmp_path: Path
     program.parent.mkdir()
     program.touch(0o755)
     path = write(f'{table}"{program}"\n')
-    assert str(program) in schema.load_to_run(path).programs()
+    assert str(program) in schema.load_to_run(path).programs_run_as_root()
     program.parent.chmod(0o777)
     assert schema.load(path)  # load() still succeeds, so that other commands keep working
     with pytest.raises(ConfigError, match=f"{program}: every user can replace what is in the directory {program.parent}"):
@@ -399,15 +401,15 @@ def test_the_daemon_runs_no_program_that_others_can_change(write, tmp_path: Path
 def test_the_lease_is_the_least_that_outlives_a_membership_change(write) -> None:
     # The example of safety.md: token 1000 ms (1650 with the coefficient), consensus 1980 ms.
     got = schema.load(write(""))
-    assert got.timing(1650, 1980) == Timing(lease_ms=5130)
-    assert got.timing(1650, 1980, device_ms=1000).lease_ms == 6130
-    assert schema.load(write("[fencing]\nlease_ms = 9000")).timing(1650, 1980).lease_ms == 9000
+    assert got.derive_timing(1650, 1980) == Timing(lease_ms=5130)
+    assert got.derive_timing(1650, 1980, device_ms=1000).lease_ms == 6130
+    assert schema.load(write("[fencing]\nlease_ms = 9000")).derive_timing(1650, 1980).lease_ms == 9000
 
 
 def test_a_lease_that_breaks_the_sum_is_refused_with_the_sum(write) -> None:
     path = write("[fencing]\nheartbeat_ms = 100\nlease_ms = 4000")
     with pytest.raises(ConfigError) as raised:
-        schema.load(path).timing(1650, 1980)
+        schema.load(path).derive_timing(1650, 1980)
     assert (raised.value.path, raised.value.line) == (path, 3)
     assert "token 1650 + consensus 1980 + 2 * heartbeat_ms 100 + 500 = 4330 ms" in raised.value.why
 
@@ -423,7 +425,7 @@ def test_a_lease_that_breaks_the_sum_is_refused_with_the_sum(write) -> None:
     ],
 )
 def test_a_line_is_found_however_the_key_is_written(write, text: str, line: int) -> None:
-    assert [problem.line for problem in schema.problems(write(text))] == [line]
+    assert [problem.line for problem in schema.find_problems(write(text))] == [line]
 
 
 def test_memory_is_encrypted_on_its_way_unless_somebody_says_otherwise(write) -> None:
@@ -434,4 +436,4 @@ def test_memory_is_encrypted_on_its_way_unless_somebody_says_otherwise(write) ->
 
 def test_a_lease_that_is_raised_keeps_the_other_durations() -> None:
     given = schema.Settings(fencing=schema.Fencing(lease_ms=1000, slave_delay_s=17, grace_ms=300))
-    assert given.with_least_lease().timing(1650, 1980) == Timing(lease_ms=5130, slave_delay_ms=17_000, grace_ms=300)
+    assert given.with_least_lease().derive_timing(1650, 1980) == Timing(lease_ms=5130, slave_delay_ms=17_000, grace_ms=300)

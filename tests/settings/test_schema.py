@@ -41,7 +41,7 @@ def test_as_it_is_it_changes_nothing(tmp_path: Path) -> None:
     path = tmp_path / "corolistener.toml"
     path.write_text(TEXT)
     (tmp_path / "empty.toml").write_text("")
-    assert schema.problems(str(path)) == []
+    assert schema.find_problems(str(path)) == []
     assert schema.load(str(path)) == schema.load(str(tmp_path / "empty.toml"))
 
 

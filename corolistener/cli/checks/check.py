@@ -112,7 +112,7 @@ def run_checks(config: str | None, agents: bool = True, noisy: bool = True) -> I
     """Yield all findings, in the order in which they should be corrected. The flags select optional checks."""
     local_timeout_s()
     try:
-        examined = run_with_timeout("the settings", lambda: settings_module.examine(config))
+        examined = run_with_timeout("the settings", lambda: settings_module.load_with_diagnostics(config))
     except TimeoutError:
         yield Finding(
             ERROR, "settings", f"a disk: {timeout_text()}, and nothing else is checked", config or settings_module.PATH

@@ -11,7 +11,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.systemd import is_running
-from corolistener.settings.schema import shipped_hook
+from corolistener.settings.schema import shipped_hook_path
 from corolistener.text import database_text, vm_text
 
 
@@ -49,15 +49,18 @@ def _boot_units_with_remedies(directory: str, unit: str | None) -> dict[str, str
 def check_requirements(found: Found) -> Iterator[Finding]:
     """Let the shipped hook check the server's settings and the role. It must act as the owner of the data, which needs root."""
     database = found.settings.database
-    if database.directory is None or database.hook != shipped_hook("database") or os.geteuid() != 0:
+    if database.directory is None or database.hook != shipped_hook_path("database") or os.geteuid() != 0:
         return
     if not os.path.exists(os.path.dirname(database.directory)):
         return
-    facts = database.facts()
+    facts = database.hook_facts()
     if (status := found.status) is not None:
         primary = status["database"]["primary"] if status["database"] else None
         address = next((node["ip"] for node in status["nodes"] if node["id"] == primary), "")
-        facts |= {"address": status["node"]["address"], "primary": address and (found.settings.facts()["cloud_ip"] or address)}
+        facts |= {
+            "address": status["node"]["address"],
+            "primary": address and (found.settings.hook_facts()["cloud_ip"] or address),
+        }
     environment = ENVIRONMENT | {f"COROLISTENER_{name.upper()}": value for name, value in facts.items()}
     words = (database.hook, "check")
     done = subprocess.run(words, env=environment, capture_output=True, errors="replace", timeout=local_timeout_s(), check=False)

@@ -18,7 +18,7 @@ from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.host.mounts import tables
 from corolistener.host.weak_watchdog import virtual
-from corolistener.settings.schema import shipped
+from corolistener.settings.schema import shipped_file_path
 
 NEEDED, LITTLE = 1 << 20, 64 << 20
 """Thresholds for free disk space, in bytes. NEEDED is enough for a few versions of corosync.conf or the ledger. Below LITTLE,
@@ -134,7 +134,7 @@ def check_units(found: Found) -> Iterator[Finding]:
         return
     words = [program, "show", "--property=Id,LoadState,UnitFileState,NeedDaemonReload,After,Before,Wants", UNIT, COROSYNC]
     said = subprocess.run(words, capture_output=True, text=True, timeout=local_timeout_s(), check=False).stdout
-    wanted = Path(shipped("conf/corolistener.service"))
+    wanted = Path(shipped_file_path("conf/corolistener.service"))
     yield from unit_findings(said, wanted.read_text() if wanted.is_file() else "", _canonical_unit_name)
 
 

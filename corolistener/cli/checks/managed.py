@@ -177,7 +177,7 @@ def _check_storages_for_drbd(found: Found) -> Iterator[Finding]:
     vms = found.settings.vms
     pools = _fetch_pool_paths(found) if vms.uri is not None and has_libvirt() else {}
     for path in (*vms.shared_storage, *pools.values()):
-        if path.startswith("/") and not vms.is_mirrors(path):
+        if path.startswith("/") and not vms.is_mirror_storage(path):
             yield from drbd.check_shared_storage(path)
 
 

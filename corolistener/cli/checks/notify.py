@@ -15,9 +15,11 @@ def check_channels(found: Found) -> Iterator[Finding]:
     """Report on each channel that has a receiver."""
     settings, notify = found.settings, found.settings.notify
     failures = (
-        outbox.load_kept_state(read_words_file(settings.paths.state, outbox.MEMORY)[0], 0).failures if notify.channels() else {}
+        outbox.load_kept_state(read_words_file(settings.paths.state, outbox.MEMORY)[0], 0).failures
+        if notify.configured_channels()
+        else {}
     )
-    for channel in notify.channels():
+    for channel in notify.configured_channels():
         if (failure := failures.get(channel)) is None:
             yield Finding(OK, TOPIC, f"{channel} is set, and no failure is recorded: `corolistener notify test` tries it")
             continue

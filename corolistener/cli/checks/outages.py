@@ -80,7 +80,7 @@ def could_isolate(vms: Vms) -> bool:
 
 
 def _isolation_suitability(vms: Vms) -> Iterator[bool]:
-    return (vms.is_mirrors(each) or is_isolatable(each) for each in vms.shared_storage)
+    return (vms.is_mirror_storage(each) or is_isolatable(each) for each in vms.shared_storage)
 
 
 def predict_endurance(

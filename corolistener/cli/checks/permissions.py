@@ -134,7 +134,7 @@ def _check_program_permissions(settings: Settings) -> Iterator[Said]:
     """
     package = Path(corolistener.__file__).resolve().parent
     problems = trust.untrusted_program_errors(
-        [*settings.programs(), libvirt_hook_path(settings), str(package), settings.cluster.corosync_conf]
+        [*settings.programs_run_as_root(), libvirt_hook_path(settings), str(package), settings.cluster.corosync_conf]
     )
     for problem in problems:
         yield ERROR, "programs", problem.why, problem.path

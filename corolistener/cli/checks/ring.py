@@ -148,7 +148,7 @@ def check_lease_times(found: Found) -> Iterator[Finding]:
         return
     settings, fencing, device = found.settings, found.settings.fencing, _quorum_device_delay_ms(found)
     try:
-        timing = settings.timing(token, consensus, device)
+        timing = settings.derive_timing(token, consensus, device)
     except ConfigError as error:
         yield Finding(ERROR, "lease", error.why, error.path, error.line)
         return
@@ -164,7 +164,7 @@ def check_lease_times(found: Found) -> Iterator[Finding]:
     watchdog_ms = outages.effective_watchdog_ms(found)
     deadline = timing.holder_deadline_ms + watchdog_ms + fencing.margin_ms
     terms = f"that + watchdog {watchdog_ms} + margin {fencing.margin_ms}"
-    if (xapi := settings.xapi_mode()) is None or not xapi.patient:
+    if (xapi := settings.xapi_config()) is None or not xapi.patient:
         yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:
         yield from outages.endurance_findings(found, timing)

@@ -26,7 +26,7 @@ def check_versions_and_overrides(found: Found) -> Iterator[Finding]:
     elif os.path.exists(shared.path) and not os.access(shared.path, os.R_OK):
         yield Finding(WARNING, TOPIC, "only root can read the shared settings, so the checks lack their values", shared.path)
     for key in shared.overridden:
-        yield Finding(OK, TOPIC, f"overrides the shared {key}", *settings.place(key))
+        yield Finding(OK, TOPIC, f"overrides the shared {key}", *settings.file_and_line_of(key))
     if found.status is None:
         return
     with contextlib.suppress(CorolistenerError), connect_to_read(settings.paths.run, local_timeout_s()) as daemon:

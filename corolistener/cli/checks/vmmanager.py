@@ -10,7 +10,7 @@ from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.effects.service.lockfiles import PREFIX
-from corolistener.settings.schema import PATH, Locks, Settings, shipped_hook
+from corolistener.settings.schema import PATH, Locks, Settings, shipped_hook_path
 
 TOPIC = "VMmanager"
 
@@ -20,9 +20,9 @@ def check_integration(found: Found) -> Iterator[Finding]:
     settings = found.settings
     if not os.path.exists(settings.vmmgr.mgrctl):
         return
-    if settings.service.unit == NO_SERVICE and settings.serving().hook is None:
+    if settings.service.unit == NO_SERVICE and settings.service_config().hook is None:
         text = f'it is installed, but the master does not start it: remove [service] unit = "{NO_SERVICE}"'
-        yield Finding(WARNING, TOPIC, text, *settings.place("service.unit"))
+        yield Finding(WARNING, TOPIC, text, *settings.file_and_line_of("service.unit"))
     if settings.vms.uri is None:
         text = "it relocates VMs without proof that their node is off, and no VM is suspended without quorum: set [vms] uri"
         yield Finding(WARNING, TOPIC, text, settings.path)
@@ -34,7 +34,7 @@ def check_integration(found: Found) -> Iterator[Finding]:
 
 
 def _check_relocation_settings(settings: Settings) -> Iterator[Finding]:
-    service, placed = settings.service, f'`placed = "{shipped_hook("placed")}"`'
+    service, placed = settings.service, f'`placed = "{shipped_hook_path("placed")}"`'
     if service.placed is None and service.relocate is None:
         mend = f"set {placed} in [service], and also `relocate` if VMmanager must choose the nodes"
         yield Finding(ERROR, TOPIC, f"both VMmanager and corolistener would relocate VMs: {mend}", settings.path)
@@ -54,7 +54,7 @@ def _check_relocation_settings(settings: Settings) -> Iterator[Finding]:
 def _loads_replica(settings: Settings) -> bool:
     """Return whether the daemon activates the manager's database on a new master."""
     moved = settings.service.moved
-    if moved is not None and Path(moved).resolve() == Path(shipped_hook("moved")).resolve():
+    if moved is not None and Path(moved).resolve() == Path(shipped_hook_path("moved")).resolve():
         moved = next(
             (str(each) for each in Path(settings.path or PATH).parent.glob("moved.d/*") if os.access(each, os.X_OK)), None
         )

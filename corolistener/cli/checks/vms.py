@@ -35,7 +35,7 @@ def build_checks(found: Found) -> list[Check]:
         return []
     groups = found.settings.vms.volume_groups()  # their directories exist only while a volume is active
     paths = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
-    declared = [each for each in paths if each not in groups and not found.settings.vms.is_mirrors(each)]
+    declared = [each for each in paths if each not in groups and not found.settings.vms.is_mirror_storage(each)]
     return [
         Check("vms", _check_libvirt_connection, found.settings.vms.uri, grave=True),
         *(Check("vms", partial(_check_shared_storage, each), f"the shared storage {each}", grave=True) for each in declared),

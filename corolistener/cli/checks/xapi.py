@@ -37,7 +37,7 @@ def _check_watchdog_timeouts(found: Found, wanted_ms: int) -> Iterator[Finding]:
     """Name the online hosts that an outage of the network resets sooner than xhad.conf says."""
     if "fencing.watchdog_timeout_ms" in found.settings.lines:
         text = "fencing.watchdog_timeout_ms chooses fast timers: a host may be fenced before xapi's timeout"
-        yield Finding(NOTE, TOPIC, text, *found.settings.place("fencing.watchdog_timeout_ms"))
+        yield Finding(NOTE, TOPIC, text, *found.settings.file_and_line_of("fencing.watchdog_timeout_ms"))
     elif found.status is not None and found.status.get("xapi") == "online":
         for row in found.status["nodes"]:
             if 0 < (row["watchdog_ms"] or 0) < min(wanted_ms, LONGEST_MS):

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from corolistener.errors import EffectError
 from corolistener.host import files, systemd
-from corolistener.settings.schema import shipped
+from corolistener.settings.schema import shipped_file_path
 
 QEMU_CONF = "/etc/libvirt/qemu.conf"
 LINES = b"\n# corolistener: the end of an instance here must not take its images from an instance on another node.\n"
@@ -47,6 +47,8 @@ def has_guests_drop_in() -> bool:
 def restore_guests() -> None:
     """Enable libvirt-guests, unless it is masked. Raises EffectError."""
     if not has_guests_drop_in():
-        print(*systemd.install_missing_files({Path("/etc/systemd/system", DROP_IN): Path(shipped(f"conf/{DROP_IN}"))}))
+        print(
+            *systemd.install_missing_files({Path("/etc/systemd/system", DROP_IN): Path(shipped_file_path(f"conf/{DROP_IN}"))})
+        )
     if systemd.enable_and_start(GUESTS):
         print("enabled libvirt-guests: it shuts the unmanaged VMs down with the host")

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 
 from corolistener.cli.common.printing import make_printable
 from corolistener.cli.common.run_directory import PATH
-from corolistener.settings.words import clears, duration, listed
+from corolistener.settings.words import means_no_value, parse_duration, parse_list
 from corolistener.wire import redact
 
 EX_USAGE, EX_CONFIG = 2, 78
@@ -86,11 +86,11 @@ def forbid_combination(parser: argparse.ArgumentParser, one: argparse.Action, *o
 
 
 def parse_list_argument(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
-    """Parse a list, as `settings.words.listed` does."""
+    """Parse a list, as `settings.words.parse_list` does."""
     if ":" in text.rpartition("@")[0]:  # a refusal could quote a part of USER:PASSWORD@HOST, which is not masked
         return [text]
     try:
-        return listed(text, is_item)
+        return parse_list(text, is_item)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
 
@@ -115,14 +115,14 @@ def parse_seconds(text: str, unit: str = "s") -> float:
     with contextlib.suppress(ValueError):
         return float(text)
     try:
-        return float(duration(text, unit))
+        return float(parse_duration(text, unit))
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def parse_optional_name(text: str) -> str:
     """Parse a name that `none` clears; return "" then."""
-    return "" if clears(text) else text
+    return "" if means_no_value(text) else text
 
 
 def add_redact_options(parser: Parser) -> None:

@@ -50,7 +50,7 @@ def run_directory(config: str | None) -> str:
     try:
         return schema.load(config).paths.run
     except ConfigError:
-        if (directory := last_good.daemons_directory(config)) is None:
+        if (directory := last_good.guess_run_directory(config)) is None:
             raise
         return directory
 
@@ -153,7 +153,7 @@ def _connect_to_daemon(config: str | None, open_session: Callable[[str], Client]
     try:
         return open_session(schema.load(config).paths.run)
     except ConfigError as error:
-        directory = last_good.daemons_directory(config)
+        directory = last_good.guess_run_directory(config)
         if directory is None:
             raise
         try:
@@ -276,7 +276,7 @@ def _split_node_argument(text: str, nodes: Sequence[tuple[int, str]]) -> list[st
     """Return the nodes in one argument: "n1,n2" and "n1 n2" are two, and "node 4" is one."""
     if not _matching_node_ids(text, nodes):
         with contextlib.suppress(ValueError):
-            return words.listed(text, lambda word: _matching_node_ids(word, nodes)) or [text]
+            return words.parse_list(text, lambda word: _matching_node_ids(word, nodes)) or [text]
     return [text]
 
 

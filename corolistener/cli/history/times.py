@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 
-from corolistener.settings.words import duration
+from corolistener.settings.words import parse_duration
 
 EXAMPLES = "2026-01-31T17:30, 17:30, today (all in UTC), 1h30m or '2 hours ago'"
 LENGTH_MOST = 100
@@ -54,7 +54,7 @@ def _parse_relative(text: str, now: datetime) -> datetime:
         raise ValueError
     direction = found[1] or (found[3] or "").lower()
     bare = "s" if direction else ""  # a number alone could also be a year or an hour
-    span = timedelta(seconds=float(duration(found[2], "s", bare)))
+    span = timedelta(seconds=float(parse_duration(found[2], "s", bare)))
     if direction == "@":
         return datetime.fromtimestamp(0, UTC) + span
     return now + span if direction in ("+", " left") else now - span

@@ -17,7 +17,7 @@ from corolistener.client import ClientError
 from corolistener.core.model.config import NodeEntry
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import trust
-from corolistener.settings.schema import Settings, shipped_hook
+from corolistener.settings.schema import Settings, shipped_hook_path
 from corolistener.text import render
 
 COPYING = ("follow", "rejoin")
@@ -74,7 +74,7 @@ def _why_not_runnable(program: str | None) -> str:
 def _run_list(args: argparse.Namespace) -> int:
     session.warn_of_panic_if_running(args.config)
     hooks = configured_hooks(session.load_settings(args.config)) | {
-        "node-changed": Hook(shipped_hook("node-changed"), "", ("add", "edit", "remove"))
+        "node-changed": Hook(shipped_hook_path("node-changed"), "", ("add", "edit", "remove"))
     }
     problems = {name: _why_not_runnable(hook.program) for name, hook in hooks.items()}
     if args.json:
@@ -110,8 +110,8 @@ def run_hook(args: argparse.Namespace) -> int:
     if not args.dry_run and verb not in ("status", *COPYING):
         why = f"only the daemon may call `{args.name} {verb}`, because it knows when that is safe; --dry-run shows the call"
         raise RequestRefused("unsafe", why)
-    facts = (settings.database.facts() if args.name == "database" else {}) | _collect_hook_facts(args, settings, verb)
-    effect = service.Service(settings.service, settings.cluster.corosync_conf, facts=settings.facts())
+    facts = (settings.database.hook_facts() if args.name == "database" else {}) | _collect_hook_facts(args, settings, verb)
+    effect = service.Service(settings.service, settings.cluster.corosync_conf, facts=settings.hook_facts())
     variables, stdin = effect.hook_environment_and_stdin(verb, facts)
     limit_s = _hook_timeout_s(settings, verb)
     if args.dry_run:
@@ -184,7 +184,7 @@ def _collect_hook_facts(args: argparse.Namespace, settings: Settings, verb: str)
 
 def _database_copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | None) -> dict[str, Any]:
     """Return the input values for a hook call that copies the database: the primary's address and this node's name."""
-    primary = settings.facts()["cloud_ip"] or (master and master.address)
+    primary = settings.hook_facts()["cloud_ip"] or (master and master.address)
     return {"primary": primary, "node": me and (me.name or str(me.id))}
 
 

@@ -17,7 +17,7 @@ from corolistener.effects.vm.managed_list import NAME
 from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
-from corolistener.settings.schema import PATH, Settings, shipped_hook
+from corolistener.settings.schema import PATH, Settings, shipped_hook_path
 
 ACTIONS = ("list", "run", "install", "status", "restore-libvirt", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
@@ -131,7 +131,7 @@ def update_outdated_hook(config: str | None) -> None:
 
 def render_libvirt_hook(settings: Settings) -> str:
     """Return the text of the shipped hook, with the paths of this installation filled in. Raises ConfigError."""
-    path = shipped_hook("libvirt/qemu")
+    path = shipped_hook_path("libvirt/qemu")
     try:
         text = Path(path).read_text(encoding="utf-8")
     except OSError as error:

@@ -48,7 +48,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _send_test_message(config: str | None, only: str | None) -> int:
     settings = schema.load(config).notify
-    channels = [each for each in settings.channels() if only in (None, each)]
+    channels = [each for each in settings.configured_channels() if only in (None, each)]
     if not channels:
         raise RequestRefused("bad-request", f"no receiver is set: set {only or 'mail or webhook'} in [notify]")
     status, name = 0, f"test.{int(time.time())}.{secrets.token_hex(4)}"

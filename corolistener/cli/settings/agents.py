@@ -63,7 +63,7 @@ def _run_add(args: argparse.Namespace) -> int:
     remarks = agent_vetting.validate_agent(made, names)
 
     def with_agent_added(base: Version) -> str:
-        present = showing.agents(base.tables)
+        present = showing.fence_agents_in(base.tables)
         return base.text if agent in present else editing.with_agents(base.text, [*present, agent])
 
     session.print_node_names(args.config, args.nodes)
@@ -76,10 +76,10 @@ def _run_add(args: argparse.Namespace) -> int:
 
 def _agent_from_table(table: dict[str, Any]) -> Agent:
     """Return the agent that this table of the settings describes. Raises RequestRefused."""
-    reading = schema.read_alone(editing.with_agents("", [table]).encode(errors="replace"), "")
+    reading = schema.read_shared_alone(editing.with_agents("", [table]).encode(errors="replace"), "")
     for problem in reading.problems:
         raise RequestRefused("bad-request", problem.why)
-    agent: Agent = reading.made_elements(showing.AGENTS)[0]
+    agent: Agent = reading.build_array_of_tables(showing.AGENTS)[0]
     return agent
 
 
@@ -124,7 +124,7 @@ def _run_list(args: argparse.Namespace) -> int:
     """List the agents of this node's own file, which have no number, and then the shared agents."""
     session.warn_of_panic_if_running(args.config)
     shared_text = changing.read_version(args.config).text
-    shared = schema.read_alone(shared_text.encode(), "").made_elements(showing.AGENTS)
+    shared = schema.read_shared_alone(shared_text.encode(), "").build_array_of_tables(showing.AGENTS)
     settings = session.load_settings(args.config)
     own = settings.own_agents()
     numbered: list[tuple[int | None, Agent]] = [*((None, each) for each in own), *enumerate(shared, 1)]
@@ -136,7 +136,7 @@ def _run_list(args: argparse.Namespace) -> int:
             timeout_s=agent.timeout_s,
             then=agent.then,
             group=agent.group,
-            options=showing.masked_options(dict(agent.options)),
+            options=showing.mask_agent_options(dict(agent.options)),
         )
         for number, agent in numbered
     ]
@@ -159,15 +159,15 @@ def _agent_row(agent: ListedAgent, names: dict[str, str]) -> tuple[str, ...]:
 
 
 def _run_remove(args: argparse.Namespace) -> int:
-    listed = showing.agents(changing.read_version(args.config).tables)
+    listed = showing.fence_agents_in(changing.read_version(args.config).tables)
     if not 1 <= args.number <= len(listed):
         own = f"an agent without a number is in {changing.own_settings_path(args.config)}"
         raise RequestRefused("bad-request", f"`corolistener fence agent list` has no agent {args.number}; {own}")
     agent = listed[args.number - 1]  # a concurrent change may renumber the agents
 
     def with_agent_removed(base: Version) -> str:
-        return editing.with_agents(base.text, [each for each in showing.agents(base.tables) if each != agent])
+        return editing.with_agents(base.text, [each for each in showing.fence_agents_in(base.tables) if each != agent])
 
     changing.apply_edit(args.config, with_agent_removed, [showing.AGENTS])
-    print(f"removed {showing.agent_line(agent)}")
+    print(f"removed {showing.format_agent_line(agent)}")
     return 0

@@ -32,19 +32,19 @@ class Version(NamedTuple):
 
 def parse_version(data: bytes, path: str) -> Version:
     """Check a text of shared settings by itself. Raises ConfigError."""
-    for problem in schema.read_alone(data, path).problems:
+    for problem in schema.read_shared_alone(data, path).problems:
         raise problem
-    text = shared.body(data, path)
-    return Version(shared.identity(data), shared.origin(data), text, toml_text.parse(text, path))
+    text = shared.toml_body(data, path)
+    return Version(shared.version_and_checksum(data), shared.origin_of(data), text, toml_text.parse(text, path))
 
 
 def read_version(config: str | None, version: int | None = None) -> Version:
     """Return the version that this node uses, or an earlier version. Raises ConfigError, RequestRefused."""
     store = SharedStore(session.load_settings(config))
     try:
-        data = store.installed() if version is None else store.kept(version)
+        data = store.read_installed() if version is None else store.read_version(version)
         if version and not data:
-            kept = ", ".join(map(str, store.versions())) or "no version"
+            kept = ", ".join(map(str, store.kept_versions())) or "no version"
             raise RequestRefused("nothing-kept", f"version {version} is not kept on this node, which has {kept}")
     except OSError as error:
         why = "only root may read the shared settings" if isinstance(error, PermissionError) else error.strerror

@@ -20,7 +20,7 @@ from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import text_files
 from corolistener.settings import editing, meanings, schema, shared, showing
 from corolistener.settings.types import LOCAL, Kind
-from corolistener.settings.words import NONE, clears
+from corolistener.settings.words import NONE, means_no_value
 from corolistener.text import settings_text
 from corolistener.wire import redact
 
@@ -82,9 +82,9 @@ def _run_show(args: argparse.Namespace) -> int:
     found = changing.read_version(args.config, args.version)
     state = _fetch_settings_status(args.config) if args.version is None else None
     if args.json:
-        listed = showing.agents(found.tables)
-        agents: list[object] = [each | {"options": showing.masked_options(each.get("options", {}))} for each in listed]
-        values, nodes = showing.masked(showing.flat(found.tables)), state["nodes"] if state else []
+        listed = showing.fence_agents_in(found.tables)
+        agents: list[object] = [each | {"options": showing.mask_agent_options(each.get("options", {}))} for each in listed]
+        values, nodes = showing.mask_secrets(showing.flatten_tables(found.tables)), state["nodes"] if state else []
         shown = ShownSettings(version=found.id.version, origin=found.origin, values=values, agents=agents, nodes=nodes)
         print(json.dumps(shown, indent=2))
         return 0
@@ -112,9 +112,11 @@ def _fetch_settings_status(config: str | None) -> SharedSettings | None:
 
 def _lines_with_values(version: Version) -> list[tuple[str, object]]:
     """Return the line for each key and agent, with its real value. Two passwords have the same line."""
-    values = dict(sorted(showing.flat(version.tables).items()))
-    lines = [(f"{key} = {showing.toml(shown)}", values[key]) for key, shown in showing.masked(values).items()]
-    return [*lines, *((showing.agent_line(agent), agent) for agent in showing.agents(version.tables))]
+    values = dict(sorted(showing.flatten_tables(version.tables).items()))
+    lines = [
+        (f"{key} = {showing.format_toml_value(shown)}", values[key]) for key, shown in showing.mask_secrets(values).items()
+    ]
+    return [*lines, *((showing.format_agent_line(agent), agent) for agent in showing.fence_agents_in(version.tables))]
 
 
 def _run_get(args: argparse.Namespace) -> int:
@@ -125,9 +127,9 @@ def _run_get(args: argparse.Namespace) -> int:
     if value is None:
         complain(f"{args.key} is not set")
         return 1
-    print(showing.plain(showing.masked({args.key: value})[args.key]), flush=True)
+    print(showing.format_unquoted(showing.mask_secrets({args.key: value})[args.key]), flush=True)
     if args.key in settings.shared.overridden:
-        complain("{}:{} overrides the shared value".format(*settings.place(args.key)))
+        complain("{}:{} overrides the shared value".format(*settings.file_and_line_of(args.key)))
     return 0
 
 
@@ -153,7 +155,7 @@ def _read_settings_file(path: str) -> Version:
 
 def _require_key_type(key: str) -> Kind:
     """Return the type of a key. Raises RequestRefused if there is no such key."""
-    known = showing.keys()
+    known = showing.kinds_by_key()
     if key.startswith(showing.AGENTS):
         raise RequestRefused("bad-request", "fence agents have their own commands: see `corolistener fence agent --help`")
     if key not in known:
@@ -167,12 +169,12 @@ def _run_set(args: argparse.Namespace) -> int:
     words = args.words
     if len(words) == 2 and "=" not in words[0]:
         words = ["=".join(words)]
-    if {word for word in words[1:] if "=" not in word}.difference(showing.keys()):  # it may be a part of a password
+    if {word for word in words[1:] if "=" not in word}.difference(showing.kinds_by_key()):  # it may be a part of a password
         raise RequestRefused("bad-request", "expected KEY=VALUE in each argument: put a value with blanks in quotes")
     values: dict[str, object] = {}
     for key, equals, given in (word.partition("=") for word in words):
         kind = _require_key_type(key)
-        if key in schema.KNOWN.keys(LOCAL):
+        if key in schema.KNOWN.keys_with_traits(LOCAL):
             raise RequestRefused("bad-request", f"{key} cannot be shared: set it in {changing.own_settings_path(args.config)}")
         if key in values or not (equals or showing.is_secret(kind)):
             raise RequestRefused("bad-request", f"{key} needs exactly one value, as in {key}=VALUE: expected {kind.expected}")
@@ -182,12 +184,14 @@ def _run_set(args: argparse.Namespace) -> int:
 
 def _parse_value(key: str, kind: Kind, given: str) -> object:
     """Return the value that an argument means for the key; None removes the key. Raises RequestRefused."""
-    if clears(given):
+    if means_no_value(given):
         return _cleared_value(key, kind)
     read = changing.read_indirect_value(key, given)
     if read is None and (showing.is_secret(kind) or showing.has_password(given)):
         raise changing.exposed_secret_error(key)
-    value = meanings.meant(key, kind, json.dumps(read, ensure_ascii=False) if showing.is_secret(kind) else read or given)
+    value = meanings.parse_typed_value(
+        key, kind, json.dumps(read, ensure_ascii=False) if showing.is_secret(kind) else read or given
+    )
     if value is None:
         found = "something else" if kind.secret or read else redact.message(repr(given))[:200]
         raise RequestRefused("bad-request", f"{key}: expected {kind.expected}, found {found}")
@@ -197,7 +201,7 @@ def _parse_value(key: str, kind: Kind, given: str) -> object:
 def _cleared_value(key: str, kind: Kind) -> object:
     """Return the value of KEY=none. Raises RequestRefused if the key always has a value."""
     table, name = key.split(".")
-    value = meanings.meant(key, kind, NONE)
+    value = meanings.parse_typed_value(key, kind, NONE)
     if value is None and getattr(schema.TABLES[table](), name) is not None:
         default = f"`corolistener settings unset {key}` restores the default"
         raise RequestRefused("bad-request", f"{key} cannot be {NONE}: expected {kind.expected}; {default}")
@@ -211,7 +215,7 @@ def _run_unset(args: argparse.Namespace) -> int:
     settings = session.load_settings(args.config)
     for key in args.keys:
         if key in settings.lines and key not in settings.shared.keys:
-            complain("{}:{} still sets {}".format(*settings.place(key), key))
+            complain("{}:{} still sets {}".format(*settings.file_and_line_of(key), key))
     return 0
 
 
@@ -219,7 +223,7 @@ def _apply_values(args: argparse.Namespace, values: dict[str, object]) -> int:
     before = changing.read_version(args.config)
 
     def with_changed_values(base: Version) -> str:
-        present = showing.flat(base.tables)
+        present = showing.flatten_tables(base.tables)
         changes = {key: value for key, value in values.items() if present.get(key) != value}
         return editing.with_values(base.text, changes) if changes else base.text
 
@@ -230,7 +234,7 @@ def _apply_values(args: argparse.Namespace, values: dict[str, object]) -> int:
 
 def _warn_of_former_service(config: str | None, before: Version) -> None:
     """Warn if another service is now watched. As after a reload, the daemon does not stop the former service."""
-    old, new = showing.flat(before.tables), showing.flat(changing.read_version(config).tables)
+    old, new = showing.flatten_tables(before.tables), showing.flatten_tables(changing.read_version(config).tables)
     for key in SERVICE:
         if old.get(key, NO_SERVICE) not in (NO_SERVICE, new.get(key)):
             complain(f"{old[key]} is no longer controlled: if it still runs on the master, stop it there")

@@ -219,7 +219,7 @@ def _run_pull(args: argparse.Namespace) -> int:
     own = Path(args.config or PATH)
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
-    wanted = replace(wanted, adapted=lambda copied: machine_keys.kept(own, copied))
+    wanted = replace(wanted, adapted=lambda copied: machine_keys.merge_own_values(own, copied))
     before = _read_conf_or_empty(wanted.conf)
     if not args.source:
         wanted = replace(wanted, connect_s=REACH_S)

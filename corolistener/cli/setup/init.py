@@ -53,7 +53,7 @@ from corolistener.host.nfs.mounts import is_isolatable, require_isolatable_share
 from corolistener.host.nfs.trial import Unsafe, require_safe_server
 from corolistener.host.storage_routes import shares_link_with_ring
 from corolistener.settings import editing
-from corolistener.settings.schema import Settings, Vms, shipped
+from corolistener.settings.schema import Settings, Vms, shipped_file_path
 from corolistener.settings.words import NONE
 
 WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
@@ -78,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
     steps.require_corosync_version()
     wanted = _choose_watchdog_timeouts(init_options.read_or_prompt(args, found), found)
     former_cluster.refuse_if_listed(_shared_places(args, wanted, found), wanted.addresses[0])
-    example = Path(shipped(TIMERS[wanted.timers])).read_bytes()
+    example = Path(shipped_file_path(TIMERS[wanted.timers])).read_bytes()
     text = first_file(example, wanted.cluster, socket.gethostname(), wanted.addresses, str(conf), nodeid=1)
     if args.qdevice:
         if why := qdevice_client.why_unusable(args.qdevice, QNETD_PORT):
@@ -144,7 +144,7 @@ def _choose_watchdog_timeouts(wanted: Wanted, found: Settings) -> Wanted:
         except OSError as error:
             wanted = wanted._replace(slow=f"the trial of the NFS server fails ({error}); the daemon repeats it")
     settings = dict(wanted.settings)
-    shares = [each for each in storages if not vms.is_mirrors(each)]
+    shares = [each for each in storages if not vms.is_mirror_storage(each)]
     if ".".join(WATCHDOG) in found.lines:
         return wanted
     if len(wanted.addresses) == 1 and shares_link_with_ring(shares, wanted.addresses[0]):
@@ -169,7 +169,7 @@ def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[st
     fencing = replace(settings.fencing, watchdog_timeout_ms=timeout_ms, isolation_watchdog_ms=short_ms)
     settings = replace(settings, fencing=fencing)
     has_qnetd = facts.qdevice and not facts.arbiter
-    timing = settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if has_qnetd else 0)
+    timing = settings.derive_timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if has_qnetd else 0)
     figures = outages.predict_endurance(settings, timing, able=not wanted.slow, qnetd=has_qnetd)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"

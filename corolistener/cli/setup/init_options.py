@@ -26,7 +26,7 @@ from corolistener.host.resolver import resolve_ring_addresses
 from corolistener.host.storage_routes import main_local_address
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
-from corolistener.settings.words import NONE, clears
+from corolistener.settings.words import NONE, means_no_value
 
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
 CLUSTER, BRIDGE, MANAGER = "VMmanager", "vmbr0", "VMmanager's"
@@ -86,7 +86,7 @@ def read_or_prompt(args: argparse.Namespace, found: Settings) -> Wanted:
         given = getattr(args, name)
         if given is None and asks:
             given = steps.prompt(f"{question} [{usual}]: ")
-        return NONE if given and clears(given) and name != "name" else str(given or usual)
+        return NONE if given and means_no_value(given) and name != "name" else str(given or usual)
 
     manager = os.path.exists(found.vmmgr.mgrctl)
     cluster = option_or_prompt("name", "Name of the cluster", _default_cluster_name(args, asks and not manager))
@@ -119,7 +119,7 @@ def _default_cluster_name(args: argparse.Namespace, plain: bool) -> str:
 def _ask_service_settings(
     args: argparse.Namespace, found: Settings, answer: Callable[[str, str, str], str], usual: str
 ) -> dict[tuple[str, str], Any]:
-    if args.hook is not None and not clears(args.hook):
+    if args.hook is not None and not means_no_value(args.hook):
         return {("service", "hook"): str(Path(args.hook).absolute())}
     if args.unit is None and (found.service.unit or "service.hook" in found.lines):
         return {}
@@ -154,7 +154,7 @@ def _ask_vm_settings(
 
 def parse_storages(text: str) -> list[str]:
     try:
-        return kinds.storages_in(text)
+        return kinds.parse_storage_list(text)
     except ValueError as error:
         raise RequestRefused("bad-request", f"--shared-storage: {error}") from None
 

@@ -11,7 +11,7 @@ from corolistener.host import lvm_filter
 from corolistener.settings import meanings
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
-from corolistener.settings.words import NONE, clears
+from corolistener.settings.words import NONE, means_no_value
 
 GROUP = "vms.mirror_group"
 USED = ("vms", "mirrors")
@@ -20,12 +20,12 @@ VERIFY_DAYS = 30
 
 def parse_group_or_none(text: str) -> str:
     """Parse the value of --mirror."""
-    return NONE if clears(text) else _parse_as_kind(kinds.LVM_GROUP, text)
+    return NONE if means_no_value(text) else _parse_as_kind(kinds.LVM_GROUP, text)
 
 
 def parse_network(text: str) -> str:
     """Parse the value of --mirror-network."""
-    meant = meanings.meant("mirror_network", kinds.NETWORK, text.strip())
+    meant = meanings.parse_typed_value("mirror_network", kinds.NETWORK, text.strip())
     return _parse_as_kind(kinds.NETWORK, str(meant or text))
 
 

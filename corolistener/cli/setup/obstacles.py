@@ -21,7 +21,7 @@ from corolistener.settings import schema
 
 def refuse_for_cluster(own_file: Path, shared: bytes | None, conf: Document) -> None:
     """Raise ConfigError or RequestRefused if a cluster with these shared settings and this corosync.conf cannot be made."""
-    examined = schema.examine(str(own_file), shared, optional=True)
+    examined = schema.load_with_diagnostics(str(own_file), shared, optional=True)
     if examined.settings is None:
         raise examined.problems[0]
     ports.refuse_taken(examined.settings, conf)

@@ -16,7 +16,7 @@ from corolistener.host import files, systemd
 from corolistener.host.local_node import own_addresses
 from corolistener.host.resolver import parse_ip_address, resolve_ring_addresses
 from corolistener.host.threads import start_thread
-from corolistener.settings.words import clears
+from corolistener.settings.words import means_no_value
 
 PROGRAM = "corosync-qdevice"
 UNIT = f"{PROGRAM}.service"
@@ -29,7 +29,7 @@ CONNECT_S = 5.0
 def parse_host_or_none(text: str) -> str | None:
     """Parse the value of --qdevice."""
     host = text.strip()
-    if clears(host):
+    if means_no_value(host):
         return None
     if parse_ip_address(host) is None and not HOST_NAME.fullmatch(host):
         raise argparse.ArgumentTypeError(f"expected the address or name of a machine, without a port, found {text!r}")

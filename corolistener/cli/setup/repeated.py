@@ -13,7 +13,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.errors import RequestRefused
 from corolistener.host.local_node import find_own_node_id
 from corolistener.host.resolver import resolve_ring_addresses
-from corolistener.settings.schema import Settings, shipped
+from corolistener.settings.schema import Settings, shipped_file_path
 from corolistener.settings.words import NONE
 
 
@@ -28,7 +28,7 @@ def warn_of_ignored_options(
             mend = f"`corolistener settings set {'.'.join(key)}=VALUE` changes that"
             complain(f"{option} is not applied, because the cluster exists and has {present}: {mend}")
     if args.timers:
-        example = read_facts(parse(Path(shipped(TIMERS[args.timers])).read_bytes()))
+        example = read_facts(parse(Path(shipped_file_path(TIMERS[args.timers])).read_bytes()))
         if example.effective_token_ms != facts.effective_token_ms:
             complain("--timers is not applied, because the cluster exists: docs/reference/fencing.md says how to change them")
     if args.qdevice and not facts.qdevice:
@@ -60,7 +60,7 @@ def _differing_options(args: argparse.Namespace, found: Settings) -> Iterator[tu
     """Yield each option that differs from its setting, with the setting's key and value."""
     cloud = found.address
     storages = args.shared_storage and ",".join(parse_storages(args.shared_storage))
-    declared = [each for each in found.vms.shared_storage if not (args.mirror and found.vms.is_mirrors(each))]
+    declared = [each for each in found.vms.shared_storage if not (args.mirror and found.vms.is_mirror_storage(each))]
     rows = (
         ("--cloud-ip", args.cloud_ip, ("cloud", "ip"), cloud and f"{cloud.ip}/{cloud.prefix}"),
         ("--device", args.device, ("cloud", "device"), found.cloud.device),

@@ -38,7 +38,7 @@ from corolistener.host.threads import start_thread
 from corolistener.host.undo import save_for_restore
 from corolistener.settings import editing, shared
 from corolistener.settings import schema as settings_module
-from corolistener.settings.schema import PATH, Settings, shipped
+from corolistener.settings.schema import PATH, Settings, shipped_file_path
 from corolistener.text import render, vm_text
 from corolistener.wire.pull import SETTINGS_MOST
 
@@ -95,8 +95,10 @@ def first_shared_settings(args: argparse.Namespace, values: Mapping[tuple[str, s
     if not values:
         return None
     path = settings_file(args)
-    text = shared.stamped(editing.with_values("", {".".join(key): value for key, value in values.items()}), 1, "init")
-    found = settings_module.examine(str(path), text).settings if path.exists() else None
+    text = shared.add_version_header(
+        editing.with_values("", {".".join(key): value for key, value in values.items()}), 1, "init"
+    )
+    found = settings_module.load_with_diagnostics(str(path), text).settings if path.exists() else None
     if found is not None and (keys := found.shared.overridden):
         raise RequestRefused("exists", f"{path} has another {', '.join(keys)}, and is not overwritten: remove that line")
     return text
@@ -111,7 +113,7 @@ def write_settings(args: argparse.Namespace, shared_settings: bytes | None = Non
     if not path.exists():
         try:
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-            text = Path(shipped("conf/corolistener.toml")).read_bytes()
+            text = Path(shipped_file_path("conf/corolistener.toml")).read_bytes()
             files.write_atomically(path, text, files.Owner(0o600), path.with_name(f".{path.name}.new"), replace=False)
         except OSError as error:
             raise EffectError("settings", files.describe_error(error, path)) from None
@@ -235,7 +237,11 @@ def start_plan_lines(vms: str | None, corosync: bool = True) -> list[str]:
 
 def unpackaged_files() -> dict[Path, Path]:
     """Return the shipped files that were not installed by the Debian package, keyed by their target path in /etc."""
-    return {Path("/etc", place): Path(shipped(name)) for name, place in PLACES.items() if not Path(PACKAGED, place).exists()}
+    return {
+        Path("/etc", place): Path(shipped_file_path(name))
+        for name, place in PLACES.items()
+        if not Path(PACKAGED, place).exists()
+    }
 
 
 def set_up_or_roll_back(

@@ -13,7 +13,7 @@ from corolistener.cli.vms import progress
 from corolistener.core.model.preferences import SCORE_MOST
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
-from corolistener.settings.words import NONE, clears
+from corolistener.settings.words import NONE, means_no_value
 from corolistener.text import render, vm_text
 
 ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
@@ -102,7 +102,7 @@ def _parse_rank(text: str) -> int:
 
 def _parse_allowed_nodes(text: str) -> list[str]:
     """Parse a list of nodes. Return an empty list for `none` and for `any`."""
-    nodes = [] if clears(text) else parse_node_list(text)
+    nodes = [] if means_no_value(text) else parse_node_list(text)
     if "any" in nodes and len(nodes) > 1:
         raise argparse.ArgumentTypeError(f"expected either a list of nodes or 'any', found {text!r}")
     return [] if nodes == ["any"] else nodes

@@ -32,12 +32,12 @@ def _run_corosync(args: argparse.Namespace) -> int:
     from corolistener.cli.setup import steps
     from corolistener.coroconf.first import pool_file
     from corolistener.effects.xapi import xhad_conf
-    from corolistener.settings.schema import shipped
+    from corolistener.settings.schema import shipped_file_path
 
     settings = session.load_settings(args.config)
     conf, source = settings.cluster.corosync_conf, settings.xapi.config or XHAD_CONF
     addresses = args.hosts or xhad_conf.read_config(source).addresses
-    text = pool_file(Path(shipped("conf/corosync.conf.example")).read_bytes(), addresses, conf)
+    text = pool_file(Path(shipped_file_path("conf/corosync.conf.example")).read_bytes(), addresses, conf)
     if args.print:
         print(text.decode(), end="")
     elif (present := steps.read_local_cluster(Path(conf))) is None:

@@ -41,7 +41,7 @@ class History:
     """Records the events of this daemon. The events are queued in memory until `start` is called."""
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
-        place, store = settings.events(), settings.store
+        place, store = settings.event_store_location(), settings.store
         limits = Limits(store.retention_days, store.retention_events, store.retention_mib)
         intake, boot = Path(settings.paths.run, INTAKE), boot_id()
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None

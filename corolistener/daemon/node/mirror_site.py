@@ -9,7 +9,7 @@ from corolistener.effects.mirror import network
 from corolistener.effects.mirror.steps import Site
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
-from corolistener.settings.schema import Settings, shipped_hook
+from corolistener.settings.schema import Settings, shipped_hook_path
 
 
 def build_mirror_site(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], Cluster]) -> Site:
@@ -43,7 +43,7 @@ def build_mirror_site(me: NodeId, settings: Callable[[], Settings], cluster: Cal
     return Site(
         me=me,
         group=vms.mirror_group or "",
-        handler=shipped_hook("mirror"),
+        handler=shipped_hook_path("mirror"),
         address=replication_address,
         key=load_cluster_key,
         users=find_disk_users,

@@ -102,7 +102,7 @@ class Node:
         self._status: asyncio.Task[bool] | None = None
         self.addresses = Addresses(settings.address, self.post_event)
         self.locks = LockFiles(settings.locks.directory, me, self.boot)
-        facts = settings.database.facts(), settings.facts()
+        facts = settings.database.hook_facts(), settings.hook_facts()
         self.service = Service(settings.service, settings.cluster.corosync_conf, settings.paths.run, *facts, log.say)
         self.database = DatabaseReports(self.service, self.post_event)
         self.membership = Membership(self.process_events, self._on_corosync_timers, log)
@@ -228,7 +228,7 @@ class Node:
         return Needs(
             required_directories(settings.locks.directory, settings.paths.state),
             settings.address.device if settings.address is not None else "",
-            settings.hooks(),
+            settings.master_hooks(),
             settings.service.systemd_unit(),
             settings.paths.state,
         )
@@ -243,8 +243,8 @@ class Node:
             locks=settings.locks.directory,
             hook=settings.service.hook,
             unit=settings.service.unit,
-            database=settings.database.facts(),
-            facts=settings.facts(),
+            database=settings.database.hook_facts(),
+            facts=settings.hook_facts(),
             corosync_conf=settings.cluster.corosync_conf,
             orderly_ms=self.config.timing.orderly_ms if settings.service.killable else int(settings.service.timeout_s * 1000),
             address=cloud.ip if cloud is not None else "",
@@ -463,19 +463,19 @@ class Node:
             database=settings.replicated,
             vms=self.vms.core_config(),
             relied_on=settings_that_must_match(settings),
-            serving=replace(settings.serving(), restart_ms=self._restart_ms),
+            serving=replace(settings.service_config(), restart_ms=self._restart_ms),
             pid=os.getpid(),
-            disk=settings.disk.config(settings.xapi.config is not None),
-            xapi=settings.xapi_mode(),
+            disk=settings.disk.core_config(settings.xapi.config is not None),
+            xapi=settings.xapi_config(),
             shared=self._use,
         )
 
     def _build_timing(self) -> Timing:
         try:
-            return self.settings.timing(*self.timers)
+            return self.settings.derive_timing(*self.timers)
         except ConfigError as error:
             self.log.say("lease-too-short", why=error)
-            return self.settings.with_least_lease().timing(*self.timers)
+            return self.settings.with_least_lease().derive_timing(*self.timers)
 
     def _on_corosync_timers(self, timers: Timers) -> None:
         if timers == self.timers:
@@ -497,7 +497,7 @@ class Node:
         """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
         self._use, self.unusable = shared_settings_use(fresh, self._started), ""
         settings = self.settings = settings_after_reload(fresh, self._started)
-        self.service.configure(settings.service, settings.database.facts(), settings.facts())
+        self.service.configure(settings.service, settings.database.hook_facts(), settings.hook_facts())
         self.database.request_report()
         self.disk.path = settings.disk.device or ""
         self.probes.needs = self._master_prerequisites()

@@ -42,7 +42,9 @@ class SettingsEffect:
     async def perform(self, action: StageSettings | InstallSettings) -> Outcome:
         """Carry out one action. Raises EffectError."""
         try:
-            text = await run_in_thread(partial(self.store.find, action.config.sha256)) or await self._fetch_from_peers(action)
+            text = await run_in_thread(
+                partial(self.store.find_by_checksum, action.config.sha256)
+            ) or await self._fetch_from_peers(action)
             if isinstance(action, StageSettings):
                 await run_in_thread(partial(self.validate_and_stage, text))
                 return Outcome(Result.DONE)
@@ -62,23 +64,23 @@ class SettingsEffect:
         This is stricter than an installation: a node that was away must follow the cluster even if it lacks a program.
         """
         fresh, present = self._validate_settings(text), self._settings()
-        for program in sorted(set(fresh.programs()) - set(present.programs())):
+        for program in sorted(set(fresh.programs_run_as_root()) - set(present.programs_run_as_root())):
             if not (os.path.isfile(program) and os.access(program, os.X_OK)):
                 raise ConfigError(program, 0, "no program exists at this path, or it is not executable")
         if fresh.vms.uri and not has_libvirt():
-            raise ConfigError(*fresh.place("vms.uri"), "vms.uri needs libvirt's Python library, which is missing")
+            raise ConfigError(*fresh.file_and_line_of("vms.uri"), "vms.uri needs libvirt's Python library, which is missing")
         if fresh.fencing != present.fencing:
-            fresh.timing(*self._timers())
+            fresh.derive_timing(*self._timers())
         if not os.access(self.store.path.parent, os.W_OK) and self.store.path.parent.exists():
             raise ConfigError(str(self.store.path.parent), 0, "the directory cannot be written")
-        self.store.stage(text)
+        self.store.stage_offer(text)
 
     def _validate_settings(self, text: bytes) -> Settings:
         """Return the settings that this node would have with this text. Raises ConfigError."""
-        examined = schema.examine(self._settings().path or None, text)
+        examined = schema.load_with_diagnostics(self._settings().path or None, text)
         if examined.settings is None:
             raise examined.problems[0]
-        for problem in trust.untrusted_program_errors(examined.settings.programs()):
+        for problem in trust.untrusted_program_errors(examined.settings.programs_run_as_root()):
             raise problem
         return examined.settings
 
@@ -91,7 +93,9 @@ class SettingsEffect:
             found = await run_in_thread(
                 partial(query_other_nodes, replace(asking, nodes=nodes, shared=action.config.sha256, timeout_s=ASK_S))
             )
-            if text := next((each.shared for each in found.answers if shared.identity(each.shared) == action.config), b""):
+            if text := next(
+                (each.shared for each in found.answers if shared.version_and_checksum(each.shared) == action.config), b""
+            ):
                 return text
             if not (failures := found.failures):
                 break

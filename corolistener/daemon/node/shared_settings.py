@@ -6,7 +6,7 @@ from operator import attrgetter
 from corolistener import __version__
 from corolistener.core.model.config import SharedUse
 from corolistener.settings.schema import KNOWN, TABLES, Settings
-from corolistener.settings.types import ALL_OR_NONE, RESTART, SAME, STOP, having
+from corolistener.settings.types import ALL_OR_NONE, RESTART, SAME, STOP, fields_with_traits
 from corolistener.wire import redact
 
 ANNOUNCED_AS = {"disk.device": "disk", "xapi.config": "xapi"}
@@ -16,14 +16,14 @@ ANNOUNCED_AS = {"disk.device": "disk", "xapi.config": "xapi"}
 def keys_awaiting_restart(settings: Settings, started: Settings) -> tuple[str, ...]:
     """Return the keys that have changed since the daemon's start, and take effect only at the next start."""
     started = _with_disk_name(started, settings)
-    return tuple(key for key in KNOWN.keys(RESTART | STOP) if attrgetter(key)(settings) != attrgetter(key)(started))
+    return tuple(key for key in KNOWN.keys_with_traits(RESTART | STOP) if attrgetter(key)(settings) != attrgetter(key)(started))
 
 
 def settings_after_reload(fresh: Settings, started: Settings) -> Settings:
     """Return the settings after a reload. The keys that need a restart keep their values."""
     started, tables = _with_disk_name(started, fresh), {}
     for name, table in TABLES.items():
-        kept = {key.name: getattr(getattr(started, name), key.name) for key in having(table, RESTART)}
+        kept = {key.name: getattr(getattr(started, name), key.name) for key in fields_with_traits(table, RESTART)}
         tables[name] = replace(getattr(fresh, name), **kept)
     return replace(fresh, **tables)
 
@@ -48,10 +48,14 @@ def settings_that_must_match(settings: Settings) -> tuple[tuple[str, str], ...]:
     included.
     """
     said, usual = {"version": __version__}, Settings()
-    for key in KNOWN.keys(SAME):
+    for key in KNOWN.keys_with_traits(SAME):
         if (value := attrgetter(key)(settings)) != attrgetter(key)(usual):
             said[key] = redact.urls(_format_value(value))
-    said |= {ANNOUNCED_AS.get(key, key): "yes" for key in KNOWN.keys(ALL_OR_NONE) if attrgetter(key)(settings) is not None}
+    said |= {
+        ANNOUNCED_AS.get(key, key): "yes"
+        for key in KNOWN.keys_with_traits(ALL_OR_NONE)
+        if attrgetter(key)(settings) is not None
+    }
     said.pop("cloud.mask", None)  # it has several spellings, so the prefix length is sent with the IP
     if settings.address is not None:
         said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"

@@ -151,7 +151,7 @@ class VmEffects:
             from corolistener.effects.vm.trial.rounds import Trials
         except ImportError as error:
             why = f"vms.uri is set, and libvirt's Python library is missing: {error}"
-            raise ConfigError(*self.settings.place("vms.uri"), why) from None
+            raise ConfigError(*self.settings.file_and_line_of("vms.uri"), why) from None
         vms = self.settings.vms
         made = VmSettings(
             uri=vms.uri or "",

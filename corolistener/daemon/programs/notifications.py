@@ -53,8 +53,8 @@ class Notifications:
     async def run(self) -> None:
         """Wait until the settings have a receiver, and then send notifications until cancelled."""
         node = self._node
-        while not node.settings.notify.channels():
-            await node.turned.wait_until(lambda: self._findings.ended or node.settings.notify.channels())
+        while not node.settings.notify.configured_channels():
+            await node.turned.wait_until(lambda: self._findings.ended or node.settings.notify.configured_channels())
             self._findings.ended.clear()
         self._findings.wanted = True
         data, written = await run_in_thread(lambda: read_words_file(node.settings.paths.state, outbox.MEMORY))
@@ -89,7 +89,7 @@ class Notifications:
         while True:
             delay_ms = int(self._node.settings.notify.delay_s * 1000)
             await asyncio.sleep(poll_interval_ms(delay_ms) / 1000)
-            if not self._node.settings.notify.channels():
+            if not self._node.settings.notify.configured_channels():
                 continue
             status = await diagnosis.diagnose()
             if status is None:
@@ -101,7 +101,7 @@ class Notifications:
         saved = None
         while True:
             settings = self._node.settings.notify
-            self._outbox.configure_channels(settings.channels(), alerts.ended)
+            self._outbox.configure_channels(settings.configured_channels(), alerts.ended)
             delay_ms = int(settings.delay_s * 1000)
             self._dispatch_notices_and_jobs(
                 self._outbox.claim_due_topics(

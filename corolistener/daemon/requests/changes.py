@@ -50,7 +50,9 @@ def _first_address(addresses: str) -> str:
 async def stage_next_settings(local: Node, text: str, current: ConfigId) -> ConfigId:
     """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
     try:
-        offered = shared.stamped(text, current.version + 1, one_line(local.core.nodes_and_votes().node_name(local.config.me)))
+        offered = shared.add_version_header(
+            text, current.version + 1, one_line(local.core.nodes_and_votes().node_name(local.config.me))
+        )
         await run_in_thread(partial(local.shared.validate_and_stage, offered))
     except ConfigError as error:
         raise RequestRefused("refused", f"{error}; nothing was changed") from None
@@ -58,7 +60,7 @@ async def stage_next_settings(local: Node, text: str, current: ConfigId) -> Conf
         raise RequestRefused(
             "refused", f"{files.describe_error(error, local.shared.store.path)}; nothing was changed"
         ) from None
-    return shared.identity(offered)
+    return shared.version_and_checksum(offered)
 
 
 @contextlib.asynccontextmanager
@@ -77,11 +79,11 @@ async def retire_fence_agents_after(
     yield
     for _ in range(TRIES):
         with contextlib.suppress(RequestRefused, ConfigError, OSError):
-            base = await run_in_thread(local.shared.store.installed)
+            base = await run_in_thread(local.shared.store.read_installed)
             current = local.core.shared_settings_reports()[0]
-            if shared.identity(base) != current:
+            if shared.version_and_checksum(base) != current:
                 raise RequestRefused("conflict", "this node lacks the shared settings in force")
-            text = shared.body(base, str(local.shared.store.path))
+            text = shared.toml_body(base, str(local.shared.store.path))
             edited = await run_in_thread(partial(_without_fence_agents_of, text, change.id, name))
             if edited != text:
                 await change_settings(await stage_next_settings(local, edited, current), current)

@@ -65,7 +65,7 @@ class Past:
     async def _handle_events(self, request: Request) -> Events:
         """List the newest events of this node's store: at most `most` (100), about `vm`, about `node`, or with one of `codes`.
         Fields are cut at 500 characters."""
-        place = self._node.settings.events()
+        place = self._node.settings.event_store_location()
         if place is None:
             raise RequestRefused("no-store", 'the store is switched off: [store] url = "off"')
         read = partial(_read_newest_events, [each for each in place if each], _parse_events_query(request.args))

@@ -8,7 +8,7 @@ from random import Random
 from corolistener.core.protocol.events import Configured, RequestMade, RingLinksChanged
 from corolistener.core.protocol.requests import ServiceRequest
 from corolistener.ids import NodeId
-from corolistener.settings.words import milliseconds
+from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.machine.machines import Ailments
 from corolistener.sim.world import serving
@@ -28,7 +28,7 @@ def _keeps_dying(duty: str, world: World, node: NodeId, words: Sequence[str]) ->
     def again() -> None:
         if duty in ailments.dying:
             world.machines[node].dies(duty, world.heap.now)
-            world.heap.after(milliseconds(words[0], bare="ms"), again)
+            world.heap.after(parse_milliseconds(words[0], bare="ms"), again)
 
     ailments.dying.add(duty)
     again()
@@ -43,7 +43,10 @@ def _set(name: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
 def _custom_hook(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Install a custom hook. Its `status` never reports a running service (`mute`), or only some time after the start."""
     ailments = world.machines[node].ailments
-    ailments.status_mute, ailments.start_ms = words[0] == "mute", 0 if words[0] == "mute" else milliseconds(words[0], bare="ms")
+    ailments.status_mute, ailments.start_ms = (
+        words[0] == "mute",
+        0 if words[0] == "mute" else parse_milliseconds(words[0], bare="ms"),
+    )
     serving.serve(world, node, replace(world.serving.get(node, world.options.serving), hook=f"/{node}/{words[0]}"))
 
 

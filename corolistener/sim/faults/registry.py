@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from corolistener.ids import NodeId
-from corolistener.settings.words import milliseconds
+from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.basic import BASIC_FAULTS
 from corolistener.sim.faults.clocks import TIME_FAULTS
 from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting
@@ -95,7 +95,9 @@ def entry(line: str) -> Entry:
     if target == IT and when is None:
         raise ValueError("the target `it` requires a condition, but there is no `when`")
     vocabulary.check(words.split(), vocabulary.FAULTS.get(fault, ""))
-    return Entry(milliseconds(at), fault, target, tuple(words.split()), None if lasts is None else milliseconds(lasts), when)
+    return Entry(
+        parse_milliseconds(at), fault, target, tuple(words.split()), None if lasts is None else parse_milliseconds(lasts), when
+    )
 
 
 def inject(world: World, fault: Entry) -> None:

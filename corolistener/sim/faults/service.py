@@ -8,7 +8,7 @@ from random import Random
 
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import NodeId
-from corolistener.settings.words import milliseconds
+from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.world import serving
 from corolistener.sim.world.world import World
@@ -24,7 +24,7 @@ def _slow_stop(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     if words[0] == "hangs":
         machine.hung.add("service-stop")
         return partial(machine.hung.discard, "service-stop")
-    machine.stop_ms = milliseconds(words[0], bare="ms")
+    machine.stop_ms = parse_milliseconds(words[0], bare="ms")
     return partial(setattr, machine, "stop_ms", 0)
 
 
@@ -33,7 +33,7 @@ def _not_killable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
     Kills begin to fail only after this setting has reached all nodes.
     """
-    machine, stop_ms = world.machines[node], milliseconds(words[0], bare="ms")
+    machine, stop_ms = world.machines[node], parse_milliseconds(words[0], bare="ms")
     machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
     usual = replace(world.options.serving, hook=world.serving.get(node, world.options.serving).hook)
     serving.serve(world, node, replace(usual, stop_ms=stop_ms, killable=False))

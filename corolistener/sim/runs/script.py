@@ -20,7 +20,7 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.protocol.reasons import Reason
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
-from corolistener.settings.words import clears, listed, milliseconds
+from corolistener.settings.words import means_no_value, parse_list, parse_milliseconds
 from corolistener.sim.checkers import checker
 from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import read_quorum
@@ -79,7 +79,7 @@ class Story:
 
 def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) -> Options:
     """Return the options for `count` nodes. `named` holds the arguments of the form name=value. Raises ValueError."""
-    timing = {name: milliseconds(value, bare="ms") for name, value in named.items() if name.endswith("_ms")}
+    timing = {name: parse_milliseconds(value, bare="ms") for name, value in named.items() if name.endswith("_ms")}
     if unknown := sorted(timing.keys() - {each.name for each in fields(Timing)}):
         raise ValueError(f"no timing value named {unknown[0]!r}")
     options = Options(
@@ -89,7 +89,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         commits=int(named["commits"]) if "commits" in named else None,
         two_node="two_node" in words,
         xapi="xapi" in words or "xapi" in named,
-        xapi_timeout_ms=milliseconds(named.get("xapi", "0s")),
+        xapi_timeout_ms=parse_milliseconds(named.get("xapi", "0s")),
         repeats=int(named.get("repeats", 0)),
         quorum=read_quorum(words),
         disk=DiskConfig(arbiter="arbiter" in words, prefer=named.get("prefer", "master")) if "disk" in words else None,
@@ -205,13 +205,13 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
     def do_nodes(self, count: str, *words: str) -> None:
         named = dict(word.split("=", 1) for word in words if "=" in word)
-        priorities = [int(text) if text != "-" else None for text in listed(named.get("priority", "50,40,30,20,10"))]
+        priorities = [int(text) if text != "-" else None for text in parse_list(named.get("priority", "50,40,30,20,10"))]
         if not 1 <= int(count) <= len(priorities):
             raise ValueError(f"{count} nodes need as many priorities, and there are {len(priorities)}: priority=50,40,...")
         options = cluster_options(count, words, named)
         replication = named["replication"].split(",") if "replication" in named else ()
         seed = int(named["seed"]) if "seed" in named else None
-        later = [NodeId(int(each.removeprefix("n"))) for each in listed(named.get("later", ""))]
+        later = [NodeId(int(each.removeprefix("n"))) for each in parse_list(named.get("later", ""))]
         self.world = cluster.world(priorities[: int(count)], options, replication, seed, later)
         self.heard = 0
 
@@ -232,12 +232,12 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         raise checker.Violated(f"did not settle: {why}")
 
     def do_advance(self, duration: str) -> None:
-        self.w.pass_time(milliseconds(duration))
+        self.w.pass_time(parse_milliseconds(duration))
 
     def do_power_at(self, duration: str, name: str) -> None:
         """Switch the node on at this simulated time."""
         node = self._node(name)
-        self.w.heap.at(milliseconds(duration), lambda: self.w.power_on(node))
+        self.w.heap.at(parse_milliseconds(duration), lambda: self.w.power_on(node))
 
     def do_at(self, *words: str) -> None:
         """Inject a fault at a given time, or when a condition holds. See sim/faults/registry for the syntax."""
@@ -245,7 +245,7 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
     def do_until(self, duration: str) -> None:
         """Run the simulation until the given simulated time."""
-        self.w.heap.run(milliseconds(duration))
+        self.w.heap.run(parse_milliseconds(duration))
 
     def do_heal_everything(self, *absent: str) -> None:
         """Clear all network, disk, device, machine and daemon faults."""
@@ -393,7 +393,7 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
             key, _, value = word.partition("=")
             if key == "lease":
                 timing = self.w.daemons[self._node(name)].config.timing
-                changes["timing"] = replace(timing, lease_ms=milliseconds(value))
+                changes["timing"] = replace(timing, lease_ms=parse_milliseconds(value))
             else:
                 changes[key] = _cloud(value) if key == "cloud" else value == "on"
         self.w.configure(self._node(name), **changes)
@@ -461,11 +461,11 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         return NodeId(int(name.removeprefix("n")))
 
     def _nodes(self, names: tuple[str, ...] | list[str]) -> list[NodeId]:
-        return [self._node(name) for name in listed(" ".join(names))]
+        return [self._node(name) for name in parse_list(" ".join(names))]
 
 
 def _cloud(text: str) -> CloudAddress | None:
-    return None if clears(text) else CloudAddress(text, 32, "vmbr0")
+    return None if means_no_value(text) else CloudAddress(text, 32, "vmbr0")
 
 
 EDITS: dict[str, Callable[[bytes, str], bytes]] = {

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.ids import NodeId
-from corolistener.settings.words import milliseconds
+from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.world import serving
 from corolistener.sim.world.world import World
 
@@ -20,7 +20,7 @@ class SettingsVerbs:
     def do_share(self, name: str, *words: str) -> None:
         """Change the shared settings at this node. The words set durations, as in lease_ms=9000."""
         pairs = (word.partition("=") for word in words)
-        self.w.shared.ask(_node(name), {key: milliseconds(value, bare="ms") for key, _, value in pairs})
+        self.w.shared.ask(_node(name), {key: parse_milliseconds(value, bare="ms") for key, _, value in pairs})
 
     def do_shared_file(self, name: str, version: str) -> None:
         """Give a node that is off a file of shared settings, as `init` does."""

@@ -57,7 +57,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.settings.words import milliseconds
+from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
 from corolistener.sim.faults.site import cold_start
@@ -209,8 +209,8 @@ class VmVerbs:
         The guest misses the button while it boots or is paused, and always if it is deaf. Its shutdown takes the time `ends`.
         """
         named = dict(word.partition("=")[::2] for word in words)
-        boots_ms = None if "deaf" in named else milliseconds(named.get("boots", "0s"))
-        self.vm_world.users.buttons[VmName(name)] = Button(boots_ms, milliseconds(named.get("ends", "2s")))
+        boots_ms = None if "deaf" in named else parse_milliseconds(named.get("boots", "0s"))
+        self.vm_world.users.buttons[VmName(name)] = Button(boots_ms, parse_milliseconds(named.get("ends", "2s")))
 
     def do_ends(self) -> None:
         """Show how each guest has ended so far."""

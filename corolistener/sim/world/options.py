@@ -26,7 +26,7 @@ from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.protocol.requests import Policy
 from corolistener.ids import NodeId, VmName
-from corolistener.settings.words import NONE, listed, milliseconds
+from corolistener.settings.words import NONE, parse_list, parse_milliseconds
 from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.machine.instances import uuid_of
 from corolistener.sim.world import vocabulary
@@ -176,11 +176,11 @@ def read_options(words: Sequence[str]) -> VmOptions:
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
     usual = VmOptions()
-    memory = [gib_kib(text) for text in listed(named.get("memory", "64G"))]
+    memory = [gib_kib(text) for text in parse_list(named.get("memory", "64G"))]
     return VmOptions(
         watchdog_ms=(span_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
         agents="agents" in named,
-        proofs=tuple(map(ProofKind, listed(named["proofs"]))) if "proofs" in named else usual.proofs,
+        proofs=tuple(map(ProofKind, parse_list(named["proofs"]))) if "proofs" in named else usual.proofs,
         boots_after_ms=span_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
         memory_kib=memory[0],
         memories=tuple((NodeId(number), kib) for number, kib in enumerate(memory, 1)),
@@ -203,10 +203,10 @@ def read_options(words: Sequence[str]) -> VmOptions:
         tolerate=int(named.get("tolerate", 0)),
         refuses_overcommit="only-warn" not in named,
         voluntary=VoluntaryConfig(
-            "return" in named, named.get("balance", "off"), hold_off_ms=milliseconds(named.get("hold-off", "60s"))
+            "return" in named, named.get("balance", "off"), hold_off_ms=parse_milliseconds(named.get("hold-off", "60s"))
         ),
         memory_overcommit_percent=int(named.get("overcommit", 100)),
-        shutdown_ms=milliseconds(named.get("shutdown-timeout", f"{usual.shutdown_ms}ms")),
+        shutdown_ms=parse_milliseconds(named.get("shutdown-timeout", f"{usual.shutdown_ms}ms")),
         storage_ms=(span_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
         disk_storage=STORAGE * ("disk-on-storage" in named),
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,
@@ -214,14 +214,14 @@ def read_options(words: Sequence[str]) -> VmOptions:
         mirrors=_mirror_hosts(named.get("mirrors")),
         mirror_link="mirror-link" in named,
         verify_days=int(named.get("verify-days", "0")),
-        resync_ms=max(1, milliseconds(named.get("resync", f"{usual.resync_ms}ms"))),
+        resync_ms=max(1, parse_milliseconds(named.get("resync", f"{usual.resync_ms}ms"))),
     )
 
 
 def _mirror_hosts(text: str | None) -> tuple[NodeId, ...]:
     if text is None:
         return ()
-    return tuple(NodeId(int(each.removeprefix("n"))) for each in listed(text or "n1,n2"))
+    return tuple(NodeId(int(each.removeprefix("n"))) for each in parse_list(text or "n1,n2"))
 
 
 def _hold_ms(text: str | None) -> int | None:
@@ -243,7 +243,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
     options = dict(word.split("=", 1) for word in words)
 
     def names(key: str) -> frozenset[str]:
-        return frozenset(listed(options.get(key, "")))
+        return frozenset(parse_list(options.get(key, "")))
 
     policy = read_policy(words)
     needed = [each.replace(":", " ") for each in names("needs")] + [need_texts.mirror_need(each) for each in names("mirrors")]
@@ -268,7 +268,7 @@ def read_policy(words: Sequence[str]) -> Policy:
 
     `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no] [manage=yes|no]`
     """
-    given = {key: listed(text) for key, _, text in (word.partition("=") for word in words)}
+    given = {key: parse_list(text) for key, _, text in (word.partition("=") for word in words)}
     scores = (each.removeprefix("n").replace("=", ":").partition(":") for each in given.get("prefer", ()))
     vocabulary.check(given.get("failback", ()), "yes no")
     values: dict[str, Any] = {
@@ -287,7 +287,7 @@ def span_ms(text: str) -> int | None:
     """Parse a duration such as 300ms or 5s. Returns ms, or None for `none`, `off` and `never`. Raises ValueError."""
     if text in (NONE, "off", "never"):
         return None
-    return milliseconds(text, bare="s")
+    return parse_milliseconds(text, bare="s")
 
 
 def gib_kib(text: str) -> int:

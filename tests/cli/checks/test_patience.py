@@ -132,7 +132,7 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
 
 def test_settings_on_a_disk_that_hangs(typed: Type, root: Path, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
     silent = wait_at_most(0.1, monkeypatch)
-    monkeypatch.setattr(check.settings_module, "examine", lambda _: over.wait(LIMIT_S))
+    monkeypatch.setattr(check.settings_module, "load_with_diagnostics", lambda _: over.wait(LIMIT_S))
     got = typed("check")
     assert got.out == f"error    settings: {root}/corolistener.toml: a disk: {silent}, and nothing else is checked\n"
     assert got.status == 1

@@ -26,4 +26,4 @@ def test_a_host_that_is_reset_before_xapis_timeout_is_named(fencing, watchdog_ms
     status = {"xapi": "online", "nodes": [{"id": 1, "watchdog_ms": None}, {"id": 2, "watchdog_ms": watchdog_ms}]}
     texts = [each.text for each in xapi.check_config_files(SimpleNamespace(settings=settings, status=status))]
     assert [text.partition(":")[0] for text in texts if "watchdog" in text] == said
-    assert settings.xapi_mode().patient == (not fencing)
+    assert settings.xapi_config().patient == (not fencing)

@@ -31,7 +31,7 @@ def test_verbs_that_need_settings_use_the_last_good_ones(typed: Type, root: Path
     file = root / "corolistener.toml"
     good = file.read_text().replace("[paths]", f'[paths]\nstate = "{root}/state"')
     file.write_text(good)
-    last_good.keep(schema.load(str(file)), str(file))
+    last_good.save(schema.load(str(file)), str(file))
     (root / "corosync.conf").write_text("totem {\n}\n")
     file.write_text(good + "[[[[")
     got = typed("config", "show")
@@ -40,5 +40,5 @@ def test_verbs_that_need_settings_use_the_last_good_ones(typed: Type, root: Path
 
 
 def test_the_usual_file_may_be_for_root_alone(tmp_path: Path) -> None:
-    assert last_good.daemons_directory(None) == schema.Paths().run
-    assert last_good.daemons_directory(str(tmp_path / "another")) is None
+    assert last_good.guess_run_directory(None) == schema.Paths().run
+    assert last_good.guess_run_directory(str(tmp_path / "another")) is None

@@ -37,7 +37,7 @@ def store(root: Path) -> Path:
 
 
 def append(root: Path, *events: tuple[str, dict[str, str], tuple[str, ...]]) -> None:
-    place = load(str(root / "corolistener.toml")).events()
+    place = load(str(root / "corolistener.toml")).event_store_location()
     assert place is not None
     recorder = Recorder(place, Limits(36_500, 1000), Origin(2, "boot"), lambda code, **fields: pytest.fail(f"{code} {fields}"))
     for number, (code, fields, nodes) in enumerate(events):

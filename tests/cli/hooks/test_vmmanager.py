@@ -15,7 +15,7 @@ from corolistener.cli.checks import vmmanager as check_vmmanager
 from corolistener.cli.checks import vms as check_vms
 from corolistener.cli.checks.findings import Found
 from corolistener.cli.hooks.vmmanager import Host, allowed_hosts
-from corolistener.settings.schema import Locks, Paths, Service, Settings, Vmmgr, Vms, shipped_hook
+from corolistener.settings.schema import Locks, Paths, Service, Settings, Vmmgr, Vms, shipped_hook_path
 
 
 @pytest.fixture(autouse=True)
@@ -124,7 +124,7 @@ def test_a_record_that_stays_wrong_fails_the_call(typed: Type, root: Path, monke
     [
         ({}, {}, "error", "both VMmanager and corolistener would relocate"),
         ({"placed": "/p"}, {}, "error", "does not load its database replica"),
-        ({"placed": "/p", "moved": shipped_hook("moved")}, {}, "error", "does not load its database replica"),
+        ({"placed": "/p", "moved": shipped_hook_path("moved")}, {}, "error", "does not load its database replica"),
         ({"placed": "/p", "moved": "/m"}, {}, "ok", "only corolistener relocates"),
         ({"placed": "/p", "moved": "/m"}, {"locks": Locks("/run")}, "error", "looks for the lock files in /tmp"),
         ({"placed": "/p", "relocate": "/r"}, {}, "ok", "only VMmanager relocates"),

@@ -38,7 +38,7 @@ def here(root, daemon):
             if node.conflicts:
                 node.conflicts -= 1
                 raise RequestRefused("conflict", "changed meanwhile")
-            text = shared.stamped(args["text"], load().shared.id.version + 1, "node 1")
+            text = shared.add_version_header(args["text"], load().shared.id.version + 1, "node 1")
             try:
                 effect.validate_and_stage(text)
             except ConfigError as error:
@@ -117,7 +117,7 @@ def test_the_own_file_overrides_and_is_not_changed(typed, here):
 def test_a_mistake_gets_one_line_and_changes_nothing(typed, here, monkeypatch, words, why):
     monkeypatch.setattr("sys.stdin", io.StringIO(""))
     got = typed(*words.replace("ID", here.id).split())
-    assert (got.status in (1, 2), got.err.count("\n"), here.store.installed()) == (True, 1, b"")
+    assert (got.status in (1, 2), got.err.count("\n"), here.store.read_installed()) == (True, 1, b"")
     assert why in got.err
     assert "hunter2" not in got.err
 
@@ -149,7 +149,7 @@ def test_an_edit_keeps_comments_and_a_refused_text(typed, here, root, monkeypatc
     monkeypatch.setenv("VISUAL", "printf '[fencing]\\n# why\\nmargin_ms = 1200\\n' >>")
     assert typed("settings", "edit").status == 0
     assert typed("settings", "set", "fencing.margin_ms=1300").status == 0
-    assert b"# why\nmargin_ms = 1300\n" in here.store.installed()
+    assert b"# why\nmargin_ms = 1300\n" in here.store.read_installed()
     assert not list(root.glob("run/edit-*"))
     monkeypatch.setenv("VISUAL", "echo 'grace = 1' >>")
     got = typed("settings", "edit")
@@ -183,11 +183,11 @@ def test_every_layout_can_be_edited(text):
 def test_a_node_keeps_its_last_versions_and_a_manual_edit(here):
     store = SharedStore(here.load())
     for version in range(1, KEPT + 3):
-        store.stage(text := shared.stamped("[vms]\ntolerate = 1\n", version, "node 1"))
+        store.stage_offer(text := shared.add_version_header("[vms]\ntolerate = 1\n", version, "node 1"))
         assert store.install(text) is None
-    assert (store.versions()[0], len(list(store.directory.iterdir()))) == (3, KEPT)
+    assert (store.kept_versions()[0], len(list(store.directory.iterdir()))) == (3, KEPT)
     store.path.write_bytes(edited := text + b"# by hand\n")
-    assert store.find(shared.identity(text).sha256) == text
+    assert store.find_by_checksum(shared.version_and_checksum(text).sha256) == text
     assert store.install(text).read_bytes() == edited
 
 
@@ -217,7 +217,7 @@ def test_a_node_keeps_its_last_versions_and_a_manual_edit(here):
 def test_a_value_is_stored_as_earlier_releases_read_it(typed, here, word, stored):
     assert typed("settings", "set", word).status == 0
     table, key = word.partition("=")[0].split(".")
-    assert tomllib.loads(shared.read(here.load().shared.path).decode())[table][key] == stored
+    assert tomllib.loads(shared.read_installed(here.load().shared.path).decode())[table][key] == stored
 
 
 def test_none_removes_an_optional_value_and_is_never_a_name(typed, here, monkeypatch):
@@ -248,7 +248,7 @@ real_agents = pytest.mark.skipif(not Path("/usr/sbin", IPMI).exists(), reason="f
 def test_an_agent_that_cannot_work_is_refused(typed, here, monkeypatch, words, why):
     monkeypatch.setattr("sys.stdin", io.StringIO("hunter2\n"))
     got = typed("fence", "agent", "add", here.id, *words.split())
-    assert (got.status, got.err.count("\n"), here.store.installed()) == (1, 1, b"")
+    assert (got.status, got.err.count("\n"), here.store.read_installed()) == (1, 1, b"")
     assert why in got.err
     assert "hunter2" not in got.err
 

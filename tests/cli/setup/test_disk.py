@@ -140,7 +140,7 @@ def test_init_refuses_before_it_changes_anything_and_formats_last(typed, root, d
 )
 def test_wrong_settings(tmp_path, lines, why):
     (tmp_path / "settings").write_text(f"[disk]\n{lines}\n")
-    assert why in schema.problems(str(tmp_path / "settings"))[0].why
+    assert why in schema.find_problems(str(tmp_path / "settings"))[0].why
 
 
 @pytest.fixture

@@ -211,7 +211,7 @@ def test_the_answers_become_the_shared_settings(tmp_path: Path) -> None:
     assert (found.service.unit, found.vms.uri) == ("web.service", "qemu:///system")
     assert found.vms.shared_storage == ("/srv/vms", "rbd")
     assert (found.shared.id.version, len(found.shared.keys)) == (1, len(wanted))
-    assert path.read_bytes() == Path(schema.shipped("conf/corolistener.toml")).read_bytes()
+    assert path.read_bytes() == Path(schema.shipped_file_path("conf/corolistener.toml")).read_bytes()
     assert steps.first_shared_settings(args, {}) is None
     path.write_text('[cloud]\nip = "192.0.2.11"\n')
     with pytest.raises(RequestRefused, match=r"has another cloud\.ip, and is not overwritten"):

@@ -128,13 +128,13 @@ def test_the_colons_of_an_address_in_vmmgr_conf_are_kept(tmp_path: Path) -> None
     ids=lambda value: ascii(value[:20]),
 )
 def test_a_mistake_in_the_settings_is_named(tmp_path: Path, line: str, cause: str) -> None:
-    (problem,) = schema.problems(written(tmp_path / "toml", f"[cloud]\n{line}{NOWHERE}"))
+    (problem,) = schema.find_problems(written(tmp_path / "toml", f"[cloud]\n{line}{NOWHERE}"))
     assert (problem.line, cause in problem.why, "hunter2" in str(problem)) == (2, True, False), problem
 
 
 @pytest.mark.parametrize(("value", "hint"), [('"2500"', True), ('"-1"', False), ('"soon"', False)])
 def test_a_number_in_quotes_is_named(tmp_path: Path, value: str, hint: bool) -> None:
-    (problem,) = schema.problems(written(tmp_path / "toml", f"[fencing]\ngrace_ms = {value}{NOWHERE}"))
+    (problem,) = schema.find_problems(written(tmp_path / "toml", f"[fencing]\ngrace_ms = {value}{NOWHERE}"))
     assert problem.why.endswith("; write 2500 without quotes") == hint
 
 
@@ -144,9 +144,9 @@ def test_limits_do_not_count_strings_and_comments(tmp_path: Path) -> None:
 
 
 def test_many_mistakes_cost_one_search_for_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    searches, search = [], reader.lines_of
-    monkeypatch.setattr(reader, "lines_of", lambda text: searches.append(1) or search(text))
-    found = schema.problems(written(tmp_path / "toml", "[cloud]\n" + "".join(f"k{n} = 1\n" for n in range(5000))))
+    searches, search = [], reader.index_key_lines
+    monkeypatch.setattr(reader, "index_key_lines", lambda text: searches.append(1) or search(text))
+    found = schema.find_problems(written(tmp_path / "toml", "[cloud]\n" + "".join(f"k{n} = 1\n" for n in range(5000))))
     assert (len(found), len(searches), found[0].line) == (101, 1, 2)
     assert "stopped after 100 errors" in found[-1].why
 

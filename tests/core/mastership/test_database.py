@@ -5,7 +5,7 @@ import pytest
 from corolistener.core.mastership import replicas
 from corolistener.core.model.config import MaxLag
 from corolistener.ids import NodeId
-from corolistener.settings.types import LAG, max_lag
+from corolistener.settings.types import LAG, parse_max_lag
 from corolistener.sim.runs.script import Teller
 from corolistener.wire import values
 
@@ -58,7 +58,7 @@ def test_the_floor_stays_when_the_standby_that_raised_it_is_gone() -> None:
     ],
 )
 def test_max_lag_is_a_time_or_a_size(given: object, limit: MaxLag) -> None:
-    assert max_lag(LAG.accept(given)) == limit
+    assert parse_max_lag(LAG.accept(given)) == limit
 
 
 @pytest.mark.parametrize("given", ["", "soon", "-1", -1, "61min", "1.5MB", "1TB", True, 1.5, []])

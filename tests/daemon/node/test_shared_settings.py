@@ -52,11 +52,13 @@ def test_a_reload_changes_every_key_except_those_that_wait_for_a_restart() -> No
     started = Settings()
     fresh = replace(started, **{name: table(*["other"] * len(fields(table))) for name, table in TABLES.items()})
     after = settings_after_reload(fresh, started)
-    changed = {key for key in KNOWN.keys(LIVE | RESTART | STOP) if attrgetter(key)(after) == "other"}
-    assert changed == set(KNOWN.keys(LIVE | STOP)) >= {"vms.tolerate", "control.shutdown_timeout_ms"}
+    changed = {key for key in KNOWN.keys_with_traits(LIVE | RESTART | STOP) if attrgetter(key)(after) == "other"}
+    assert changed == set(KNOWN.keys_with_traits(LIVE | STOP)) >= {"vms.tolerate", "control.shutdown_timeout_ms"}
     assert (after.cluster.pull_port, after.store.url, after.vms.uri) == (started.cluster.pull_port, None, None)
-    assert list(keys_awaiting_restart(fresh, started)) == KNOWN.keys(RESTART | STOP)
+    assert list(keys_awaiting_restart(fresh, started)) == KNOWN.keys_with_traits(RESTART | STOP)
 
 
 def test_the_advice_to_stop_is_given_for_the_keys_that_need_it() -> None:
-    assert [key for key in KNOWN.keys(RESTART | STOP) if key.startswith(settings_text.WATCHDOG)] == KNOWN.keys(STOP)
+    assert [
+        key for key in KNOWN.keys_with_traits(RESTART | STOP) if key.startswith(settings_text.WATCHDOG)
+    ] == KNOWN.keys_with_traits(STOP)

@@ -18,9 +18,9 @@ from corolistener.core.protocol.events import Result
 from corolistener.effects.vm.storages import exclusively_written_images
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.ids import Instant, NodeId, Ticket, VmName
-from corolistener.settings.schema import shipped_hook
+from corolistener.settings.schema import shipped_hook_path
 
-HOOK = shipped_hook("storage")
+HOOK = shipped_hook_path("storage")
 MOUNTS = "/dev/sda1 / ext4 rw 0 0\n[fd00::1]:/a /srv/my\\040vms nfs4 rw 0 0\nold:/b /srv/v3 nfs rw 0 0\n"
 MOUNTS += "old:/c /srv/free nfs rw,nolock 0 0\n"
 STATE = '- 0x01: {{ type: {}, access: rw, deny: --, superblock: "fd:10:13649", filename: "vms/{}", owner: "open id:\\x00" }}\n'
