@@ -18,7 +18,7 @@ from corolistener.core.protocol.log_codes import Note
 from corolistener.errors import ConfigError
 from corolistener.host import text_files
 from corolistener.sim.faults.vms import VMS_MOST
-from corolistener.sim.heap import collect_seldom
+from corolistener.sim.heap import collect_garbage_less_often
 from corolistener.sim.runs import seeds
 from corolistener.sim.runs.script import Block, Teller, parse, shown
 from corolistener.sim.world.world import World
@@ -230,11 +230,11 @@ def _diff_lines(written: list[str], now: list[str]) -> Iterator[str]:
 
 
 def _play_seed(seed: int, nodes: tuple[int, int], faults_ms: int, vms: int, teller: _Text) -> int:
-    plan = seeds.draw(seed, nodes, faults_ms, vms)
-    for line in plan.head():
+    plan = seeds.draw_plan(seed, nodes, faults_ms, vms)
+    for line in plan.summary_lines():
         teller.print_line(line)
-    collect_seldom()
-    played = seeds.play(plan)
+    collect_garbage_less_often()
+    played = seeds.play_plan(plan)
     _Seen(teller).print_new_entries(played.world)
     if played.violation is not None:
         teller.print_verdict(False, played.violation)

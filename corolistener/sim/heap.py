@@ -24,15 +24,15 @@ class Heap:
     def after(self, delay: int, call: Call) -> None:
         self.at(self.now + delay, call)
 
-    def fail(self, error: Exception) -> None:
-        """Make `run` raise this error before the simulated time advances."""
+    def abort_run(self, error: Exception) -> None:
+        """Make `run_until` raise this error before the simulated time advances."""
 
-        def call() -> None:
+        def raise_error() -> None:
             raise error
 
-        self.after(0, call)
+        self.after(0, raise_error)
 
-    def run(self, until: int) -> None:
+    def run_until(self, until: int) -> None:
         """Advance the simulated time, and run all callbacks that are due up to and including `until`."""
         while self._calls and self._calls[0][0] <= until:
             self.now, _, call = heapq.heappop(self._calls)
@@ -40,7 +40,7 @@ class Heap:
         self.now = until
 
 
-def collect_seldom() -> None:
+def collect_garbage_less_often() -> None:
     """Run the garbage collector less often. Use this in a process that simulates one large cluster.
 
     Garbage collection would take a sixth of the run time and free very little, because nearly all objects live until the
@@ -55,7 +55,7 @@ class Chance:
     def __init__(self, seed: int | None = None) -> None:
         self.dice = Random(seed) if seed is not None else None
 
-    def vary(self, usual: int, least: int, most: int) -> int:
+    def draw_between(self, usual: int, least: int, most: int) -> int:
         if self.dice is None:
             return usual
         return least + int(self.dice.random() * (most - least + 1))  # hot path (every delivery); randint is 3 times slower

@@ -17,7 +17,7 @@ from unittest import mock
 from bench import swarm
 from bench.figures import Figure
 from corolistener.ids import NodeId
-from corolistener.sim.heap import collect_seldom
+from corolistener.sim.heap import collect_garbage_less_often
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.world.nodes import Daemon, Watched
 from corolistener.sim.world.options import VmOptions
@@ -78,7 +78,7 @@ def lose(made: World, victim: NodeId, meter: Meter) -> None:
     """Cut a node's power, and run until the other nodes are full or run all of its VMs."""
     options, running = made.vm_world.options, made.vm_world.executions.at
     expected = min(len(made.vm_world.users.vms), (len(made.machines) - 1) * (options.memory_kib // swarm.VM_KIB))
-    deliver, decode = made.totem._taken, meter.charging(lambda _, item: item.read(), lambda node, _: node)
+    deliver, decode = made.totem._receive_item, meter.charging(lambda _, item: item.decode_once(), lambda node, _: node)
 
     def taken(node: NodeId, item: Any) -> Any:  # the simulator shares decoded messages between its nodes
         if item.data is not None:
@@ -90,7 +90,7 @@ def lose(made: World, victim: NodeId, meter: Meter) -> None:
         daemon.pump.speech.decode, daemon.pump.journal.most = wire.decode, 500
         daemon.pump.journal.newer.entries.clear()
     with ExitStack() as stack:
-        stack.enter_context(mock.patch.object(made.totem, "_taken", taken))
+        stack.enter_context(mock.patch.object(made.totem, "_receive_item", taken))
         for name in ("process_events", "next_deadline"):
             charged = meter.charging(getattr(Watched, name), lambda pump, *_: pump.core.me)
             stack.enter_context(mock.patch.object(Watched, name, charged))
@@ -118,7 +118,7 @@ def _round(number: int) -> float:
 
 def _rounds(vms: int, room: float, rounds: int) -> tuple[float, ...]:
     global _made
-    collect_seldom()
+    collect_garbage_less_often()
     _made = filled(vms, room)
     gc.freeze()  # a daemon does not have the other nodes on its heap
     with multiprocessing.get_context("fork").Pool(1, maxtasksperchild=1) as pool:

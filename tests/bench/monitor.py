@@ -49,7 +49,7 @@ def filled(root: Path) -> Recorded:
     """Return a large cluster. Its store has the incident of a small one, because recording 64 nodes would take long."""
     cluster = Recorded(root, "nodes 3", "vms boots=never agents", "boot", "settle", "vm create v1 v2 v3 on n1", "settle")
     cluster.chronicled.play("kill n1", "advance 30s")
-    swarm.collect_seldom()
+    swarm.collect_garbage_less_often()
     cluster.teller.world = swarm.booted(NODES)
     state = cluster.node.core.state
     drawn = many(VMS, sorted(state.group.peers))

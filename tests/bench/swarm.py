@@ -14,7 +14,7 @@ from typing import NamedTuple
 from bench.figures import Figure
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.heap import collect_seldom
+from corolistener.sim.heap import collect_garbage_less_often
 from corolistener.sim.runs import cluster
 from corolistener.sim.world.options import GIB, STORAGE, Options, VmOptions
 from corolistener.sim.world.world import World
@@ -44,7 +44,7 @@ COSTS = (("processor time", "s"), ("virtual time", "s"), ("ring traffic", "kB"),
 
 def booted(nodes: int, vms: VmOptions = ROOMY) -> World:
     """Return a running cluster without VMs."""
-    made = cluster.world([None] * nodes, Options(vms=vms), seed=1)
+    made = cluster.build_world([None] * nodes, Options(vms=vms), seed=1)
     for node in made.machines:
         made.power_on(node)
     made.pass_time(BOOT_MS)
@@ -57,7 +57,7 @@ def adopt(made: World, vms: int) -> None:
     first, limit = len(made.vm_world.users.vms), made.heap.now + LIMIT_MS
     for number in range(first, first + vms):
         vm, at = Vm(VmName(f"v{number}"), VM_KIB, 1, storages=frozenset({STORAGE})), NodeId(1 + number % len(made.machines))
-        made.heap.after((number - first) * STARTS_MS // vms, partial(made.vm_world.create, vm, at))
+        made.heap.after((number - first) * STARTS_MS // vms, partial(made.vm_world.create_vm_by_hand, vm, at))
     while not _adopted(made, first + vms):
         assert made.heap.now < limit, f"{vms} VMs are not adopted within {LIMIT_MS} ms"
         made.pass_time(LOOK_MS)
@@ -78,7 +78,7 @@ def sent(made: World) -> int:
 
 
 def cost(nodes: int, vms: int) -> Cost:
-    collect_seldom()
+    collect_garbage_less_often()
     made = booted(nodes)
     began, before = time.process_time(), sent(made)
     adopt(made, vms)

@@ -48,7 +48,7 @@ def test_the_traffic_for_one_more_vm_does_not_depend_on_the_others() -> None:
         made.pass_time(4000)
         before, until = swarm.sent(made), made.heap.now + 1500
         swarm.adopt(made, 1)
-        made.heap.run(until)
+        made.heap.run_until(until)
         return swarm.sent(made) - before
 
     assert traffic(150) < 1.2 * traffic(30)

@@ -38,12 +38,12 @@ def test_the_word_for_a_node_selects_that_node(names: dict[int, str], words: lis
 @pytest.fixture
 def scene(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
     """The nodes 1, 2 and 3 are called n0, n1 and n2, so an id in a text points at the wrong machine. Stories count by id."""
-    plain = cluster.text
+    plain = cluster.corosync_conf_text
 
     def shifted(*args: object, **options: object) -> bytes:
         return re.sub(rb"name: n(\d)", lambda found: b"name: n%d" % (int(found[1]) - 1), plain(*args, **options))
 
-    monkeypatch.setattr(cluster, "text", shifted)
+    monkeypatch.setattr(cluster, "corosync_conf_text", shifted)
     with simulated(str(root / "run"), *BEGIN) as scene:
         yield scene
 

@@ -17,7 +17,7 @@ from corolistener.engine import arrival
 from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.machine.instances import with_disks
 from corolistener.sim.world import by_hand, outside, user_migrations
-from corolistener.sim.world.options import read_vm
+from corolistener.sim.world.options import parse_vm
 
 from .cases import CALLS, CHORES, COMMANDS, NOTHING, RELEASES, REQUESTS, VIRSH, VM, Cluster
 from .record import ASLEEP, PAUSED, RUNS, Guest, Machines, Record, Reply, Step
@@ -77,7 +77,7 @@ class Recorder:
     def _ignore(self, *_) -> None:
         pass
 
-    before = begins = after = created = decided = said = happens = _ignore
+    before = begins = on_conf_changed = on_vm_created = on_message_decided = on_message_sent = happens = _ignore
 
 
 def _seen(host: int, instance) -> Guest:
@@ -112,7 +112,7 @@ class Site:
         self.busy_until = 0
         self.vms.options = replace(self.vms.options, locks=False)  # a lock on the image would hide a double run
         disk = self.room.make_disk(VM, self.home).split()
-        self.vms.create(with_disks(read_vm(VM, ["memory=1G", "needs=bridge:vmbr0", *disk])), self.home)
+        self.vms.create_vm_by_hand(with_disks(parse_vm(VM, ["memory=1G", "needs=bridge:vmbr0", *disk])), self.home)
         self.say(f"guest {VM} ends=3s", f"fault guest-works n1 {VM} 400")
         self.room.advance(15_000)
         del self.record.history[:-1]
@@ -134,7 +134,7 @@ class Site:
         self.record.steps.append(step)
         self.world.tell(0, f"STEP {name}")
         if name == "start-force" or (name.startswith("virsh-start") and self.record.named(*RELEASES)):
-            self.vms.executions.end(VM, OUTSIDE, self.room.now)  # the operator has made sure that it runs nowhere else
+            self.vms.executions.end_interval(VM, OUTSIDE, self.room.now)  # the operator has made sure that it runs nowhere else
         if name in REQUESTS or name in CALLS:
             self._ask(step)
         elif name in VIRSH:
@@ -209,7 +209,7 @@ class Site:
                 step.replies.append(Reply(self.room.now, False, "ok", {}))
             step.replies.append(Reply(self.room.now, True, "ok" if outcome.result is Result.DONE else "failed", {}))
 
-        job = user_migrations.begin(self.vms, VM, self.cluster.other, ended)
+        job = user_migrations.begin_migration(self.vms, VM, self.cluster.other, ended)
         if job is None:
             raise Impossible
         self._later(arrival.REPORT_MS + 2 * arrival.FRESH_MS, lambda: None)
@@ -235,7 +235,7 @@ class Site:
             return "refused"
         if self.world.daemons[host].pump.core.reason_not_to_start(VM, self.world.clock(host)):
             return "refused"
-        self.vms.start(VM, host)
+        self.vms.start_vm_by_hand(VM, host)
         return "ok" if VM in self.room.instances(host) else "refused"
 
     # -- events of the guest
@@ -258,7 +258,7 @@ class Site:
         self.say(f"guest {VM} boots={uptime_ms + TROUBLE_MS}ms")
 
     def do_job(self) -> None:
-        self.hypervisor.be_busy(VM, TROUBLE_MS)
+        self.hypervisor.pause_as_busy(VM, TROUBLE_MS)
         self.busy_until = self.room.now + TROUBLE_MS
 
     def do_slow_start(self) -> None:
@@ -268,7 +268,7 @@ class Site:
     def do_second_instance(self) -> None:
         """Start the VM on the other host without libvirt's hook. That node suspends the instance before it runs."""
         other = self.vms.nodes[self.cluster.other].hypervisor
-        self.vms.start(VM, self.cluster.other)
+        self.vms.start_vm_by_hand(VM, self.cluster.other)
         second = other.instances[VM]
         self.room.advance(GAP_MS)
 
@@ -280,14 +280,14 @@ class Site:
 
     def do_begins_to_leave(self) -> None:
         """Begin a migration out of the cluster. It fails, unless a later step completes it."""
-        outside.migrate(self.vms, VM, self.home, "begins")
+        outside.take_migration_step(self.vms, VM, self.home, "begins")
         self.repairs.append(partial(self.hypervisor.abort_emigration, VM))
 
     def do_answer_lost(self) -> None:
-        outside.migrate(self.vms, VM, self.home, "hands-over")
+        outside.take_migration_step(self.vms, VM, self.home, "hands-over")
 
     def do_leaves(self) -> None:
-        outside.migrate(self.vms, VM, self.home, "ends")
+        outside.take_migration_step(self.vms, VM, self.home, "ends")
 
     def _pause(self, pause: Pause) -> None:
         self.hypervisor.suspend_by_hand(VM, pause)

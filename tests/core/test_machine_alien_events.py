@@ -15,11 +15,11 @@ from corolistener.core.model import config, edits, view
 from corolistener.core.protocol import messages
 from corolistener.core.protocol.events import Delivered, Finished, Outcome, Result, TimePassed
 from corolistener.ids import Instant, NodeId, Ticket
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 
 
 def _lived(node: int) -> tuple[Core, Instant]:
-    w = world([50, 40, 30])
+    w = build_world([50, 40, 30])
     for each in w.machines:
         w.power_on(each)
     w.pass_time(5000)

@@ -169,14 +169,14 @@ def simulated(run_dir: str, *commands: str, me: int = 1) -> Iterator[Scene]:
 @contextmanager
 def unable(xapi: Any, restart: bool) -> Iterator[None]:
     """Keep all hosts from running the health check of the simulated xapi, or its restart."""
-    able = xapi._carry_out
+    able = xapi._execute_action
 
     def carry_out(node: NodeId, action: object) -> Any:
         fails = isinstance(action, CheckXapi) and action.restart == restart
         return Outcome(Result.SUPERSEDED, "out of memory") if fails else able(node, action)
 
-    xapi._carry_out = carry_out
+    xapi._execute_action = carry_out
     try:
         yield
     finally:
-        xapi._carry_out = able
+        xapi._execute_action = able

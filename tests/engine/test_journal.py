@@ -11,13 +11,13 @@ from corolistener.engine import journal
 from corolistener.engine.journal import Journal
 from corolistener.errors import ConfigError
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 from corolistener.sim.world.world import World
 
 
 def _lived(most: int) -> World:
     """Return a cluster after a takeover, a push and a node's return. Its journals keep `most` steps."""
-    w = world([50, 40, 30], seed=7)
+    w = build_world([50, 40, 30], seed=7)
     for node in w.machines:
         w.power_on(node)
         pump = w.daemons[node].pump

@@ -14,7 +14,7 @@ def test_only_a_change_causes_a_survey_of_all_vms(tmp_path: Path, monkeypatch: p
     """Regression: the master recorded each renewal of the keeper's deadline, and then read all VMs."""
     cluster = Chronicled(tmp_path / "events", "nodes 3", "vms", "boot", "settle", "vm create a on n1", "settle")
     hypervisor, surveys, survey = cluster.teller.w.vm_world.nodes[NodeId(1)].hypervisor, [], Chronicle.record_state_changes
-    report = InstanceChanged(VmName("a"), hypervisor.observed(hypervisor.instances["a"]))
+    report = InstanceChanged(VmName("a"), hypervisor.observed_instance(hypervisor.instances["a"]))
     hypervisor.listener(report)
     cluster.play("advance 1s")
     monkeypatch.setattr(Chronicle, "record_state_changes", lambda self: surveys.append(self) or survey(self))

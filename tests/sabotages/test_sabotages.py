@@ -38,7 +38,9 @@ NO_INVARIANTS = {
     "old": "check_invariants(self.core, actions, before, now)",
     "new": "pass",
 }
-PLAY = "import sys; from corolistener.sim.runs import script; script.told(script.parse(open(sys.argv[1]).read()))"
+PLAY = (
+    "import sys; from corolistener.sim.runs import script; script.play_and_format_story(script.parse(open(sys.argv[1]).read()))"
+)
 FINDING = re.compile(r"^corolistener\S*\.Violated: .*", re.MULTILINE)
 ASSERTION = re.compile(r"assert |AssertionError|Failed: DID NOT RAISE|corolistener\S*\.Violated")
 MISFIT = re.compile(r"\b(Import|ModuleNotFound|Syntax|Indentation|Name|UnboundLocal|Attribute|Type)Error[:(]")

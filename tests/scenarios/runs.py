@@ -5,7 +5,7 @@ from dataclasses import replace
 from sim.runs import aimed, losses
 from sim.runs.shrink import shrink
 
-from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw, play
+from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw_plan, play_plan
 from corolistener.sim.runs.seeds_defaults import FIRST_SEED
 
 REPEATS = 200
@@ -19,7 +19,7 @@ def usual(count: int) -> range:
 
 def passes(seed: int, vms: int = 0, nodes: tuple[int, int] = (NODES_LEAST, 5), copies: bool = False) -> None:
     """Play one random run. Raises AssertionError if a checker finds a violation."""
-    _passes(draw(seed, nodes, FAULTS_MS, vms), f"--nodes {nodes[0]}-{nodes[1]}" + f" --vms {vms}" * bool(vms), copies)
+    _passes(draw_plan(seed, nodes, FAULTS_MS, vms), f"--nodes {nodes[0]}-{nodes[1]}" + f" --vms {vms}" * bool(vms), copies)
 
 
 def passes_aimed(aim: str, seed: int, copies: bool = False) -> None:
@@ -30,7 +30,7 @@ def passes_aimed(aim: str, seed: int, copies: bool = False) -> None:
 def _passes(plan: Plan, options: str, copies: bool) -> None:
     plan = replace(plan, options=replace(plan.options, repeats=REPEATS * copies))
     for each in (plan, losses.twin(plan)) if copies else (plan,):
-        if play(each).violation is not None:
+        if play_plan(each).violation is not None:
             shortest, violation = shrink(each)
             again = f"scripts/sim --from {plan.seed} --seeds 1 {options}"
-            raise AssertionError(f"{violation}\nagain: {again}\n{shortest.story(violation)}")
+            raise AssertionError(f"{violation}\nagain: {again}\n{shortest.format_as_story(violation)}")

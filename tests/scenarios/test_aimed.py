@@ -5,7 +5,7 @@ from gate import few
 from sim.runs import aimed
 
 from corolistener.sim.runs import script
-from corolistener.sim.runs.seeds import play
+from corolistener.sim.runs.seeds import play_plan
 
 from .runs import passes_aimed, usual
 
@@ -58,6 +58,6 @@ def test_failed_once(name: str) -> None:
 @pytest.mark.parametrize("aim", few(aimed.AIMS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
     plan, teller = aimed.draw(aim, ALWAYS[0]), script.Teller()
-    for block in script.parse(plan.story(aim)).blocks:
+    for block in script.parse(plan.format_as_story(aim)).blocks:
         teller.play(block.commands, block.line)
-    assert teller.w.told == play(plan).world.told
+    assert teller.w.told == play_plan(plan).world.told

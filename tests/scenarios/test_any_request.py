@@ -29,7 +29,7 @@ from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, build_vms_answer
 from corolistener.engine.journal import copy_state
 from corolistener.ids import NodeId
-from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
+from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw_plan
 from corolistener.sim.world.world import World
 
 SEEDS = 8
@@ -100,9 +100,9 @@ class Operator:
 def test_every_request_in_every_situation(enough: int) -> None:
     operator = Operator()
     for seed in range(SEEDS):
-        played = Played(draw(seed, (3, 5), FAULTS_MS, 4))
-        played.world.wait(operator, lambda node: None)
-        played.play()
+        played = Played(draw_plan(seed, (3, 5), FAULTS_MS, 4))
+        played.world.call_when(operator, lambda node: None)
+        played.play_to_end()
         if len(operator.tried) > enough:
             break
     assert len(operator.tried) > min(enough, SITUATIONS)

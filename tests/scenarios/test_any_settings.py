@@ -11,9 +11,9 @@ from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, VmName
 from corolistener.settings import schema
 from corolistener.settings.types import key_types_of
-from corolistener.sim.corosync.votequorum import read_quorum
+from corolistener.sim.corosync.votequorum import parse_quorum_options
 from corolistener.sim.runs import cluster
-from corolistener.sim.world.options import Options, VmOptions, read_vm
+from corolistener.sim.world.options import Options, VmOptions, parse_vm
 from corolistener.sim.world.world import World
 
 SEEDS = (6, 15, 21, 24, 0, 1, 2, 3)
@@ -69,28 +69,28 @@ def test_a_healthy_cluster_stays_unharmed(seed: int, tmp_path: Path) -> None:
     options = Options(
         timing=first,
         two_node="two_node" in words,
-        quorum=read_quorum(["device=1", "arbiter"] if sync_ms else []),
+        quorum=parse_quorum_options(["device=1", "arbiter"] if sync_ms else []),
         disk=drawn[0].disk.core_config() if "disk" in words else None,
         vms=VmOptions(watchdog_ms=drawn[0].fencing.watchdog_timeout_ms, agents=True, locks=True),
     )
-    world = cluster.world([50, 40, 30][:count], options)
+    world = cluster.build_world([50, 40, 30][:count], options)
     vms = world.vm_world
     assert vms is not None
     for node in world.machines:
         world.power_on(node)
     live(world, first.heartbeat_ms)
     for node in world.machines:
-        vms.create(read_vm(VmName(f"v{node}"), ()), node)
+        vms.create_vm_by_hand(parse_vm(VmName(f"v{node}"), ()), node)
     live(world, first.heartbeat_ms)
     boots = [machine.boot for machine in world.machines.values()]
 
     slowest_ms = max(each.heartbeat_ms for each in (first, shared, own))
     shortest_ms = min(each.lease_ms for each in (first, shared, own))
     options.timing = replace(first, heartbeat_ms=slowest_ms, lease_ms=shortest_ms)  # the checkers know only one timing
-    world.shared.ask(NodeId(1), asdict(shared))
+    world.shared.request_change(NodeId(1), asdict(shared))
     live(world, first.heartbeat_ms, shared.heartbeat_ms)
     assert [daemon.config.timing for daemon in world.daemons.values()] == [shared] * count
-    world.configure(dice.choice(list(world.machines)), timing=own)
+    world.reconfigure_daemon(dice.choice(list(world.machines)), timing=own)
     live(world, shared.heartbeat_ms, own.heartbeat_ms)
 
     assert [machine.boot for machine in world.machines.values() if machine.powered] == boots

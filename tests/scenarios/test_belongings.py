@@ -17,7 +17,7 @@ PAIR = "nodes 2 disk arbiter device=1"
 def played(steps, nodes=THREE, before="settle"):
     """Play the steps on a cluster with the VM `a` on n2. Return what the story says."""
     lines = f"{nodes}; vms state boots=never; boot; settle; {before}; vm create a on n2; advance 10s; {steps}; show vms; copies"
-    return script.told(script.parse("# A VM with a TPM.\n\n" + lines.replace("; ", "\n") + "\n----\n"))
+    return script.play_and_format_story(script.parse("# A VM with a TPM.\n\n" + lines.replace("; ", "\n") + "\n----\n"))
 
 
 @pytest.mark.parametrize("nodes", few([PAIR, THREE]))
@@ -72,10 +72,10 @@ settle-for-good
 
 
 def test_state_that_has_just_arrived_survives_a_cut_and_a_boot(monkeypatch):
-    script.told(script.parse(CUT_AT_THE_ARRIVAL))
+    script.play_and_format_story(script.parse(CUT_AT_THE_ARRIVAL))
     monkeypatch.setattr(receipts, "store_for_arrived_vms", lambda s: None)
     with pytest.raises(Violated, match="instead of"):
-        script.told(script.parse(CUT_AT_THE_ARRIVAL))
+        script.play_and_format_story(script.parse(CUT_AT_THE_ARRIVAL))
 
 
 def test_a_vm_without_a_copy_waits_for_its_node():

@@ -12,7 +12,7 @@ from corolistener.core.membership import view_changes
 from corolistener.core.membership.lease import Lease
 from corolistener.core.model.quorum import Quorum
 from corolistener.sim.checkers.service import ServiceChecker
-from corolistener.sim.runs.seeds import draw, play
+from corolistener.sim.runs.seeds import draw_plan, play_plan
 
 SEEDS_MOST = 10
 
@@ -53,7 +53,7 @@ def test_caught(sabotage: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(where, name, instead)
     first = FIRST_TRIED.get(sabotage, 0)
     for seed in [first, *range(SEEDS_MOST)]:
-        violation = play(draw(seed)).violation
+        violation = play_plan(draw_plan(seed)).violation
         if violation is not None:
             print(f"seed {seed}: {violation.splitlines()[0][:150]}")
             return
@@ -63,5 +63,5 @@ def test_caught(sabotage: str, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_violation_at_the_start_of_an_action_ends_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     """A lane turns an exception of its effect into a failed action. That once hid every unsafe start of the service."""
     findings = iter(["the service runs twice"])
-    monkeypatch.setattr(ServiceChecker, "before", lambda *_: next(findings, None))
-    assert "the service runs twice" in (play(draw(1)).violation or "")
+    monkeypatch.setattr(ServiceChecker, "check_before_effect", lambda *_: next(findings, None))
+    assert "the service runs twice" in (play_plan(draw_plan(1)).violation or "")

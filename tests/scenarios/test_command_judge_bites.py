@@ -46,9 +46,9 @@ SABOTAGES = [
     (followed_by(StopRequest, StopRequest("v1")), "running/member: stop", judge.HARM, "v1 shut down cleanly unasked"),
     (followed_by(StopRequest, StopRequest("web", True)), "running/member: stop", judge.HARM, "before its time"),
     (followed_by(StopRequest, StopRequest("web", True), 25_000), "ignoring-stop/member: start", judge.HARM, "withdrawn"),
-    ((Hypervisor, "press_button", lambda *_: False), "running/member: stop", judge.HARM, "would have shut down"),
+    ((Hypervisor, "press_power_button", lambda *_: False), "running/member: stop", judge.HARM, "would have shut down"),
     ((Watchdog, "close", lambda watchdog: setattr(watchdog, "feed", bool)), "running/held: nothing", judge.HARM, "n2 is reset"),
-    ((Hypervisor, "_suspend", lambda *_: None), "frozen/member: nothing", judge.ONCE, "web has run twice"),
+    ((Hypervisor, "_suspend_instance", lambda *_: None), "frozen/member: nothing", judge.ONCE, "web has run twice"),
 ]
 
 

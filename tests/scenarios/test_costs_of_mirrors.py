@@ -48,10 +48,10 @@ def test_a_cost_is_accepted_but_no_lost_write_or_double_run(allowance: Allowance
     room, ending = play.told(events.read(f"pair-mirrored: {EXAMPLES[allowance]}"), DIVIDED_BY)
     assert not ending.wrong
     assert allowance in ending.accepted
-    resource = room.world.vm_world.mirrors.named("v2")
+    resource = room.world.vm_world.mirrors.find_by_name("v2")
     resource.acknowledged |= 1 << resource.writes
     for host in room.vm_hosts:
-        room.world.vm_world.executions.begin("v2", host, room.now, rogue=False)
+        room.world.vm_world.executions.begin_interval("v2", host, room.now, rogue=False)
     room.referee.look()
     room.referee.copies.tick()
     wrong = room.referee.ending().wrong

@@ -8,7 +8,7 @@ from gate import few
 from corolistener.core.model.edits import EditNode, PushText
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 from corolistener.sim.world.world import World
 
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
@@ -17,7 +17,7 @@ SETTLES_MS = 60_000
 
 
 def _booted() -> World:
-    w = world([50, 40, 30])
+    w = build_world([50, 40, 30])
     for node in w.machines:
         w.power_on(node)
     w.pass_time(2000)
@@ -99,6 +99,6 @@ def _crashed(situation: Callable[[World], NodeId], after: int) -> bool:
                 w.power_on(other)
                 w.start_daemon(other)
             daemon.crash_after = None
-            if checker.unsettled(w) is None:
+            if checker.why_unsettled(w) is None:
                 return daemon.crashed
-    raise AssertionError(f"after a crash at action {after}: {checker.unsettled(w)}")
+    raise AssertionError(f"after a crash at action {after}: {checker.why_unsettled(w)}")

@@ -24,7 +24,7 @@ show vms
 
 @pytest.mark.parametrize(("lock", "end"), [("250s", "advance 2s"), ("never", "power n3")])
 def test_a_vm_outwaits_the_lock_on_one_node(lock: str, end: str) -> None:
-    told = script.told(script.parse(STORY.format(lock, end))).splitlines()
+    told = script.play_and_format_story(script.parse(STORY.format(lock, end))).splitlines()
     assert [line for line in told if line.startswith("a: ") or "given-up" in line] == [
         "a: placed on n1 generation=2; no instance",
         "a: placed on n1 generation=2; runs on n1 generation=2",

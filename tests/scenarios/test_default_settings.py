@@ -6,7 +6,7 @@ import pytest
 from sim.runs import aimed
 
 from corolistener.settings.schema import Settings
-from corolistener.sim.runs.seeds import Plan, Played, draw
+from corolistener.sim.runs.seeds import Plan, Played, draw_plan
 
 from . import test_aimed, test_random, test_random_vms
 
@@ -33,7 +33,7 @@ def test_most_runs_have_the_default_settings(long: bool) -> None:
 
     for plans in (
         [aimed.draw(aim, seed) for aim in aimed.AIMS for seed in seeds(test_aimed)],
-        [draw(seed) for seed in seeds(test_random)],
-        [draw(seed, vms=test_random_vms.VMS) for seed in seeds(test_random_vms)],
+        [draw_plan(seed) for seed in seeds(test_random)],
+        [draw_plan(seed, vms=test_random_vms.VMS) for seed in seeds(test_random_vms)],
     ):
         assert sum(map(has_defaults, plans)) > len(plans) / 2

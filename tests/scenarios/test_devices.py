@@ -22,7 +22,7 @@ def failing(failure: StorageFailure) -> Teller:
     teller = Teller()
     played(teller, "nodes 3", "vms", "boot", "settle", "vm create a on n3", "vm create b on n3", "settle")
     assert teller.world is not None
-    teller.world.observe(NodeId(3), StoragesChanged((failure,)))
+    teller.world.post_event(NodeId(3), StoragesChanged((failure,)))
     return teller
 
 

@@ -24,7 +24,7 @@ def site_with_two(nodes=THREE, options=AGENTS):
 
 
 def snapshot(site, wait="2s"):
-    user._redefined(site.world, 2, ["v2"])
+    user._redefine_running_vm(site.world, 2, ["v2"])
     site.play(f"advance {wait}")
 
 

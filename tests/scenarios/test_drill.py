@@ -37,9 +37,9 @@ class Drilled:
 
     def order(self, step, seconds):
         for _ in range(2 * seconds):
-            self.world.observe(1, DrillAsked(DrillOrder(2, "token", step, self.boot)))
+            self.world.post_event(1, DrillAsked(DrillOrder(2, "token", step, self.boot)))
             self.play("advance 500ms")
-            self.world.observe(2, DrillPrepared())
+            self.world.post_event(2, DrillPrepared())
 
     def drain(self):
         self.order(DrillStep.WAIT, 1)
@@ -48,7 +48,7 @@ class Drilled:
         assert self.prospect()["echo"]["why"] == ""
 
     def store(self, *result):
-        self.world.observe(1, RequestMade(999, DrillRequest(2, *result), "root"))
+        self.world.post_event(1, RequestMade(999, DrillRequest(2, *result), "root"))
         self.play("advance 10s")
 
 

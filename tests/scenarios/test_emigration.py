@@ -81,8 +81,8 @@ def test_a_move_does_not_take_an_unseen_job_for_its_own(ms):
 def test_a_migration_to_a_disarmed_member_without_the_hook_is_followed() -> None:
     teller = told("disarm n1 work", "advance 5s", "outside a n2 begins", "advance 1s", "outside a n2 ends")
     vm_world = teller.vm_world
-    vm_world.executions.end("a", OUTSIDE, teller.w.heap.now)
-    vm_world.start("a", 3)
+    vm_world.executions.end_interval("a", OUTSIDE, teller.w.heap.now)
+    vm_world.start_vm_by_hand("a", 3)
     vm_world.nodes[3].hypervisor.instances["a"].generation = 1  # a migration brings the label
     teller.play(["advance 5s", "arm n1", "advance 30s"])
     assert list(vm_world.executions.now["a"]) == [3]
@@ -95,7 +95,7 @@ def test_an_old_migration_without_a_label_does_not_block_a_start() -> None:
     hypervisor = teller.vm_world.nodes[3].hypervisor
     instance = hypervisor.instances["a"]
     instance.vm = origin.with_origin_at(with_disks(instance.vm), 3, instance.vm.definition)
-    hypervisor.changed("a")
+    hypervisor.report_instance_change("a")
     teller.vm_world.nodes[2].hypervisor.migrated["a"] = MigratedAway("a", instance.vm.uuid, 0)
     teller.play(["advance 2s", "order n1 stop a", "advance 10s", "hang n2 vm-start-fails", "order n1 start a n2"])
     teller.play(["advance 500ms", "daemon-kill n2", "works n2 vm-start-fails", "daemon-start n2", "advance 20s"])
@@ -131,7 +131,7 @@ def test_a_new_daemon_cannot_tell_a_failed_move_from_a_migration_out_of_the_clus
 
 def test_the_last_page_of_a_failed_move_leaves_no_mark() -> None:
     teller = after_a_move_without_its_last_answer()
-    teller.vm_world.nodes[2].hypervisor.changed("a")
+    teller.vm_world.nodes[2].hypervisor.report_instance_change("a")
     teller.play(["advance 100ms", "works n2 vm-resume-fails", "advance 10s"])
     assert list(teller.vm_world.executions.now["a"]) == [2]
 
@@ -139,7 +139,7 @@ def test_the_last_page_of_a_failed_move_leaves_no_mark() -> None:
 def test_a_forced_start_runs_the_vm_after_a_new_view() -> None:
     """The node's record of the VM then comes from the marked row."""
     teller = told("outside a n2 begins", "advance 1s", "outside a n2 ends", "advance 5s")
-    teller.vm_world.executions.end("a", OUTSIDE, teller.w.heap.now)
+    teller.vm_world.executions.end_interval("a", OUTSIDE, teller.w.heap.now)
     teller.play(["daemon-kill n3", "daemon-start n3", "advance 10s", "order n1 start a force", "advance 10s"])
     assert mark_of(row(teller).vm) is None
     assert list(teller.vm_world.executions.now["a"]) == [2]

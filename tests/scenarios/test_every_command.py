@@ -118,7 +118,7 @@ def test_each_state_of_a_node_is_reached(state):
 @pytest.mark.parametrize("pause", [each for each in Pause if each not in UNPLAYED_PAUSES])
 def test_each_pause_is_reached(pause):
     site = reached("running", "cut-off") if pause is Pause.CALL else reached(PAUSES[pause], "member")
-    assert site.hypervisor.instances[cases.VM].observed().pause is pause
+    assert site.hypervisor.instances[cases.VM].as_observed().pause is pause
 
 
 @pytest.mark.parametrize("state", shown_states())

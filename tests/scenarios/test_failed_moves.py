@@ -27,9 +27,9 @@ def no_snapshots(monkeypatch):
 
     def work(self, node, instance, again):
         if instance.running:
-            self._write(node, instance)
+            self._write_tpm_state(node, instance)
 
-    monkeypatch.setattr(Belongings, "_work", work)
+    monkeypatch.setattr(Belongings, "_simulate_guest_activity", work)
 
 
 def test_a_tied_vm_waits_for_its_dead_source(no_snapshots):
@@ -108,7 +108,7 @@ settle-for-good
 
 
 def test_the_source_still_has_the_last_state_if_the_target_is_fenced():
-    assert "n1 StartVm(v1, generation=2" in script.told(script.parse(TARGET_IS_FENCED))
+    assert "n1 StartVm(v1, generation=2" in script.play_and_format_story(script.parse(TARGET_IS_FENCED))
 
 
 def test_a_slow_resume_keeps_the_memory_although_the_source_has_left():

@@ -8,9 +8,9 @@ from sim.runs import aimed, losses
 from corolistener.core.placement import inputs
 from corolistener.core.status import failover, forecast
 from corolistener.sim.checkers.checker import Violated
-from corolistener.sim.checkers.twins.forecast import lose
+from corolistener.sim.checkers.twins.forecast import check_tolerated_loss
 from corolistener.sim.runs import script
-from corolistener.sim.runs.seeds import play
+from corolistener.sim.runs.seeds import play_plan
 
 VMS = ("boot", "settle", "vm create a on n1", "vm create b on n2", "vm create c on n3", "settle")
 SABOTAGES = {
@@ -40,7 +40,7 @@ def losing(commands: tuple[str, ...]) -> bool:
     """Return whether a loss was promised. This seed asks about the master first."""
     teller = script.Teller()
     teller.play(commands)
-    return lose(teller.w, 7)
+    return check_tolerated_loss(teller.w, 7)
 
 
 @pytest.mark.parametrize("name", SABOTAGES)
@@ -55,7 +55,7 @@ def test_caught(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_twin_reads_as_a_story_that_goes_the_same_way() -> None:
     plan, teller = losses.twin(aimed.draw("migration", 0)), script.Teller()
     plan = replace(plan, options=replace(plan.options, repeats=100))
-    for block in script.parse(plan.story("a twin")).blocks:
+    for block in script.parse(plan.format_as_story("a twin")).blocks:
         teller.play(block.commands, block.line)
-    played = play(plan)
+    played = play_plan(plan)
     assert (played.promised, played.world.told) == (True, teller.w.told)

@@ -300,14 +300,14 @@ def test_a_watchdog_that_is_altered_under_running_vms_gives_no_early_proof(nodes
     dog = site.world.vm_world.nodes[2].watchdog
 
     def altered(action):
-        del dog.perform
+        del dog.perform_action
         facts = ("timeout_ms", str(timeout_ms)), ("asked_ms", str(dog.timeout_ms))
         dog.disarm()
         dog.timeout_ms = timeout_ms
         dog.open(timeout_ms)
         return Outcome(Result.DONE, facts=facts)
 
-    dog.perform = altered
+    dog.perform_action = altered
     site.play("advance 15s")
     site.assert_unharmed()
     site.play("kill n2", "advance 40s")

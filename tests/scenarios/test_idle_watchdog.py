@@ -25,7 +25,7 @@ WORK = {
 @pytest.mark.parametrize("result", [Result.DONE, Result.FAILED])
 @pytest.mark.parametrize("work", WORK)
 def test_work_waits_for_the_watchdog(monkeypatch: pytest.MonkeyPatch, work: str, result: Result) -> None:
-    begin, held = VmWorld._begin, list[Callable[[], Any]]()
+    begin, held = VmWorld._begin_action, list[Callable[[], Any]]()
 
     def slow(self: VmWorld, daemon: Any, action: Any, finish: Any) -> Any:
         if daemon.machine.id != N2 or action != SwitchWatchdog(action.ticket, True):
@@ -33,10 +33,10 @@ def test_work_waits_for_the_watchdog(monkeypatch: pytest.MonkeyPatch, work: str,
         if result is Result.DONE:
             held.append(lambda: begin(self, daemon, action, finish))
         else:
-            held.append(lambda: daemon.do(lambda: finish(Outcome(result, "busy"))))
+            held.append(lambda: daemon.run_in_daemon(lambda: finish(Outcome(result, "busy"))))
         return lambda: None
 
-    monkeypatch.setattr(VmWorld, "_begin", slow)
+    monkeypatch.setattr(VmWorld, "_begin_action", slow)
     teller, (commands, line) = Teller(), WORK[work]
     teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n3", "settle"])
     assert line not in "\n".join(teller.play([*commands, "advance 4s"]))
@@ -52,5 +52,5 @@ def test_a_node_that_has_lost_its_ledger_is_not_taken_for_a_new_one() -> None:
     teller = Teller()
     teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n2", "settle", "daemon-kill n2", "cut n2"])
     teller.play(["fault hypervisor-stopped n2", "advance 3s"])
-    teller.w.machines[N2].memory.restore(Backup(Version(), Rows(), {}), "")
+    teller.w.machines[N2].memory.restore_backup(Backup(Version(), Rows(), {}), "")
     assert "n2 the watchdog bites" in teller.play(["daemon-start n2", "advance 13s"])  # the hold, and then the timeout

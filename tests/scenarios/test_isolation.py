@@ -258,7 +258,7 @@ def test_the_leftover_of_a_migration_costs_a_reset_only_if_it_has_run(has_run):
     source, target = (hosts.world.vm_world.nodes[node].hypervisor for node in (1, 2))
     hosts.play("hang n2 vm-stop", "hang n2 vm-suspend")
     target.instances["v1"] = Instance(source.instances["v1"].vm, generation=1, arriving=True)
-    target.changed("v1")
+    target.report_instance_change("v1")
     hosts.play("advance 200ms")
     if has_run:
         hosts.world.daemons[2].pump.core.state.instances.vms["v1"].pause.clear_from_birth()

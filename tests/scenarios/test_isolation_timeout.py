@@ -63,7 +63,7 @@ def test_the_timeout_stays_short_until_the_service_has_stopped():
 
 def prepare_restart(hosts, node):
     vms = hosts.world.daemons[node].config.vms
-    hosts.world.configure(node, vms=replace(vms, isolation=replace(vms.isolation, restarting=True)))
+    hosts.world.reconfigure_daemon(node, vms=replace(vms, isolation=replace(vms.isolation, restarting=True)))
 
 
 def test_an_empty_host_has_stopped_its_watchdog_again_before_its_daemon_restarts():

@@ -101,7 +101,7 @@ def test_a_paused_guest_stays_paused():
     found = instance(teller)
     play(teller, "vm suspend a on n4; daemon-start n4; advance 15s; daemon-kill n4; daemon-start n4; advance 15s")
     assert_taken(teller, found)
-    assert found.observed().pause is Pause.USER
+    assert found.as_observed().pause is Pause.USER
 
 
 def test_the_old_copy_does_not_free_the_vm_from_its_new_host():

@@ -20,7 +20,7 @@ USUAL_MS = Timing().lease_ms
 @pytest.fixture
 def world() -> World:
     """Return three nodes with a settled view."""
-    made = cluster.world((50, 40, 30), Options())
+    made = cluster.build_world((50, 40, 30), Options())
     for node in made.machines:
         made.power_on(node)
     made.pass_time(12_000)
@@ -37,7 +37,7 @@ def counted(world: World) -> set[int]:
 
 
 def change(world: World, lease_ms: int) -> None:
-    world.configure(N3, timing=replace(world.daemons[N3].config.timing, lease_ms=lease_ms))
+    world.reconfigure_daemon(N3, timing=replace(world.daemons[N3].config.timing, lease_ms=lease_ms))
 
 
 def test_a_longer_one_waits_until_the_stable_ledger_says_so(world: World) -> None:

@@ -25,15 +25,15 @@ show vms
 
 @pytest.mark.parametrize(("facts", "generation"), [((LOCKED_OUT,), 1), ((), 2)])
 def test_only_a_lock_proves_that_a_failed_resume_has_run_nothing(monkeypatch, facts, generation):
-    resume = hypervisor.Hypervisor._resume
+    resume = hypervisor.Hypervisor._resume_instance
 
     def refuse_arrival(self, action, instance):
         if instance.generation == 1 and not instance.sent:
             return "refused"
         return resume(self, action, instance)
 
-    monkeypatch.setattr(hypervisor.Hypervisor, "_resume", refuse_arrival)
+    monkeypatch.setattr(hypervisor.Hypervisor, "_resume_instance", refuse_arrival)
     monkeypatch.setitem(hypervisor.REFUSALS, "refused", Outcome(Result.FAILED, "refused", facts=facts))
-    told = script.told(script.parse(STORY))
+    told = script.play_and_format_story(script.parse(STORY))
     assert "n3 vm-failed vm=a operation=resume" in told
     assert f"runs on n2 generation={generation}" in told

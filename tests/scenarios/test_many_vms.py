@@ -40,7 +40,7 @@ def assert_all_know_all(made: World) -> None:
 
 
 def create(made: World, name: str, node: NodeId) -> None:
-    made.vm_world.create(Vm(VmName(name), GIB, storages=frozenset({STORAGE})), node)
+    made.vm_world.create_vm_by_hand(Vm(VmName(name), GIB, storages=frozenset({STORAGE})), node)
 
 
 def miss(made: World, node: NodeId, hellos: int = 0) -> list[Inventory]:
@@ -73,7 +73,7 @@ def miss(made: World, node: NodeId, hellos: int = 0) -> list[Inventory]:
 def test_a_member_that_misses_a_change_notices_it_and_gets_whole_inventories(node: NodeId) -> None:
     made = crowded()
     seen = miss(made, node)
-    made.vm_world.shut_down(VmName("v1"))
+    made.vm_world.shut_down_by_hand(VmName("v1"))
     create(made, "new", N2)
     made.pass_time(3000)
     assert (seen[0].complete, seen[0].number) == (False, MISSED)
@@ -121,7 +121,7 @@ def test_a_second_instance_does_not_wait_for_a_batch() -> None:
     made.pass_time(100)
     assert "new" in s.instances.vms
     assert "new" not in s.instances.told.by_name
-    made.vm_world.start(VmName("v0"), N3)
+    made.vm_world.start_vm_by_hand(VmName("v0"), N3)
     made.pass_time(100)
     assert s.instances.vms["v0"].rogue
 
@@ -144,7 +144,7 @@ def test_a_node_that_dies_in_a_burst_loses_no_adopted_vm() -> None:
         made.heap.after(100 * number, partial(create, made, f"late{number}", N2))
     made.heap.after(500, partial(made.power_off, N1))
     made.pass_time(4000)
-    seeds.settle(made, absent=[N1])
+    seeds.run_until_settled(made, absent=[N1])
     assert sum(1 for where in made.vm_world.executions.now.values() if where) == 75
 
 

@@ -16,7 +16,7 @@ from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.runs import script
-from corolistener.sim.runs.seeds import draw, play
+from corolistener.sim.runs.seeds import draw_plan, play_plan
 
 Tell = Callable[[str], object]
 
@@ -58,7 +58,8 @@ def test_a_node_without_quorum_may_not_try_forever_to_remove_the_cloud_ip(tell: 
 
 def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(operations, "start_operation", lambda *_: None)
-    monkeypatch.setattr(VmChecker, "_known_since", lambda self, name, each: self.world.heap.now)  # the core claims not to know
+    # the core claims not to know
+    monkeypatch.setattr(VmChecker, "_duplicate_detectable_since", lambda self, name, each: self.world.heap.now)
     with pytest.raises(Violated, match="a still runs on node 2 beside its other instance after"):
         tell("vm start a on n2; advance 20s")
 
@@ -91,5 +92,5 @@ def test_random_runs_demand_a_takeover(
     where: Any, name: str, instead: Any, finding: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(where, name, instead)
-    plans = (draw(seed, (3, 3), 1000, 4) for seed in range(30))
-    assert any(re.search(finding, play(plan).violation or "") for plan in plans if plan.outage)
+    plans = (draw_plan(seed, (3, 3), 1000, 4) for seed in range(30))
+    assert any(re.search(finding, play_plan(plan).violation or "") for plan in plans if plan.outage)

@@ -10,15 +10,15 @@ from corolistener.core import pass_gate
 from corolistener.core.protocol.events import Finished
 from corolistener.core.vms import inventory
 from corolistener.sim.checkers.twins.passes import PassChecker
-from corolistener.sim.runs.seeds import Played, draw, play
+from corolistener.sim.runs.seeds import Played, draw_plan, play_plan
 
 EVERY = 11
 
 
 def repeated(seed: int, vms: int) -> Played:
-    plan = draw(seed, vms=vms)
+    plan = draw_plan(seed, vms=vms)
     plan.options.repeats = EVERY
-    return play(plan)
+    return play_plan(plan)
 
 
 @pytest.mark.parametrize("vms", [0, 8])

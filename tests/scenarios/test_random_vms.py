@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from gate import few
 
-from corolistener.sim.runs.seeds import draw, play, with_defaults
+from corolistener.sim.runs.seeds import draw_plan, play_plan, with_defaults
 
 from .runs import passes, usual
 
@@ -43,7 +43,7 @@ def test_a_master_without_a_ledger_hears_of_a_vm() -> None:
 
 @pytest.mark.parametrize("place", few(range(2)))
 def test_with_a_disk(place: int) -> None:
-    passes([seed for seed in usual(40)[24:] if draw(seed, vms=VMS).options.disk][place], VMS)
+    passes([seed for seed in usual(40)[24:] if draw_plan(seed, vms=VMS).options.disk][place], VMS)
 
 
 @pytest.mark.parametrize("seed", few(LARGE))
@@ -53,15 +53,15 @@ def test_large(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", few((4, 5, 10)))  # in these runs, nodes with VMs stay away until their proof
 def test_a_careless_manager_relocates(seed: int) -> None:
-    plan = with_defaults(draw(seed, (3, 5), vms=VMS))
+    plan = with_defaults(draw_plan(seed, (3, 5), vms=VMS))
     plan.options.serving = replace(plan.options.serving, relocates=True)
-    violation = play(plan).violation
-    assert violation is None, plan.story(violation)
+    violation = play_plan(plan).violation
+    assert violation is None, plan.format_as_story(violation)
 
 
 @pytest.mark.parametrize("relocates", few([False, True]))
 def test_the_manager_is_told_where_the_vms_are(relocates: bool) -> None:
-    plan = with_defaults(draw(4, (3, 5), vms=VMS))
+    plan = with_defaults(draw_plan(4, (3, 5), vms=VMS))
     plan.options.serving = replace(plan.options.serving, relocates=relocates, told=True)
-    violation = play(plan).violation
-    assert violation is None, plan.story(violation)
+    violation = play_plan(plan).violation
+    assert violation is None, plan.format_as_story(violation)

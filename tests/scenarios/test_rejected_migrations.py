@@ -22,10 +22,10 @@ def reject(teller: Teller, by: str) -> None:
     teller.play([BEGINS[by]])
     for has_job in (True, False):
         for _ in range(900):
-            if bool(hypervisor.migration("a")) is has_job:
+            if bool(hypervisor.outgoing_migration_job("a")) is has_job:
                 break
             teller.play(["advance 10ms"])
-        assert bool(hypervisor.migration("a")) is has_job
+        assert bool(hypervisor.outgoing_migration_job("a")) is has_job
 
 
 def assert_runs_on(teller: Teller, node: int) -> None:
@@ -79,7 +79,7 @@ def test_a_long_dump_at_once_trips_the_latch() -> None:
     """The target's new daemon does not know that the guest never ran there."""
     teller = rejecting("old")
     reject(teller, "user")
-    teller.vm_world.nodes[2].hypervisor.be_busy("a", 20_000)
+    teller.vm_world.nodes[2].hypervisor.pause_as_busy("a", 20_000)
     teller.play(["daemon-kill n3", "advance 100ms", "daemon-start n3", "advance 30s"])
     assert_runs_on(teller, 2)
 

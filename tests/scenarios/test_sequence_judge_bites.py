@@ -59,7 +59,7 @@ SABOTAGES = {
         "v2 is down",
     ),
     "no block at all": (
-        [(Path, "block", lambda path, blocked: None)],
+        [(Path, "set_blocked", lambda path, blocked: None)],
         "pair-isolating: n2 cable-long",
         "an old write of v2 has landed",
     ),
@@ -82,7 +82,7 @@ def test_a_broken_rule_is_found(name, monkeypatch):
     for patch in patches:
         monkeypatch.setattr(*patch)
     monkeypatch.setattr(play, "PATIENCE_MS", 60_000)
-    monkeypatch.setattr("corolistener.sim.world.vms.VmWorld._locked", lambda *_: False)
+    monkeypatch.setattr("corolistener.sim.world.vms.VmWorld._is_image_locked", lambda *_: False)
     _, ending = play.told(events.read(text), 6)
     assert finding in ending.wrong
 
@@ -108,7 +108,7 @@ def test_an_outdated_instance_hides_no_loss(taken_over):
 def test_an_outdated_instance_that_runs_again_is_found(taken_over):
     taken_over.begin(*events.read("pair-isolating: n2 dies").events)
     hypervisor = taken_over.world.vm_world.nodes[1].hypervisor
-    hypervisor._run(hypervisor.instances["v1"], rogue=False)
+    hypervisor._begin_execution(hypervisor.instances["v1"], rogue=False)
     taken_over.advance(TICK_MS)
     assert "v1 has run from outdated memory" in taken_over.referee.ending().wrong
 

@@ -58,9 +58,9 @@ def test_a_setting_that_changes_during_a_state_exchange_is_announced(later_ms):
     teller.play(["nodes 3", "boot", "settle"])
     world = teller.w
     changed = (("[vms] hold_off_s", "101"),)
-    world.configure(1, relied_on=changed)
-    world.configure(2, relied_on=changed)
+    world.reconfigure_daemon(1, relied_on=changed)
+    world.reconfigure_daemon(2, relied_on=changed)
     world.pass_time(later_ms)
-    world.configure(3, relied_on=changed)
+    world.reconfigure_daemon(3, relied_on=changed)
     world.pass_time(5000)
     assert [peer.relied_on for peer in world.daemons[1].pump.core.state.group.peers.values()] == [changed] * 3

@@ -19,7 +19,7 @@ def parameter(path):
 @pytest.mark.parametrize("path", [parameter(path) for path in STORIES])
 def test_story(path: Path, request: pytest.FixtureRequest) -> None:
     text = path.read_text()
-    now = script.told(script.parse(text))
+    now = script.play_and_format_story(script.parse(text))
     if request.config.getoption("--rewrite", default=False):
         path.write_text(now)
         return

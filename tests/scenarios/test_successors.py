@@ -86,26 +86,26 @@ def test_a_removed_standby_counts_until_another_has_its_rows(catching_up: list[s
 
 
 def stream_from_n1(monkeypatch, stream):
-    reported = Databases._server
+    reported = Databases._build_server_report
 
     def with_stream(self: Databases, node: NodeId) -> Server:
         server = reported(self, node)
         return server._replace(streams=(*server.streams, Stream(stream))) if node == 1 else server
 
-    monkeypatch.setattr(Databases, "_server", with_stream)
+    monkeypatch.setattr(Databases, "_build_server_report", with_stream)
 
 
 @pytest.mark.parametrize(("stream", "gap_s", "promoted"), [("pg_receivewal", 0, True), ("n3", 0, False), ("n3", 20, False)])
 def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s, promoted):
     """n4 has no database. A backup streams for ever, and the server of a removed node may. The gap is asynchronous."""
-    reported = Databases._server
+    reported = Databases._build_server_report
     stream_from_n1(monkeypatch, stream)
     teller = Teller()
     teller.play(["nodes 4 replication=on,on,on,off database postgresql commits=1", "vms watchdog=off agents boots=never"])
     teller.play(["boot", "advance 20s", "fault server-cut n4", "kill n3", "advance 3s", "remove n1 n3", "advance 60s"])
     assert listed(teller) == [1, 2, 4]
     with monkeypatch.context() as gap:
-        gap.setattr(Databases, "_server", lambda *arguments: reported(*arguments)._replace(sync=0))
+        gap.setattr(Databases, "_build_server_report", lambda *arguments: reported(*arguments)._replace(sync=0))
         teller.play([f"advance {gap_s}s", "fault daemon-restarted n1 500 0", "advance 5s"] if gap_s else [])
     teller.play(["advance 10s", "kill n1", "advance 40s"])
     assert teller.w.machines[2].primary is promoted

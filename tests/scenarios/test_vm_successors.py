@@ -36,7 +36,7 @@ def test_it_is_adopted_with_the_label_that_it_brings():
 def test_it_does_not_count_as_undefined():
     teller, n2 = cluster()
     teller.play(["vm stop a", "advance 3s"])
-    n2.define("a", "")
+    n2.set_definition("a", "")
     teller.play(["advance 3s"])
     assert not teller.w.daemons[2].pump.core.state.instances.undefined
 

@@ -226,7 +226,7 @@ def test_a_shutdown_by_hand_counts_once_a_stop_is_cancelled():
     site.play("guest v2 ends=1s")
     site.world.vm_world.users.wanted["v2"] = False
     hypervisor = site.world.vm_world.nodes[2].hypervisor
-    hypervisor.press_button(hypervisor.instances["v2"])
+    hypervisor.press_power_button(hypervisor.instances["v2"])
     site.play("advance 30s")
     assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
 

@@ -93,7 +93,7 @@ def test_the_checker_for_harm_notices_an_early_loss(name, monkeypatch):
 @pytest.mark.parametrize("stores", [True, False], ids=["slowly", "never"])
 def test_a_daemon_that_ends_waits_for_its_checkpoint(monkeypatch, stores):
     """`ha_stop_daemon` has only the checkpoint then. If that says "bound", the call fails, and xapi fences the host."""
-    begin = Xapi.begin
+    begin = Xapi.begin_action
 
     def slowly(xapi, daemon, action, finish):
         if not (isinstance(action, StoreCheckpoint) and daemon.pump.core.leaving):
@@ -101,10 +101,12 @@ def test_a_daemon_that_ends_waits_for_its_checkpoint(monkeypatch, stores):
         if stores:
             xapi.world.heap.after(700, lambda: begin(xapi, daemon, action, finish))
         else:
-            xapi.world.heap.after(700, lambda: daemon.do(lambda: finish(Outcome(Result.FAILED, "No space left on device"))))
+            xapi.world.heap.after(
+                700, lambda: daemon.run_in_daemon(lambda: finish(Outcome(Result.FAILED, "No space left on device")))
+            )
         return lambda: None
 
-    monkeypatch.setattr(Xapi, "begin", slowly)
+    monkeypatch.setattr(Xapi, "begin_action", slowly)
     world = played("1", "", "daemon-stop n1; advance 4s")
     assert not world.daemons
     assert world.xapi.checkpoints[1].bound is not stores

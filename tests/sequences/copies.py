@@ -25,7 +25,7 @@ class Copies:
         self.quorate_at = dict.fromkeys(room.hosts, 0)
 
     def tick(self) -> None:
-        self.wrong = self.wrong or self.checker.look({})
+        self.wrong = self.wrong or self.checker.check_cluster({})
         if self.room.has_qnetd:
             self._follow_quorum()
 
@@ -47,7 +47,7 @@ class Copies:
 
     def is_frozen(self, name: str) -> bool:
         """Return whether the VM's guest executes, and waits for its disk."""
-        devices = (resource.devices[host] for host, _, resource in self.mirrors.guests() if resource.name == name)
+        devices = (resource.devices[host] for host, _, resource in self.mirrors.running_guests() if resource.name == name)
         return any(each.frozen or each.pending for each in devices)
 
     def has_disk(self, host: int) -> bool:
@@ -63,4 +63,4 @@ class Copies:
 
     def unfinished(self, hosts: set[int]) -> str | None:
         """Return why a mirror of these hosts is not whole, although it could be."""
-        return mirrors.unsettled(self.room.world.vm_world, hosts)
+        return mirrors.why_unsettled(self.room.world.vm_world, hosts)

@@ -40,7 +40,7 @@ class DeadDisks:
             if not (room.is_on(host) and room.has_network(host)):
                 self.away_at[host] = room.now
             for name, instance in room.instances(host).items():
-                self._follow_instance(host, instance, self.mirrors.named(name))
+                self._follow_instance(host, instance, self.mirrors.find_by_name(name))
 
     def _follow_instance(self, host: int, instance: object, resource: Resource) -> None:
         """A lost connection counts only if the link or the other copy has failed too. It then counts until DRBD connects."""
@@ -48,7 +48,7 @@ class DeadDisks:
         hardware = self.mirrors.hardware
         (other,) = resource.devices.keys() - {host}
         usable = hardware.wired(host, other) and self.mirrors.is_current(resource.name, other)
-        if host not in hardware.disks or (usable and resource.reached(resource.devices[host])):
+        if host not in hardware.disks or (usable and resource.reachable_peer(resource.devices[host])):
             self.diskless.pop(instance, None)
         elif not usable:
             self.diskless.setdefault(instance, room.now)

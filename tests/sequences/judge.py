@@ -67,7 +67,8 @@ class Judge:
     def _ignore(self, *_) -> None:
         pass
 
-    begins = after = created = decided = said = _ignore
+    begins = on_conf_changed = on_vm_created = on_message_decided = on_message_sent = _ignore
+    after = created = decided = said = _ignore  # the simulators of earlier releases call these names
 
     # -- what the room reports
 

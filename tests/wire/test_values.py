@@ -17,7 +17,7 @@ from corolistener.core.protocol import actions, events
 from corolistener.core.state import State
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 from corolistener.sim.world.world import World
 from corolistener.wire import values
 
@@ -53,7 +53,7 @@ def test_names_are_unique() -> None:
 
 @pytest.fixture(scope="module")
 def lived() -> World:
-    w = world([50, 40, 30], seed=3)
+    w = build_world([50, 40, 30], seed=3)
     for node in w.machines:
         w.power_on(node)
     w.pass_time(3000)

@@ -26,7 +26,7 @@ class AgreementChecker(Rule):
         """A cache that avoids repeated state comparisons. For each node, it stores the last peer with the same state digest,
         and the cache keys of both digests."""
 
-    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
+    def check_after_conf_change(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
         """Check an action that has changed corosync.conf. `before` is the id of the file before the action."""
         file = machine.disk.load()[0].id
         if file != before and file.version <= before.version and not isinstance(action, WithdrawConfig):
@@ -35,7 +35,7 @@ class AgreementChecker(Rule):
             return f"node {machine.id}: {file} replaced {before}: config_version increased by too much"
         return None
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Check that nodes that received the same messages have the same replicated state. Only messages may change that
         state."""
         seen: dict[object, NodeId] = {}
@@ -44,7 +44,7 @@ class AgreementChecker(Rule):
                 continue
             ring, core = self.world.totem.nodes[node].ring, self.world.daemons[node].pump.core
             if self.digests.get(node, (None,))[0] != (core, core.turns):
-                self.digests[node] = (core, core.turns), _digest(s)
+                self.digests[node] = (core, core.turns), _replicated_state_digest(s)
             other = seen.setdefault((ring.id, ring.done[node]), node)
             (then, theirs), (after, mine) = self.digests[other], self.digests[node]
             if other == node or self.agreeing.get(node) == (other, then, after):
@@ -56,7 +56,7 @@ class AgreementChecker(Rule):
         return None
 
 
-def _digest(s: State) -> dict[str, Any]:
+def _replicated_state_digest(s: State) -> dict[str, Any]:
     group = s.group
     return {
         "ring": group.ring,

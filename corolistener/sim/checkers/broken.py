@@ -21,7 +21,7 @@ class BrokenChecker(VmRule):
         self.calm: dict[NodeId, int] = {}
         self.heard = 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         world, vm_world = self.world, self.vm_world
         told, self.heard = world.told[self.heard :], len(world.told)
         for when, node, what in told:
@@ -31,12 +31,12 @@ class BrokenChecker(VmRule):
             daemon = world.daemons.get(node)
             broken = daemon is not None and daemon.poisoned and daemon.responsive and daemon.pump.broken is not None
             reached = at.hypervisor.listener is not None and not at.hypervisor.frozen and not at.hypervisor.jobs
-            if broken and reached and not self._service_survives(node) and not vm_world.executions.on(node):
+            if broken and reached and not self._service_survives_kills(node) and not vm_world.executions.running_on(node):
                 self.calm.setdefault(node, world.heap.now)
             else:
                 self.calm.pop(node, None)
         return None
 
-    def _service_survives(self, node: NodeId) -> bool:
+    def _service_survives_kills(self, node: NodeId) -> bool:
         machine = self.world.machines[node]
         return machine.failing_kills > 0 and (machine.service or machine.primary)

@@ -115,41 +115,42 @@ class Checker:
     def look(self) -> None:
         """Run all checks. Raises Violated for the first violation."""
         self._keep_account()
-        self._nothing_broken()
-        able = {node: self.world.daemons[node].pump.core.state for node in self._able()}
-        self._found(rule.look(able) for rule in self.rules)
+        self._raise_if_core_failed()
+        able = {node: self.world.daemons[node].pump.core.state for node in self._caught_up_nodes()}
+        self._record_first_violation(rule.check_cluster(able) for rule in self.rules)
         if (why := self.wrong or self.records.allowances.expired) is not None:
             raise Violated(why)
 
     def begins(self, machine: Machine, action: TicketedAction) -> None:
-        self._found(rule.begins(machine, action) for rule in self.rules)
+        self._record_first_violation(rule.check_action_issued(machine, action) for rule in self.rules)
 
     def before(self, machine: Machine, action: TicketedAction) -> None:
-        self._found(rule.before(machine, action) for rule in self.rules)
+        self._record_first_violation(rule.check_before_effect(machine, action) for rule in self.rules)
 
-    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> None:
-        self._found(rule.after(machine, action, before) for rule in self.rules)
+    def on_conf_changed(self, machine: Machine, action: TicketedAction, before: ConfigId) -> None:
+        self._record_first_violation(rule.check_after_conf_change(machine, action, before) for rule in self.rules)
 
-    def created(self, node: NodeId, action: StartVm) -> None:
-        self._found(rule.created(node, action) for rule in self.rules)
+    def on_vm_created(self, node: NodeId, action: StartVm) -> None:
+        self._record_first_violation(rule.check_vm_created(node, action) for rule in self.rules)
 
-    def decided(self, node: NodeId, message: Message) -> None:
-        self._found(rule.decided(node, message) for rule in self.rules)
+    def on_message_decided(self, node: NodeId, message: Message) -> None:
+        self._record_first_violation(rule.check_message_decided(node, message) for rule in self.rules)
 
-    def said(self, node: NodeId, message: Message) -> None:
-        self._found(rule.said(node, message) for rule in self.rules)
+    def on_message_sent(self, node: NodeId, message: Message) -> None:
+        self._record_first_violation(rule.check_message_sent(node, message) for rule in self.rules)
 
     def loses_power(self, node: NodeId, how: str) -> None:
-        self._found(rule.loses_power(node, how) for rule in self.rules)
+        self._record_first_violation(rule.check_power_loss(node, how) for rule in self.rules)
 
     def owes(self) -> bool:
         """Return whether the working majority has a task that it can do and has not done."""
         return bool(self.records.owed)
 
-    def _found(self, findings: Iterable[str | None]) -> None:
+    def _record_first_violation(self, findings: Iterable[str | None]) -> None:
         self.wrong = self.wrong or next(filter(None, findings), None)
 
     def _keep_account(self) -> None:
+        """Record which daemons are dead or paused, and when each has come back."""
         for node, machine in self.world.machines.items():
             daemon = self.world.daemons.get(node)
             if daemon is not None and daemon.responsive:
@@ -160,7 +161,7 @@ class Checker:
             else:
                 self.records.away.pop(node, None)
 
-    def _able(self) -> list[NodeId]:
+    def _caught_up_nodes(self) -> list[NodeId]:
         """Return the nodes whose daemon has processed all events so far, and may be a member."""
         found = []
         now = self.world.heap.now
@@ -178,34 +179,34 @@ class Checker:
                 found.append(node)
         return found
 
-    def _nothing_broken(self) -> None:
+    def _raise_if_core_failed(self) -> None:
         for node, daemon in self.world.daemons.items():
             broken = daemon.pump.broken
             if broken is not None and not (daemon.poisoned and broken.name == "poison"):
                 raise CoreFailed(f"node {node}: {broken}")
 
 
-def unsettled(world: World, partly: bool = False) -> str | None:
+def why_unsettled(world: World, partly: bool = False) -> str | None:
     """Return why the cluster has not settled yet, or None if it has.
 
     If `partly` is True, only the nodes of the quorate ring are checked.
     """
     up = list(world.machines)
     if partly:
-        up = [node for node in up if node in world.totem.nodes and world.totem.quorate(node)]
+        up = [node for node in up if node in world.totem.nodes and world.totem.is_quorate(node)]
     states = {node: world.daemons[node].pump.core.state for node in up if node in world.daemons}
     if not states or (not partly and len(states) < len(up)):
         return f"daemons on {sorted(states)} only"
     acting = [node for node, s in states.items() if s.role.acting]
     if len(acting) != 1:
         return f"acting: {acting}"
-    why = _member_unsettled(states) or _facts_missing(world, sorted(states), acting[0])
+    why = _why_member_unsettled(states) or _why_machines_unsettled(world, sorted(states), acting[0])
     if why is None and world.vm_world is not None:
-        why = settled.unsettled(world, world.vm_world, states) or manager.misinformed(world, acting[0])
+        why = settled.why_unsettled(world, world.vm_world, states) or manager.find_wrong_placement_record(world, acting[0])
     return why
 
 
-def _member_unsettled(states: dict[NodeId, State]) -> str | None:
+def _why_member_unsettled(states: dict[NodeId, State]) -> str | None:
     """Return why the view or the role of one of these nodes has not settled yet, or None."""
     for node, s in states.items():
         if s.group.open or not s.quorate or s.standing.lease_expired or s.group.present != tuple(states):
@@ -218,7 +219,7 @@ def _member_unsettled(states: dict[NodeId, State]) -> str | None:
     return None
 
 
-def undone(world: World, absent: Sequence[NodeId]) -> str | None:
+def find_unfinished_work(world: World, absent: Sequence[NodeId]) -> str | None:
     """Return a description of unfinished work at the end of a run, or None.
 
     Work is unfinished if no reminder was logged for a VM that waits to be started, or if a recovery step is missing.
@@ -228,13 +229,17 @@ def undone(world: World, absent: Sequence[NodeId]) -> str | None:
     states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
     if world.vm_world is None:
         return None
-    if (why := settled.unmentioned(world, world.vm_world)) is not None or not absent:
+    if (why := settled.find_unlogged_down_vm(world, world.vm_world)) is not None or not absent:
         return why
     missing = [node for node in world.machines if node not in absent and (node not in states or not states[node].quorate)]
-    return f"node {missing[0]} is not in a quorate view" if missing else settled.undone(world.vm_world, states, absent)
+    return (
+        f"node {missing[0]} is not in a quorate view"
+        if missing
+        else settled.find_missing_recovery_step(world.vm_world, states, absent)
+    )
 
 
-def _facts_missing(world: World, nodes: list[NodeId], master: NodeId) -> str | None:
+def _why_machines_unsettled(world: World, nodes: list[NodeId], master: NodeId) -> str | None:
     cloud = world.options.cloud is not None and world.machines[master].device
     for node in nodes:
         machine, is_master = world.machines[node], node == master

@@ -8,7 +8,7 @@ from corolistener.sim.checkers.rule import Rule
 class CommitChecker(Rule):
     """Judges by the data of the servers (sim/world/databases)."""
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         found = self.world.databases
         if found is not None and found.sync and found.lost:
             return f"a promotion has lost {found.lost} confirmed commits under synchronous replication"

@@ -41,20 +41,20 @@ class CountdownChecker(VmRule):
         self.promised: dict[NodeId, dict[str, int]] = {}
         self.outlived: set[NodeId] = set()
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Return the first violation, or None."""
         if self.world.heap.now < self.due:
             return None
         self.due = self.world.heap.now + EVERY_MS
-        circumstances = self._circumstances()
+        circumstances = self._circumstances_key()
         if circumstances != self.circumstances:
             self.promised.clear()
         self.circumstances = circumstances
-        self._follow_proofs()
+        self._track_nodes_on_after_proof()
         working = (daemon for daemon in self.world.daemons.values() if daemon.responsive)
-        return next(filter(None, map(self._broken_by, working)), None)
+        return next(filter(None, map(self._check_countdowns_of, working)), None)
 
-    def _circumstances(self) -> object:
+    def _circumstances_key(self) -> object:
         """Return a value that changes with each fault and request. The commands of a story show only in their effects."""
         found: list[object] = [len(self.world.struck), self.world.requests]
         for daemon in self.world.daemons.values():
@@ -69,12 +69,12 @@ class CountdownChecker(VmRule):
         world = self.world
         daemon = world.daemons.get(member)
         corosync = world.totem.nodes.get(member)
-        if daemon is None or corosync is None or not world.totem.lives(corosync.ring):
+        if daemon is None or corosync is None or not world.totem.is_ring_intact(corosync.ring):
             return True
         health = self.records.health
-        return not health.attends(member, corosync.ring) or world.heap.now < health.recovered_at(daemon)
+        return not health.takes_part_in_ring(member, corosync.ring) or world.heap.now < health.recovered_at(daemon)
 
-    def _broken_by(self, daemon: Daemon) -> str | None:
+    def _check_countdowns_of(self, daemon: Daemon) -> str | None:
         node = daemon.machine.id
         core = daemon.pump.core
         if core.state.quorate and not core.state.fencing.gone and core.state.watchdog.starving is None:
@@ -83,13 +83,17 @@ class CountdownChecker(VmRule):
         if any(map(self._is_hindered, {node, *core.state.group.peers, *core.state.group.pending})):
             self.promised.pop(node, None)
         status = core.status(Instant(daemon.now()))
-        return self._overdue(node, status) or self._late_reset(node, status) or self._late_lock(daemon)
+        return (
+            self._check_promised_waits(node, status)
+            or self._check_reset_countdown(node, status)
+            or self._check_lock_countdowns(daemon)
+        )
 
-    def _overdue(self, node: NodeId, status: Status) -> str | None:
+    def _check_promised_waits(self, node: NodeId, status: Status) -> str | None:
         now = self.world.clock(node)
         before = self.promised.get(node, {})
         promised = self.promised[node] = {}
-        for what, left_ms in _waits(status):
+        for what, left_ms in _shown_waits(status):
             ends = [before[what]] if what in before else []
             if left_ms is not None:
                 ends.append(now + left_ms)
@@ -100,7 +104,7 @@ class CountdownChecker(VmRule):
                 return f"a countdown is false: node {node} still waits for {what}, which it had promised by {end} ms"
         return None
 
-    def _late_reset(self, node: NodeId, status: Status) -> str | None:
+    def _check_reset_countdown(self, node: NodeId, status: Status) -> str | None:
         watchdog = self.vm_world.nodes[node].watchdog
         if "reset_ms" not in status or watchdog.fed_at is None:
             return None
@@ -109,24 +113,26 @@ class CountdownChecker(VmRule):
             return f"a countdown is false: node {node} promises its reset in {status['reset_ms']} ms, not in {left_ms} ms"
         return None
 
-    def _late_lock(self, daemon: Daemon) -> str | None:
+    def _check_lock_countdowns(self, daemon: Daemon) -> str | None:
         locks = self.vm_world.volumes.locks
-        held = frozenset(name for name, (node, _) in locks.held.items() if locks.until(name) and node not in self.outlived)
+        held = frozenset(
+            name for name, (node, _) in locks.held.items() if locks.locked_until(name) and node not in self.outlived
+        )
         for vm in daemon.pump.core.list_vms(Selection(names=held))["vms"] if held else ():
             name = VmName(vm["name"])
-            left_ms = locks.until(name) - self.world.heap.now
+            left_ms = locks.locked_until(name) - self.world.heap.now
             shown = re.search(rf" n{locks.held[name][0]}'s lock, [a-z ]+ (\d+) s more", vm["advice"])
             if shown and left_ms > 1000 * int(shown[1]) + SLACK_MS:
                 return f"a countdown is false: {name} {vm['advice']}, but the lock lasts {left_ms} ms"
         return None
 
-    def _follow_proofs(self) -> None:
+    def _track_nodes_on_after_proof(self) -> None:
         ledgers = [daemon.pump.core.state.replica.ledger for daemon in self.world.daemons.values()]
         proven = {node for ledger in ledgers for node in ledger.proofs if ledger.proof_about(node) is not None}
         self.outlived = proven & (self.outlived | {node for node, machine in self.world.machines.items() if machine.powered})
 
 
-def _waits(status: Status) -> Iterator[tuple[str, int | None]]:
+def _shown_waits(status: Status) -> Iterator[tuple[str, int | None]]:
     """Yield what a daemon waits for, each with the time that the views show, or None."""
     verdict = status["verdict"]
     if verdict["state"] == "waits":

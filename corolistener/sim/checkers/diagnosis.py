@@ -47,36 +47,36 @@ class DiagnosisChecker(Rule):
         self.since: dict[Down, int] = {}
         self.rings: dict[object, int] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Return the first violation, or None."""
         world, now = self.world, self.world.heap.now
         if now < self.due or world.options.xapi:
             return None
         self.due = now + EVERY_MS
-        self.since = {each: self.since.get(each, now) for each in self._down()}
+        self.since = {each: self.since.get(each, now) for each in self._current_outages()}
         working = [(daemon, daemon.pump.core.ring) for daemon in world.daemons.values() if daemon.responsive]
         self.rings = {each: self.rings.get(each, now) for each in working}
-        return next(filter(None, (self._unexplained(daemon.machine.id) for daemon, _ in working)), None)
+        return next(filter(None, (self._check_outages_explained(daemon.machine.id) for daemon, _ in working)), None)
 
-    def _unexplained(self, node: NodeId) -> str | None:
+    def _check_outages_explained(self, node: NodeId) -> str | None:
         daemon, now = self.world.daemons[node], self.world.heap.now
         watched = self.rings[daemon, daemon.pump.core.ring]
         late = [each for each, at in self.since.items() if now >= max(at, watched) + (NOTICED_MS if each.cause else SLOW_MS)]
-        shown = self._problems(node) if late else []
+        shown = self._problems_shown_by(node) if late else []
         for down in late:
             # a removed node is no problem any more
             listed = daemon.pump.core.state.nodelist_entry(NodeId(down.node)) is not None
-            if not _explained(down if listed else down._replace(cause=""), shown):
+            if not _is_outage_explained(down if listed else down._replace(cause=""), shown):
                 codes = sorted({each["code"] for each in shown})
                 return f"{down.what} is down ({down.cause or 'for long'}), and node {node} shows only {codes}"
         return None
 
-    def _down(self) -> list[Down]:
+    def _current_outages(self) -> list[Down]:
         machines, vm_world = self.world.machines.values(), self.world.vm_world
         served = any(each.powered and each.service for each in machines)
-        return [*([] if served else [Down(SERVICE)]), *([] if vm_world is None else self._vms(vm_world))]
+        return [*([] if served else [Down(SERVICE)]), *([] if vm_world is None else self._vm_outages(vm_world))]
 
-    def _vms(self, vm_world: VmWorld) -> list[Down]:
+    def _vm_outages(self, vm_world: VmWorld) -> list[Down]:
         users, powered = vm_world.users, [node for node, each in self.world.machines.items() if each.powered]
         running = {name for node in powered for name, it in vm_world.nodes[node].hypervisor.instances.items() if it.running}
         found = []
@@ -86,12 +86,12 @@ class DiagnosisChecker(Rule):
             cause = ""
             if row.node not in powered:
                 cause = "its node is off"
-            elif vm_world.nodes[row.node].hypervisor.cut(row.vm):
+            elif vm_world.nodes[row.node].hypervisor.storage_failure(row.vm):
                 cause = "its storage has failed"
             found.append(Down(name, row.node, cause))
         return found
 
-    def _problems(self, node: NodeId) -> list[Problem]:
+    def _problems_shown_by(self, node: NodeId) -> list[Problem]:
         daemon = self.world.daemons[node]
         core = daemon.pump.core
         answers = cast(Answers, core.status(Instant(daemon.now())))
@@ -99,7 +99,7 @@ class DiagnosisChecker(Rule):
         return [each for each in find_problems(answers) if each["level"] != "note"]
 
 
-def _explained(down: Down, shown: list[Problem]) -> bool:
+def _is_outage_explained(down: Down, shown: list[Problem]) -> bool:
     codes = {each["code"] for each in shown}
     if codes & CUT_OFF:
         return True
@@ -115,7 +115,7 @@ class SettingsChecker(Rule):
     The status must be correct at once, because a daemon's settings never change and are sent in its first message (Hello).
     """
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Return the first violation, or None."""
         vm_world = self.world.vm_world
         if vm_world is None or not vm_world.other_settings:
@@ -124,12 +124,12 @@ class SettingsChecker(Rule):
             shown = self.world.daemons[node].pump.core.status(Instant(self.world.heap.now))["differences"]
             for other in state.group.present:
                 said = {each["setting"]: (each["here"], each["there"]) for each in shown if each["node"] == other}
-                differ = self._differ(node, other, state)
+                differ = self._differing_settings(node, other, state)
                 if differ is not None and said != differ:
                     return f"node {node} reports that node {other} differs in the settings {said}, but it differs in {differ}"
         return None
 
-    def _differ(self, node: NodeId, other: NodeId, state: State) -> dict[str, tuple[str, str]] | None:
+    def _differing_settings(self, node: NodeId, other: NodeId, state: State) -> dict[str, tuple[str, str]] | None:
         """Return the settings that differ between `node` and `other`. Returns None if the daemon of `other` has exited or
         restarted since the view in `state` was formed."""
         daemon = self.world.daemons.get(other)

@@ -19,7 +19,7 @@ SEEN_MS = 6000
 Term = tuple[int, int]
 
 
-def _term(version: Version) -> Term:
+def _term_of(version: Version) -> Term:
     return version.seq, version.term
 
 
@@ -41,7 +41,7 @@ class DiskChecker(VmRule):
         self.seen: dict[NodeId, tuple[str, Term]] = {}
         self.idle: tuple[list[Daemon], int] = [], 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         lane, world = self.world.shared_disk, self.world
         if lane is None:
             return None
@@ -49,11 +49,11 @@ class DiskChecker(VmRule):
         idle = [world.daemons[n] for n, s in states.items() if s.lease.ends is None and lane.paths[n] == Path()]
         if idle != self.idle[0] or any(each.poisoned or each.asked or each.paused for each in idle):
             self.idle = idle, world.heap.now
-        return next(filter(None, (self._obeys(node, s) for node, s in states.items())), None)
+        return next(filter(None, (self._check_poison_obedience(node, s) for node, s in states.items())), None)
 
-    def _obeys(self, node: NodeId, s: State) -> str | None:
+    def _check_poison_obedience(self, node: NodeId, s: State) -> str | None:
         """Check that the node gives its VMs up only for a request of its current absence."""
-        term, promise = _term(s.replica.version), s.disk.promise
+        term, promise = _term_of(s.replica.version), s.disk.promise
         if s.lease.ends is not None and term > self.promises.get(node, term):
             del self.promises[node]
         token, before = self.seen.get(node, ("", term))
@@ -64,13 +64,15 @@ class DiskChecker(VmRule):
             return f"node {node} gives its VMs up although it has a lease"
         return None
 
-    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_action_issued(self, machine: Machine, action: TicketedAction) -> str | None:
         if not isinstance(action, BeatDisk) or action.cell is None:
             return None
-        self.asked |= {(mail.node, mail.token): _term(mail.ledger) for mail in action.mail}
-        return self._inherits(machine.id, action.cell) or (self._answers(action.cell) if action.cell.answered else None)
+        self.asked |= {(mail.node, mail.token): _term_of(mail.ledger) for mail in action.mail}
+        return self._check_promise_inherited(machine.id, action.cell) or (
+            self._record_and_check_answer(action.cell) if action.cell.answered else None
+        )
 
-    def _inherits(self, node: NodeId, cell: Cell) -> str | None:
+    def _check_promise_inherited(self, node: NodeId, cell: Cell) -> str | None:
         """Check that a new daemon keeps the promise of a former one in its cell."""
         assert self.world.shared_disk is not None
         daemon, former = self.world.daemons[node], self.writers.get(node)
@@ -80,7 +82,7 @@ class DiskChecker(VmRule):
             return f"node {node} has forgotten the promise of its former daemon"
         return None
 
-    def _answers(self, cell: Cell) -> str | None:
+    def _record_and_check_answer(self, cell: Cell) -> str | None:
         assert self.world.shared_disk is not None
         node = cell.node
         self.promises[node] = self.asked[node, cell.answered]
@@ -88,49 +90,57 @@ class DiskChecker(VmRule):
             (each.node, each.promised) == (node, cell.answered) for each in reversed(self.world.shared_disk.content.landed)
         ):
             return f"node {node} answers before its promise is on the disk"
-        return f"node {node} says on the disk that it runs nothing, but runs {what}" if (what := self._runs(node)) else None
+        return (
+            f"node {node} says on the disk that it runs nothing, but runs {what}"
+            if (what := self._what_still_runs(node))
+            else None
+        )
 
-    def _runs(self, node: NodeId) -> str:
+    def _what_still_runs(self, node: NodeId) -> str:
         """Return what the cluster has started and still runs on the node, or ''."""
         machine = self.world.machines[node]
-        vms = [each.vm for each in self.vm_world.executions.on(node) if not each.rogue]
+        vms = [each.vm for each in self.vm_world.executions.running_on(node) if not each.rogue]
         labelled = {name for name, each in self.vm_world.nodes[node].hypervisor.instances.items() if each.generation}
         return ", ".join([*sorted(labelled.intersection(vms)), *["the service"] * (machine.service or machine.primary)])
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         node, world = machine.id, self.world
         if world.shared_disk is None or node not in world.daemons:
             return None
         s = world.daemons[node].pump.core.state
-        if isinstance(action, StartVm | ResumeVm) and node in self.promises and _term(s.replica.version) <= self.promises[node]:
+        if (
+            isinstance(action, StartVm | ResumeVm)
+            and node in self.promises
+            and _term_of(s.replica.version) <= self.promises[node]
+        ):
             return f"{type(action).__name__} on node {node}, which has promised on the disk to run nothing"
-        if isinstance(action, FeedWatchdog) and self._still_locks(s):
+        if isinstance(action, FeedWatchdog) and self._keeps_instances_despite_poison(s):
             return f"node {node} feeds its watchdog, although it has not destroyed its VMs for a poison request"
         idle, since = self.idle
         needless = len(idle) == len(world.machines) and world.heap.now > since + SEEN_MS and s.disk.promise.since is None
-        if isinstance(action, StopVm) and action.reason is Reason.WORTHLESS and needless and not self._hindered(since):
+        if isinstance(action, StopVm) and action.reason is Reason.WORTHLESS and needless and not self._was_beat_hindered(since):
             return f"node {node} destroys {action.name}, although the disk shows that no node has gone on"
         return None
 
-    def _still_locks(self, s: State) -> bool:
+    def _keeps_instances_despite_poison(self, s: State) -> bool:
         """Return whether the node knows of a labelled instance, long after it has read a poison request."""
         since = s.disk.promise.since
         late = since is not None and self.world.clock(s.me) > since + SEEN_MS
         return late and any(each.state and each.generation and not each.foreign for each in s.instances.vms.values())
 
-    def _hindered(self, since: int) -> bool:
+    def _was_beat_hindered(self, since: int) -> bool:
         """Return whether a beat from before `since` may still be in the way."""
         assert self.world.shared_disk is not None
         return any(at > since - 2 * SEEN_MS for at in self.world.shared_disk.hindered.values())
 
-    def decided(self, node: NodeId, message: Message) -> str | None:
+    def check_message_decided(self, node: NodeId, message: Message) -> str | None:
         """Check a new proof. A master of an earlier term than the node's cannot commit it."""
         for proof in message.rows.proven if isinstance(message, Append) else ():
             assert isinstance(message, Append)
-            if proof.kind is not ProofKind.DISK or not (what := self._runs(proof.node)):
+            if proof.kind is not ProofKind.DISK or not (what := self._what_still_runs(proof.node)):
                 continue
             daemon = self.world.daemons.get(proof.node)
             version = daemon.pump.core.state.replica.version if daemon else self.world.machines[proof.node].memory.version
-            if _term(version) <= _term(message.at):
+            if _term_of(version) <= _term_of(message.at):
                 return f"the disk proves that node {proof.node} runs nothing, but it runs {what}"
         return None

@@ -42,11 +42,11 @@ class DutyChecker(Rule):
         self.handed: dict[Daemon, tuple[int, object]] = {}
         self.told = self.next_at = 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         world = self.world
         told, self.told = world.told[self.told :], len(world.told)
         for _, node, what in told:
-            if isinstance(what, Note) and node in world.daemons and (why := self._noted(world.daemons[node], what)):
+            if isinstance(what, Note) and node in world.daemons and (why := self._check_log_entry(world.daemons[node], what)):
                 return why
         if world.heap.now < self.next_at:
             return None
@@ -54,24 +54,31 @@ class DutyChecker(Rule):
         for node, machine in world.machines.items():
             if machine.ailments.unplugged:
                 self.ailing[node] = world.heap.now
-            if machine.ailments.hinder or machine.ailments.died:
+            if machine.ailments.prevent_duties or machine.ailments.died:
                 self.failed.add(node)
-        return self._in_time(able)
+        return self._check_repair_deadlines(able)
 
-    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_action_issued(self, machine: Machine, action: TicketedAction) -> str | None:
         daemon = self.world.daemons.get(machine.id)
         if daemon is None or not isinstance(action, StartService | TakeDatabase):
             return None
         key = daemon, "service" if isinstance(action, StartService) else "database"
         self.owed.pop(key, None)
         self.repairs[key] = self.repairs.get(key, 0) + 1
-        replaceable = bool(machine.ailments.hinder) and self._heir(daemon) is not None and not self._paused(daemon)
+        replaceable = (
+            bool(machine.ailments.prevent_duties)
+            and self._find_fit_successor(daemon) is not None
+            and not self._is_watching_paused(daemon)
+        )
         self.beside[key] = self.beside.get(key, 0) + 1 if replaceable else 0
         if self.beside[key] > REPAIRS_MOST:
-            return f"node {machine.id} repairs its {key[1]} again and again, although node {self._heir(daemon)} could take over"
+            return (
+                f"node {machine.id} repairs its {key[1]} again and again, "
+                f"although node {self._find_fit_successor(daemon)} could take over"
+            )
         return None
 
-    def _noted(self, daemon: Daemon, note: Note) -> str | None:
+    def _check_log_entry(self, daemon: Daemon, note: Note) -> str | None:
         node, fields, now = daemon.machine.id, dict(note.fields), self.world.heap.now
         if note.code is NoteCode.DUTY_FAILED and fields["duty"] == "service":
             by_check = not daemon.pump.core.state.duties.service.failures
@@ -85,22 +92,22 @@ class DutyChecker(Rule):
                 return f"the master flaps: node {node} hands over again after {now - at} ms, although nothing has changed"
         return None
 
-    def _in_time(self, able: dict[NodeId, State]) -> str | None:
+    def _check_repair_deadlines(self, able: dict[NodeId, State]) -> str | None:
         now, members = self.world.heap.now, self.health.members if self.health.steady_ms() > 0 else {}
         masters = [each for each in members.values() if each.responsive and each.pump.core.state.role.acting]
-        limits = {(master, what): ms for master in masters for what, ms in self._owes(master).items()}
+        limits = {(master, what): ms for master in masters for what, ms in self._owed_repairs(master).items()}
         self.owed = {key: self.owed.get(key, now) for key in limits}
         for (master, what), since in self.owed.items():
             if now > since + limits[master, what]:
                 return f"master {master.machine.id} has neither repaired its {what} nor handed over for {now - since} ms"
         return None
 
-    def _owes(self, master: Daemon) -> dict[str, int]:
+    def _owed_repairs(self, master: Daemon) -> dict[str, int]:
         """Return what the master must repair or hand over, each with the time that it may take."""
         machine, s, cloud, owed = master.machine, master.pump.core.state, self.world.options.cloud, dict[str, int]()
-        if cloud is not None and cloud.device in machine.ailments.unplugged and self._heir(master) is not None:
+        if cloud is not None and cloud.device in machine.ailments.unplugged and self._find_fit_successor(master) is not None:
             owed["uplink"] = UPLINK_MS
-        if self._paused(master) or s.duties.database.ticket is not None or s.duties.service.ticket is not None:
+        if self._is_watching_paused(master) or s.duties.database.ticket is not None or s.duties.service.ticket is not None:
             return owed
         if s.holders.possible - {machine.id}:
             return owed
@@ -113,10 +120,10 @@ class DutyChecker(Rule):
             owed[duty] = (NOTICED_MS if first else RETRIED_MS) + CUSTOM_MS * (duty == "service" and bool(s.config.serving.hook))
         return owed
 
-    def _paused(self, daemon: Daemon) -> bool:
+    def _is_watching_paused(self, daemon: Daemon) -> bool:
         return PAUSE in daemon.pump.core.state.replica.ledger.extras
 
-    def _heir(self, master: Daemon) -> NodeId | None:
+    def _find_fit_successor(self, master: Daemon) -> NodeId | None:
         """Return a member of a steady majority that could be master, and has had no fault of its duties."""
         if self.health.steady_ms() <= 0 or self.health.members.get(master.machine.id) is not master:
             return None

@@ -25,7 +25,7 @@ class Allowances:
         self.used: dict[tuple[Allowance, NodeId, str], tuple[int, int]] = {}
         self.expired: str | None = None
 
-    def use(self, allowance: Allowance, node: NodeId, what: str) -> None:
+    def record_use(self, allowance: Allowance, node: NodeId, what: str) -> None:
         """Record that the current check passes only because of this allowance."""
         now = self.heap.now
         limit_ms = LIMIT_MS[allowance]

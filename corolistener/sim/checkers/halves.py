@@ -21,10 +21,10 @@ class Half(Health):
         super().__init__(world)
         self.current: set[Daemon] = set()
 
-    def _majority(self, there: dict[NodeId, Daemon]) -> bool:
-        every = accounts.voters(self.world)
-        half = 2 * every.votes(there) == every.votes(every.nodes) and self.current.issuperset(there.values())
-        return half and self._undisturbed(there) and not accounts.can_commit(self.world, there)
+    def _is_working_majority(self, there: dict[NodeId, Daemon]) -> bool:
+        every = accounts.current_voters(self.world)
+        half = 2 * every.total_votes_of(there) == every.total_votes_of(every.nodes) and self.current.issuperset(there.values())
+        return half and self._is_quorate_and_unhindered(there) and not accounts.can_commit(self.world, there)
 
     def can_commit(self) -> bool:
         return True
@@ -38,7 +38,7 @@ class HalfChecker(VmRule):
         self.half, self.next_at = Half(self.world), 0
         self.half.met = records.health.met
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         world, half, now = self.world, self.half, self.world.heap.now
         if not world.options.two_node and not world.options.quorum.device:
             return None
@@ -46,20 +46,20 @@ class HalfChecker(VmRule):
         if now < self.next_at:
             return None
         self.next_at = now + LOOK_MS
-        self._add_current()
-        half.look()
-        return self._overdue()
+        self._add_current_daemons()
+        half.update_records()
+        return self._check_half_goes_on_in_time()
 
-    def _overdue(self) -> str | None:
+    def _check_half_goes_on_in_time(self) -> str | None:
         world, half, now = self.world, self.half, self.world.heap.now
-        times = [half.proven_at(node) for node in world.machines if half.members and not half.works(node)]
+        times = [half.provable_at(node) for node in world.machines if half.members and not half.is_in_working_majority(node)]
         if not times or None in times:
             return None
         if now > max(filter(None, times)) + world.options.timing.slave_delay_ms + TASK_MS:
             return f"nodes {sorted(half.members)} do not go on alone, although they have worked since {half.since} ms"
         return None
 
-    def _add_current(self) -> None:
+    def _add_current_daemons(self) -> None:
         world, half, whole = self.world, self.half, self.records.health
         if whole.steady_ms() > MET_MS and whole.can_commit():
             half.current |= set(whole.members.values())

@@ -47,19 +47,19 @@ class HoldEnds:
     def __init__(self, world: World) -> None:
         self.world = world
         self.accounts: dict[NodeId, HoldAccount] = {}
-        world.holds.listeners.append(self._carried)
+        world.holds.listeners.append(self._on_beat_carried)
 
-    def until(self, node: NodeId) -> Instant:
+    def hold_ends_at(self, node: NodeId) -> Instant:
         """Return the end of a node's hold by its clock; 0 if it has had none in this boot."""
-        account = self._account(node)
+        account = self._refresh_account(node)
         if account.withdrawn_at is None:
             return Instant(account.lapses_at)
         return Instant(min(account.lapses_at, account.withdrawn_at))
 
-    def lasts(self, node: NodeId) -> bool:
-        return self.world.clock(node) < self.until(node)
+    def is_holding(self, node: NodeId) -> bool:
+        return self.world.clock(node) < self.hold_ends_at(node)
 
-    def _account(self, node: NodeId) -> HoldAccount:
+    def _refresh_account(self, node: NodeId) -> HoldAccount:
         """Return a node's account, with the present lease and permit."""
         machine = self.world.machines[node]
         account = self.accounts.get(node)
@@ -77,8 +77,8 @@ class HoldEnds:
                 account.lease_ms = s.lease.duration_ms
         return account
 
-    def _carried(self, ring: Ring, sender: NodeId, asks: bool) -> None:
-        own = self._account(sender)
+    def _on_beat_carried(self, ring: Ring, sender: NodeId, asks: bool) -> None:
+        own = self._refresh_account(sender)
         if own.ring is not ring:
             own.ring = ring
             own.asked.clear()
@@ -86,15 +86,15 @@ class HoldEnds:
             own.asked[self.world.clock(sender)] = set()
         for node, account in self.accounts.items():
             if account.ring is ring and account.asked:
-                self._confirm(node, account, sender)
+                self._count_confirming_beat(node, account, sender)
 
-    def _confirm(self, node: NodeId, account: HoldAccount, sender: NodeId) -> None:
+    def _count_confirming_beat(self, node: NodeId, account: HoldAccount, sender: NodeId) -> None:
         now = self.world.clock(node)
         for asked_at, heard in list(account.asked.items()):
             heard.add(sender)
             if now >= asked_at + account.lease_ms:
                 del account.asked[asked_at]
-            elif accounts.confirm_hold(self.world, heard, node):
+            elif accounts.can_confirm_hold(self.world, heard, node):
                 del account.asked[asked_at]
                 if account.is_renewable(now):
                     account.renewed_at = asked_at

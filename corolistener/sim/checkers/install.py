@@ -5,7 +5,7 @@ from corolistener.core.protocol.actions import SuspendVm
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, VmRule
-from corolistener.sim.machine.instances import image_of
+from corolistener.sim.machine.instances import original_name_of
 from corolistener.sim.world.nodes import Daemon
 
 
@@ -24,7 +24,7 @@ class InstallChecker(VmRule):
         self.seen: dict[NodeId, Daemon] = {}
         self.told = 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         world = self.world
         for node, daemon in world.daemons.items():
             if self.seen.get(node) is not daemon:
@@ -35,11 +35,11 @@ class InstallChecker(VmRule):
                     self.new.pop(node, None)
         told, self.told = world.told[self.told :], len(world.told)
         for _, node, what in told:
-            if isinstance(what, SuspendVm) and (why := self._suspended(node, what)) is not None:
+            if isinstance(what, SuspendVm) and (why := self._check_suspend_by_new_daemon(node, what)) is not None:
                 return why
         return None
 
-    def _suspended(self, node: NodeId, action: SuspendVm) -> str | None:
+    def _check_suspend_by_new_daemon(self, node: NodeId, action: SuspendVm) -> str | None:
         world = self.world
         daemon, records = world.daemons.get(node), self.records
         instance = self.vm_world.nodes[node].hypervisor.instances.get(action.name)
@@ -47,7 +47,7 @@ class InstallChecker(VmRule):
             return None
         if instance is None or records.leased.get(node) is daemon:
             return None
-        image = image_of(instance.vm)
+        image = original_name_of(instance.vm)
         unheard_of = image not in records.placed and (node, image) not in records.spoken
         if unheard_of and instance.running and instance.generation == 0:
             return f"node {node} suspends {action.name}, although the VM was never in any ledger: {action.reason.value}"

@@ -32,33 +32,33 @@ class LeaseChecker(Rule):
         super().__init__(records)
         self.without: dict[NodeId, tuple[int, int]] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
-        self._account(able)
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        self._record_excluded_nodes(able)
         for node, daemon in self.world.daemons.items():
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
-            if without is None or ends is None or Allowance.TWO_NODE.covers(accounts.two_node(self.world)):
+            if without is None or ends is None or Allowance.TWO_NODE.covers(accounts.uses_two_node(self.world)):
                 continue
             if Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended):
                 continue
             if ends <= daemon.now():
-                continue  # a stalled daemon keeps its expired lease, for which `time_of` returns the present
-            (since, lease_ms), until = without, self.world.time_of(node, ends)
+                continue  # a stalled daemon keeps its expired lease, for which `simulated_time_of` returns the present
+            (since, lease_ms), until = without, self.world.simulated_time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
                 return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
-        return self._too_short(able) or self._lapsed_early(able)
+        return self._check_enough_lease_left(able) or self._check_no_hold_lapses_early(able)
 
-    def _lapsed_early(self, able: dict[NodeId, State]) -> str | None:
+    def _check_no_hold_lapses_early(self, able: dict[NodeId, State]) -> str | None:
         """Check that no member stops following a hold that lasts. It would miss a renewal (safety rule 49)."""
         health = self.records.health
         for member, s in able.items():
             for node, hold in s.fencing.holds.items():
-                if not hold.lapsed or not health.works(member) or self.world.machines[node].suspended:
+                if not hold.lapsed or not health.is_in_working_majority(member) or self.world.machines[node].suspended:
                     continue
-                if health.holds.lasts(node):
+                if health.holds.is_holding(node):
                     return f"node {member} counts the hold of node {node} as lapsed, although that hold still runs"
         return None
 
-    def _too_short(self, able: dict[NodeId, State]) -> str | None:
+    def _check_enough_lease_left(self, able: dict[NodeId, State]) -> str | None:
         """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""
         health, timing = self.records.health, self.world.options.timing
         for node, daemon in health.members.items() if health.steady_ms() > timing.lease_ms else ():
@@ -70,34 +70,36 @@ class LeaseChecker(Rule):
                 return f"node {node} has only {left_ms} ms of its lease left, although its ring is healthy"
         return None
 
-    def _account(self, able: dict[NodeId, State]) -> None:
+    def _record_excluded_nodes(self, able: dict[NodeId, State]) -> None:
         """Record in `without` which nodes the quorate view excludes. A view counts only after nodes with a majority of all
         votes have installed it."""
         seen = [s for s in able.values() if s.quorate and s.group.settled and s.me in s.group.peers]
         rings: dict[object, list[State]] = {}
         for s in seen:
             rings.setdefault(s.group.ring, []).append(s)
-        every = accounts.voters(self.world)
-        there = max(rings.values(), key=lambda line: every.votes([s.me for s in line]), default=[])
+        every = accounts.current_voters(self.world)
+        there = max(rings.values(), key=lambda line: every.total_votes_of([s.me for s in line]), default=[])
         totem = self.world.totem
         device = bool(there) and any(
             each.ring.id == there[0].group.ring and totem.arbiter.votes_for(each.ring) for each in totem.nodes.values()
         )
         for node in self.world.machines:
             missing = tuple(s.me for s in there if _counts_as_lost(s, node))
-            if self._excludes(missing, device, node):
-                self.without.setdefault(node, (self.world.heap.now, self._counted(node, there)))
+            if self._is_quorum_without(missing, device, node):
+                self.without.setdefault(node, (self.world.heap.now, self._assumed_lease_ms(node, there)))
             else:
                 self.without.pop(node, None)
 
-    def _excludes(self, nodes: tuple[NodeId, ...], device: bool, node: NodeId) -> bool:
+    def _is_quorum_without(self, nodes: tuple[NodeId, ...], device: bool, node: NodeId) -> bool:
         """Return whether these nodes are a quorum without `node`. A vote gives nothing to a half that it has left behind."""
         daemon = self.world.daemons.get(node)
         out = sync.nodes_in_state(daemon.pump.core.state.replica.ledger, sync.OUT) if daemon is not None else frozenset()
-        most = accounts.most(nodes, device and not out.issuperset(nodes), accounts.voters(self.world))
-        return most and not accounts.outvoted(self.world, nodes)
+        most = accounts.have_majority_with_device(
+            nodes, device and not out.issuperset(nodes), accounts.current_voters(self.world)
+        )
+        return most and not accounts.have_too_few_in_sync(self.world, nodes)
 
-    def _counted(self, node: NodeId, there: list[State]) -> int:
+    def _assumed_lease_ms(self, node: NodeId, there: list[State]) -> int:
         """Return the lease duration of `node` according to the newest ledger that any node in the set `there` has. If that
         ledger does not list the node, return the duration from the common settings."""
         newest = max((s.replica for s in there), key=lambda replica: replica.version, default=None)

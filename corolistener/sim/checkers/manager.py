@@ -9,7 +9,7 @@ from corolistener.sim.checkers.rule import VmRule
 class ManagerChecker(VmRule):
     """VMmanager may start as soon as the service lock exists, and relocates VMs if the relocated lock is missing then."""
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         serving = self.world.options.serving
         if not serving.told or serving.relocates:
             return None

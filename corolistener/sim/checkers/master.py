@@ -4,17 +4,17 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.allowances import LIMIT_MS, Allowance
-from corolistener.sim.checkers.health import serves
+from corolistener.sim.checkers.health import can_serve_unhindered
 from corolistener.sim.checkers.rule import Rule
 
 
 class MasterChecker(Rule):
     """Checks the master's role and its duties."""
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
-        return self._one_acting(able) or self._facts_as_believed(able) or self._one_address(able)
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        return self._check_one_acting_master(able) or self._check_duties_match_machine(able) or self._check_one_cloud_ip(able)
 
-    def _one_acting(self, able: dict[NodeId, State]) -> str | None:
+    def _check_one_acting_master(self, able: dict[NodeId, State]) -> str | None:
         """Check that at most one member of a view acts as master. When two partitions merge, each may keep its master until the
         new view is formed."""
         acting: dict[object, NodeId] = {}
@@ -25,7 +25,7 @@ class MasterChecker(Rule):
                 acting[s.group.ring] = node
         return None
 
-    def _facts_as_believed(self, able: dict[NodeId, State]) -> str | None:
+    def _check_duties_match_machine(self, able: dict[NodeId, State]) -> str | None:
         """Check that the core's record of the cloud IP and the service matches their real state on the machine.
 
         They may differ while an action on the cloud IP or the service is in flight or waits for its retry. After a restart,
@@ -40,11 +40,11 @@ class MasterChecker(Rule):
                     continue
                 if duty.ticket is None and not duty.found and duty.had is not None:
                     return f"node {node}: {duty.name.value} is {fact}, but the core has recorded {duty.had}"
-                if serves(self.world, machine):
-                    self.records.allowances.use(Allowance.DUTY_UNKNOWN, node, duty.name.value)
+                if can_serve_unhindered(self.world, machine):
+                    self.records.allowances.record_use(Allowance.DUTY_UNKNOWN, node, duty.name.value)
         return None
 
-    def _one_address(self, able: dict[NodeId, State]) -> str | None:
+    def _check_one_cloud_ip(self, able: dict[NodeId, State]) -> str | None:
         """Check that at most one node of a view has the cloud IP.
 
         A node that is still trying to remove the address is not counted. The removal can take long: if another program keeps
@@ -57,7 +57,7 @@ class MasterChecker(Rule):
                 continue
             removes = duty.had is None and not duty.toward
             if removes or s.mode is Mode.ADOPTING or not s.quorum.quorate or not s.group.settled:
-                self.records.allowances.use(Allowance.ADDRESS_KEPT, node, "the cloud IP")
+                self.records.allowances.record_use(Allowance.ADDRESS_KEPT, node, "the cloud IP")
                 continue
             if s.group.ring in holders:
                 return f"nodes {holders[s.group.ring]} and {node} both have the cloud IP in ring {s.group.ring}"

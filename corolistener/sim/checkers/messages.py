@@ -20,12 +20,12 @@ class MessageChecker(Rule):
         super().__init__(records)
         self.well: dict[NodeId, int] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         now, nodes = self.world.heap.now, self.world.totem.nodes
         rings = {id(each.ring): each.ring for each in nodes.values()}
-        whole = {key for key, ring in rings.items() if self._whole(ring)}
+        whole = {key for key, ring in rings.items() if self._is_ring_delivering(ring)}
         for node, daemon in self.world.daemons.items():
-            if node not in nodes or id(nodes[node].ring) not in whole or not self._well(node, daemon):
+            if node not in nodes or id(nodes[node].ring) not in whole or not self._is_daemon_healthy(node, daemon):
                 self.well.pop(node, None)
                 continue
             since = self.well.setdefault(node, now)
@@ -34,13 +34,13 @@ class MessageChecker(Rule):
                 return f"the heartbeat of node {node} is {daemon.now() - sent} ms late, although the ring is healthy"
         return None
 
-    def _well(self, node: NodeId, daemon: Daemon) -> bool:
+    def _is_daemon_healthy(self, node: NodeId, daemon: Daemon) -> bool:
         """Return whether the daemon is healthy. If the ring is healthy too, only other messages can delay a heartbeat."""
         joined = daemon.connected and self.world.totem.nodes[node].joined
         # A daemon whose core has failed sends no heartbeats. Such daemons are checked in sim/checkers/broken.
         return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None
 
-    def _whole(self, ring: Ring) -> bool:
+    def _is_ring_delivering(self, ring: Ring) -> bool:
         """Return whether the ring delivers messages to all its nodes."""
         nodes = self.world.totem.nodes
-        return not ring.held and self.world.totem.lives(ring) and not any(nodes[node].frozen for node in ring.nodes)
+        return not ring.held and self.world.totem.is_ring_intact(ring) and not any(nodes[node].frozen for node in ring.nodes)

@@ -24,7 +24,7 @@ class OldDaemonChecker(Rule):
         self.lease_ends: dict[NodeId, Instant | None] = {}
         self.hello_times: dict[tuple[NodeId, tuple[NodeId, ...]], deque[int]] = {}
 
-    def said(self, node: NodeId, message: Message) -> str | None:
+    def check_message_sent(self, node: NodeId, message: Message) -> str | None:
         """Check that the rounds of Hellos end. A node sends one Hello in each round."""
         if not isinstance(message, Hello):
             return None
@@ -34,7 +34,7 @@ class OldDaemonChecker(Rule):
             return f"node {node} has taken part in more than {MOST_HELLOS} rounds of Hellos within a second"
         return None
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         for node, daemon in self.world.daemons.items():
             if daemon.config.protocol >= OLDEST_MEMBER:
                 continue

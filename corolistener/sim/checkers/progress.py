@@ -23,7 +23,7 @@ from corolistener.ids import NodeId
 from corolistener.sim.checkers.health import RECOVERY_MS, controls_vms
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.checkers.vms import capacity, identity
-from corolistener.sim.machine.instances import BULKY, image_of
+from corolistener.sim.machine.instances import BULKY, original_name_of
 from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.vms import VmWorld
 
@@ -52,32 +52,32 @@ class ProgressChecker(Rule):
         self.locked: dict[NodeId, tuple[object, int]] = {}
         self.next_at = self.retried_at = 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         now = self.world.heap.now
         if now < self.next_at:
             return None
         self.next_at = now + LOOK_MS
-        self.health.look()
-        tasks = dict([*self._service(), *self._vms()]) if self.health.members else {}
+        self.health.update_records()
+        tasks = dict([*self._pending_service_task(), *self._pending_vm_tasks()]) if self.health.members else {}
         self.records.owed = {what: max(free_at, self.records.owed.get(what, now)) for what, free_at in tasks.items()}
         for what, since in self.records.owed.items():
             if now > since + TASK_MS:
                 return f"{what}, although nodes {sorted(self.health.members)} have worked since {self.health.since} ms"
         return None
 
-    def _service(self) -> Iterator[Task]:
+    def _pending_service_task(self) -> Iterator[Task]:
         """Yield the start of the service, unless it runs on a member or needs a proof that does not exist."""
         health = self.health
         if any(each.machine.service for each in health.members.values()):
             return
-        if any(each.machine.ailments.hinder or each.machine.ailments.died for each in health.members.values()):
+        if any(each.machine.ailments.prevent_duties or each.machine.ailments.died for each in health.members.values()):
             self.retried_at = self.world.heap.now + self.world.options.timing.retry_most_ms
             return  # sim/checkers/duties has the deadlines of repairs
-        if self.world.databases is not None and self.world.databases.may_wait(health.members):
+        if self.world.databases is not None and self.world.databases.may_promotion_wait(health.members):
             return
         if self.world.options.serving.promotes and not any(map(_has_replica, health.members.values())):
             return
-        times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
+        times = [self._service_released_at(node) for node in self.world.machines if not health.is_in_working_majority(node)]
         if None not in times:
             free_at = max([health.ready_at(), self.retried_at, *filter(None, times)])
             yield "the service is not started", max([free_at, *self._manager_free_at(free_at)])
@@ -85,69 +85,83 @@ class ProgressChecker(Rule):
     def _manager_free_at(self, free_at: int) -> Iterator[int]:
         """Yield, for each lost node with VMs, when a manager that relocates VMs no longer waits for the proof."""
         health, serving = self.health, self.world.options.serving
-        for node in health.ledger().at if serving.relocates and self.world.vm_world is not None else ():
-            if not health.works(node) and health.ledger().at[node]:
-                yield min(free_at + serving.stop_ms, health.proven_at(node) or free_at + serving.stop_ms)
+        for node in health.newest_ledger().at if serving.relocates and self.world.vm_world is not None else ():
+            if not health.is_in_working_majority(node) and health.newest_ledger().at[node]:
+                yield min(free_at + serving.stop_ms, health.provable_at(node) or free_at + serving.stop_ms)
 
-    def _released_at(self, node: NodeId) -> int | None:
+    def _service_released_at(self, node: NodeId) -> int | None:
         """Return the time by which the majority knows that a node does not run the service; None if it cannot know."""
         health = self.health
-        silent_at = health.ready_at() + health.silent_ms(node)
+        silent_at = health.ready_at() + health.silence_limit_ms(node)
         if not self.world.options.serving.promotes:
             return silent_at
-        return health.proven_at(node)
+        return health.provable_at(node)
 
-    def _vms(self) -> Iterator[Task]:
+    def _pending_vm_tasks(self) -> Iterator[Task]:
         """Yield the VMs that wait for their adoption or their start."""
         vm_world, health = self.world.vm_world, self.health
         if vm_world is None or not health.can_commit() or not vm_world.unmeasured.isdisjoint(health.members):
             return
-        ledger = health.ledger()
+        ledger = health.newest_ledger()
         if ledger.panic is not None:
             return
-        yield from self._new_vms(vm_world, ledger)
+        yield from self._pending_adoptions(vm_world, ledger)
         for row in ledger.placements.values():
-            runs = any(map(health.works, vm_world.executions.now.get(image_of(row.vm), ())))
-            if not runs and _should_run(vm_world, row) and (free_at := self._free_at(vm_world, ledger, row)) is not None:
+            runs = any(map(health.is_in_working_majority, vm_world.executions.now.get(original_name_of(row.vm), ())))
+            if (
+                not runs
+                and _should_run(vm_world, row)
+                and (free_at := self._vm_startable_at(vm_world, ledger, row)) is not None
+            ):
                 yield f"{row.vm.name} is not started", free_at
 
-    def _new_vms(self, vm_world: VmWorld, ledger: Ledger) -> Iterator[Task]:
+    def _pending_adoptions(self, vm_world: VmWorld, ledger: Ledger) -> Iterator[Task]:
         for node in self.health.members:
             for name, instance in vm_world.nodes[node].hypervisor.instances.items():
                 new = instance.running and name not in ledger.placements and name not in vm_world.users.doubled
-                if new and not identity.strange(vm_world, node, image_of(instance.vm)):
+                if new and not identity.is_rightly_unmanaged(vm_world, node, original_name_of(instance.vm)):
                     yield f"{name} is not adopted", self.health.ready_at()
 
-    def _free_at(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> int | None:
+    def _vm_startable_at(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> int | None:
         """Return the time from which nothing prevents the start of this VM; None if an obstacle remains."""
         health = self.health
-        lost = [node for node in row.holders if not health.works(node)]
-        if len(lost) == len(row.holders) and not self._fits(vm_world, ledger, row):
+        lost = [node for node in row.holders if not health.is_in_working_majority(node)]
+        if len(lost) == len(row.holders) and not self._must_master_place(vm_world, ledger, row):
             return None
         stored = (row.vm.name, row.vm.definition)
         if not any(stored in each.machine.memory.definitions for each in health.members.values()):
             return None  # the VM's node failed before the definition reached another disk
-        times = [*map(health.proven_at, lost), *self._unlocked_at(vm_world, row), *self._turn_at(ledger, row)]
+        times = [
+            *map(health.provable_at, lost),
+            *self._track_image_unlock_times(vm_world, row),
+            *self._start_order_waits_until(ledger, row),
+        ]
         return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
 
-    def _turn_at(self, ledger: Ledger, row: Placed) -> Iterator[int]:
+    def _start_order_waits_until(self, ledger: Ledger, row: Placed) -> Iterator[int]:
         """Yield until when the VM waits for earlier VMs of nodes that may be about to appear (safety rule 16)."""
         health = self.health
         for each in ledger.placements.values() if ledger.ordered else ():
-            if each.on and each.vm.start_order < row.vm.start_order and (awaited_ms := health.awaited_ms(each.node)):
+            if (
+                each.on
+                and each.vm.start_order < row.vm.start_order
+                and (awaited_ms := health.longest_wait_for_node_ms(each.node))
+            ):
                 yield health.ready_at() + awaited_ms + MOVE_MS
 
-    def _fits(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> bool:
+    def _must_master_place(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> bool:
         """Return whether the master must find a node for this lost VM. A manager that relocates VMs chooses by itself."""
-        return not self.world.options.serving.relocates and bool(capacity.taker(vm_world, self.health.members, ledger, row))
+        return not self.world.options.serving.relocates and bool(
+            capacity.find_member_with_room(vm_world, self.health.members, ledger, row)
+        )
 
-    def _unlocked_at(self, vm_world: VmWorld, row: Placed) -> Iterator[int | None]:
+    def _track_image_unlock_times(self, vm_world: VmWorld, row: Placed) -> Iterator[int | None]:
         """Yield when each lost node must have destroyed the instance that locks the VM's image; None if the node cannot."""
         world, now = self.world, self.world.heap.now
-        yield vm_world.volumes.locks.until(row.vm.name)
+        yield vm_world.volumes.locks.locked_until(row.vm.name)
         for node, at in vm_world.nodes.items() if vm_world.options.locks else ():
             instance, daemon = at.hypervisor.instances.get(row.vm.name), world.daemons.get(node)
-            if instance is None or self.health.works(node):
+            if instance is None or self.health.is_in_working_majority(node):
                 continue
             # Without a label, the node cannot tell the instance from a new VM of its user (safety rule 13).
             able = daemon is not None and daemon.responsive and controls_vms(world, node) and instance.generation
@@ -162,7 +176,7 @@ class ProgressChecker(Rule):
 
     def _keeps_locks_ms(self, vm_world: VmWorld, node: NodeId) -> int:
         options = vm_world.options
-        waits_ms = self.health.silent_ms(node) + options.watchdog_ms + self.world.options.timing.margin_ms
+        waits_ms = self.health.silence_limit_ms(node) + options.watchdog_ms + self.world.options.timing.margin_ms
         return waits_ms + WITH_AGENT_MS if options.agents else waits_ms
 
 
@@ -180,10 +194,10 @@ def _should_run(vm_world: VmWorld, row: Placed) -> bool:
         return False
     if sum(at > vm_world.world.heap.now - CRASHES_MS for at in users.crashed.get(name, ())) >= CRASHES:
         return False
-    return not any(_blocks(vm_world, node, row) for node in vm_world.nodes)
+    return not any(_node_blocks_start(vm_world, node, row) for node in vm_world.nodes)
 
 
-def _blocks(vm_world: VmWorld, node: NodeId, row: Placed) -> bool:
+def _node_blocks_start(vm_world: VmWorld, node: NodeId, row: Placed) -> bool:
     """Return whether this node hides the VM, has another VM of its name, or has a job that keeps the VM paused."""
     name, hypervisor = row.vm.name, vm_world.nodes[node].hypervisor
     instance = hypervisor.instances.get(name)

@@ -55,7 +55,7 @@ class Rest(NamedTuple):
     agreed: ConfigId
     files: tuple[ConfigId, ...]
 
-    def ended(self, node: NodeId, now: int) -> Restart:
+    def to_restart(self, node: NodeId, now: int) -> Restart:
         """Return a `Restart` record for this node, whose daemon has just exited."""
         others = {other: daemon for other, daemon in self.daemons.items() if other != node}
         return Restart(now, self.ring, others, self.master, self.agreed, self.files)
@@ -70,22 +70,24 @@ class RestartChecker(Rule):
         self.watched: dict[NodeId, Restart] = {}
         self.heard = 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         for node, rest in list(self.rested.items()):
             if self.world.daemons.get(node) is not rest.daemons[node]:
                 if not rest.daemons[node].poisoned:  # a broken core must hand its duties over (safety rule 10)
-                    self.watched[node] = rest.ended(node, self.world.heap.now)
+                    self.watched[node] = rest.to_restart(node, self.world.heap.now)
                 del self.rested[node]
-        for node in [node for node, each in self.watched.items() if not self._still(node, each)]:
+        for node in [node for node, each in self.watched.items() if not self._keep_watching(node, each)]:
             del self.watched[node]
-        self._rest(able)
-        return self._acted() or next((why for node in self.watched if (why := self._noticed(node, able)) is not None), None)
+        self._record_stable_daemons(able)
+        return self._check_restart_stopped_nothing() or next(
+            (why for node in self.watched if (why := self._check_restart_unnoticed(node, able)) is not None), None
+        )
 
-    def _still(self, node: NodeId, each: Restart) -> bool:
+    def _keep_watching(self, node: NodeId, each: Restart) -> bool:
         """Return whether the restart can still be checked: it is recent, and no other fault or change has occurred since."""
         world = self.world
         daemon, past = world.daemons.get(node), world.heap.now - each.since
-        if not self._cluster_stable(node, each) or self._cannot_win(node, each):
+        if not self._is_cluster_stable(node, each) or self._is_disk_vote_hindered(node, each):
             return False
         if accounts.is_refused(world, node):
             return False
@@ -97,55 +99,65 @@ class RestartChecker(Rule):
             each.next = daemon
         if each.next is None:
             return daemon is None and past < world.options.timing.restart_ms - EARLY_MS
-        going = each.next is daemon and not _disturbed(daemon)
-        return going and self._files(each.ring) == each.files and past < WATCHED_MS
+        going = each.next is daemon and not _is_daemon_disturbed(daemon)
+        return going and self._conf_ids_in_ring(each.ring) == each.files and past < WATCHED_MS
 
-    def _cannot_win(self, node: NodeId, each: Restart) -> bool:
+    def _is_disk_vote_hindered(self, node: NodeId, each: Restart) -> bool:
         """Return whether the new daemon needs the heartbeat disk's vote, and a fault of the disk has hindered it."""
         world, lane = self.world, self.world.shared_disk
-        half = world.options.quorum.arbiter and not accounts.kept(world, each.ring.nodes)
+        half = world.options.quorum.arbiter and not accounts.have_majority(world, each.ring.nodes)
         return half and lane is not None and (lane.paths[node] != Path() or lane.hindered.get(node, -1) >= each.since)
 
-    def _cluster_stable(self, node: NodeId, each: Restart) -> bool:
+    def _is_cluster_stable(self, node: NodeId, each: Restart) -> bool:
         """Return whether the node's ring is unchanged and quorate, and no fault affects its machines or other daemons."""
         world, corosync = self.world, self.world.totem.nodes.get(node)
-        if corosync is None or corosync.ring is not each.ring or not world.totem.quorate(node):
+        if corosync is None or corosync.ring is not each.ring or not world.totem.is_quorate(node):
             return False
         if each.ring.limit is not None or each.ring.held:
             return False  # the ring delivers no messages
-        if any(world.daemons.get(other) is not was or _disturbed(was) for other, was in each.others.items()):
+        if any(world.daemons.get(other) is not was or _is_daemon_disturbed(was) for other, was in each.others.items()):
             return False
-        if any(world.machines[other].ailments.unplugged or world.machines[other].ailments.hinder for other in each.ring.nodes):
+        if any(
+            world.machines[other].ailments.unplugged or world.machines[other].ailments.prevent_duties
+            for other in each.ring.nodes
+        ):
             return False  # the master may hand over
         # A problem on a node may cause a change of master, because a new daemon checks at once whether it can run the service.
-        return not any(world.machines[other].problems(world.options.cloud is not None) for other in each.ring.nodes)
+        return not any(
+            world.machines[other].reasons_unfit_for_master(world.options.cloud is not None) for other in each.ring.nodes
+        )
 
-    def _rest(self, able: dict[NodeId, State]) -> None:
+    def _record_stable_daemons(self, able: dict[NodeId, State]) -> None:
         """Record the daemons in stable rings: quorate, with a settled view and a master. Only these daemons' restarts count."""
         world = self.world
         self.rested.clear()
         for ring in {id(each.ring): each.ring for each in world.totem.nodes.values()}.values():
             states = [able[node] for node in ring.nodes if node in able]
-            if len(states) < len(ring.nodes) or not all(self._at_rest(s, ring) for s in states):
+            if len(states) < len(ring.nodes) or not all(self._is_at_rest(s, ring) for s in states):
                 continue
-            daemons, files = {node: world.daemons[node] for node in ring.nodes}, self._files(ring)
+            daemons, files = {node: world.daemons[node] for node in ring.nodes}, self._conf_ids_in_ring(ring)
             for s in states:
                 self.rested[s.me] = Rest(ring, daemons, s.elected.master, s.in_force.file, files)
 
-    def _at_rest(self, s: State, ring: Ring) -> bool:
+    def _is_at_rest(self, s: State, ring: Ring) -> bool:
         group = s.group
         whole = group.ring == ring.id and group.settled and group.present == ring.nodes and not group.pending
         master = s.elected.master
         clear = s.quorate and s.mode is Mode.RUNNING and not s.out.hello and master is not None and s.lease.ends is not None
-        return whole and clear and self._calm(s) and not any(peer.disallowed or peer.unable for peer in group.peers.values())
+        return (
+            whole
+            and clear
+            and self._has_settled_role(s)
+            and not any(peer.disallowed or peer.unable for peer in group.peers.values())
+        )
 
-    def _calm(self, s: State) -> bool:
+    def _has_settled_role(self, s: State) -> bool:
         """Return whether a node has its role. A master that retries a duty is settled too, but its service may not run yet."""
         if s.elected.master != s.me:
             return s.role.phase is Phase.IDLE
         return s.role.phase is Phase.SETTLED and self.world.machines[s.me].service
 
-    def _acted(self) -> str | None:
+    def _check_restart_stopped_nothing(self) -> str | None:
         """Return a violation if the new process suspended a VM or stopped the service only because of the restart."""
         told, self.heard = self.world.told[self.heard :], len(self.world.told)
         for _, node, what in told:
@@ -156,7 +168,7 @@ class RestartChecker(Rule):
                 return f"the daemon restart on node {node} caused {type(what).__name__}: {what.reason.value}"
         return None
 
-    def _noticed(self, node: NodeId, able: dict[NodeId, State]) -> str | None:
+    def _check_restart_unnoticed(self, node: NodeId, able: dict[NodeId, State]) -> str | None:
         each = self.watched[node]
         for other in each.ring.nodes:
             s = able.get(other)
@@ -166,18 +178,18 @@ class RestartChecker(Rule):
             if peer is not None and peer.disallowed:
                 return f"node {other} has quarantined node {node} only because of a daemon restart"
             master, same = s.elected.master, s.in_force.file == each.agreed
-            if s.group.settled and same and master != each.master and self._same_files(each):
+            if s.group.settled and same and master != each.master and self._are_files_unchanged(each):
                 return f"a daemon restart on node {node} changed the master from node {each.master} to node {master}"
         return None
 
-    def _same_files(self, each: Restart) -> bool:
+    def _are_files_unchanged(self, each: Restart) -> bool:
         """Return whether corosync.conf is unchanged on all members. A changed file could lead to a different master."""
-        return all(file == each.agreed for file in self._files(each.ring))
+        return all(file == each.agreed for file in self._conf_ids_in_ring(each.ring))
 
-    def _files(self, ring: Ring) -> tuple[ConfigId, ...]:
+    def _conf_ids_in_ring(self, ring: Ring) -> tuple[ConfigId, ...]:
         return tuple(self.world.machines[node].disk.load()[0].id for node in ring.nodes)
 
 
-def _disturbed(daemon: Daemon) -> bool:
+def _is_daemon_disturbed(daemon: Daemon) -> bool:
     """Return whether the daemon is paused, was asked to leave, or was made to fail."""
     return daemon.paused or bool(daemon.asked) or daemon.poisoned

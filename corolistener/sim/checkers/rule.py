@@ -22,7 +22,7 @@ class Records:
     - `away`: for each node whose daemon is dead or paused, the time at which the outage began.
     - `back`: for each node, the time at which its daemon last became responsive again.
     - `owed`: the tasks that the working majority can do and has not done, each with the time from which its deadline counts.
-    - `placed`: the stable identifiers (see `image_of`) of all VMs that have ever been in a ledger.
+    - `placed`: the stable identifiers (see `original_name_of`) of all VMs that have ever been in a ledger.
     - `spoken`: all instances that a daemon has ever reported, as (node, stable identifier of the VM).
     - `leased`: for each node, the most recent daemon process that has held a lease.
     """
@@ -45,35 +45,35 @@ class Rule:
     def __init__(self, records: Records) -> None:
         self.records, self.world = records, records.world
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Check the cluster after an event. `able` holds the state of each daemon that has no unprocessed events."""
         return None
 
-    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_action_issued(self, machine: Machine, action: TicketedAction) -> str | None:
         """Check an action when the daemon issues it."""
         return None
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         """Check an action immediately before it takes effect on this machine."""
         return None
 
-    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
+    def check_after_conf_change(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
         """Check an action that has changed corosync.conf. `before` is the id of the file before the action."""
         return None
 
-    def created(self, node: NodeId, action: StartVm) -> str | None:
+    def check_vm_created(self, node: NodeId, action: StartVm) -> str | None:
         """Check the start of a VM when the hypervisor has answered."""
         return None
 
-    def decided(self, node: NodeId, message: Message) -> str | None:
+    def check_message_decided(self, node: NodeId, message: Message) -> str | None:
         """Check a message when the core decides to send it."""
         return None
 
-    def said(self, node: NodeId, message: Message) -> str | None:
+    def check_message_sent(self, node: NodeId, message: Message) -> str | None:
         """Check a message that corosync has accepted."""
         return None
 
-    def loses_power(self, node: NodeId, how: str) -> str | None:
+    def check_power_loss(self, node: NodeId, how: str) -> str | None:
         """Check a machine immediately before its watchdog, a fence agent or its own shutdown takes its power."""
         return None
 

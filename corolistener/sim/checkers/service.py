@@ -52,42 +52,49 @@ class ServiceChecker(Rule):
         sees a master."""
         self.unable: dict[NodeId, tuple[object, int]] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
-        rings = self._rings()
-        self._keep_account(rings)
-        wrong = self._twice(None) or self._primaries() or self._started_too_soon(rings) or self._master_is_able(rings)
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        rings = self._daemons_by_ring()
+        self._update_records(rings)
+        wrong = (
+            self._check_service_runs_once(None)
+            or self._check_one_primary()
+            or self._check_first_master_waited(rings)
+            or self._check_unfit_master_hands_over(rings)
+        )
         for daemons in rings.values():
-            self._spread_masters(daemons)
+            self._share_known_masters(daemons)
         return wrong
 
     # Where the service is running
 
-    def executing(self) -> list[NodeId]:
+    def nodes_running_service(self) -> list[NodeId]:
         """Return the nodes on which the service is currently running."""
         machines = self.world.machines.items()
         return [node for node, machine in machines if machine.powered and machine.service and not machine.frozen]
 
-    def _twice(self, starts: NodeId | None) -> str | None:
+    def _check_service_runs_once(self, starts: NodeId | None) -> str | None:
         """Return a violation if the service runs on two nodes. The node `starts`, if given, is about to start the service and
         is counted as running it."""
-        running = sorted({*(node for node in self.executing() if not self._thawing(node)), *filter(None, [starts])})
+        running = sorted(
+            {*(node for node in self.nodes_running_service() if not self._has_just_thawed(node)), *filter(None, [starts])}
+        )
         return f"the service runs on two nodes: {running[:2]}" if len(running) > 1 else None
 
-    def _primaries(self) -> str | None:
+    def _check_one_primary(self) -> str | None:
         """Return a violation if two nodes have a primary database."""
         found = [node for node, machine in self.world.machines.items() if machine.primary]
         return f"several nodes have a primary database: {found}" if len(found) > 1 else None
 
-    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_action_issued(self, machine: Machine, action: TicketedAction) -> str | None:
         if isinstance(action, StartService) and not machine.keeper:
             return f"node {machine.id} starts the service without a keeper"
-        return self.before(machine, action) or self._swaps(machine.id, action)
+        return self.check_before_effect(machine, action) or self._check_priority_swap(machine.id, action)
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         """Return a violation if the service would run on two nodes once this node starts the service."""
-        return self._twice(machine.id) if isinstance(action, StartService) else None
+        return self._check_service_runs_once(machine.id) if isinstance(action, StartService) else None
 
-    def _thawing(self, node: NodeId) -> bool:
+    def _has_just_thawed(self, node: NodeId) -> bool:
         """Return whether this machine has only just resumed after it was frozen."""
         if node not in self.frozen:
             return False
@@ -95,7 +102,7 @@ class ServiceChecker(Rule):
         late_ms = max(FORMED_MS, timing.lease_ms) + timing.grace_ms if machine.suspended else 0  # its clock stood still too
         return self.world.heap.now - self.frozen[node] <= late_ms + machine.unkillable_ms + LIMIT_MS[Allowance.THAWED_SERVICE]
 
-    def _remembered(self, node: NodeId) -> set[NodeId]:
+    def _masters_known_in_ring(self, node: NodeId) -> set[NodeId]:
         """Return the current and former masters that the daemons in this node's ring know."""
         corosync = self.world.totem.nodes.get(node)
         ring = corosync.ring.nodes if corosync is not None else ()
@@ -104,7 +111,7 @@ class ServiceChecker(Rule):
 
     # Tracking which masters each daemon has seen
 
-    def _rings(self) -> dict[object, list[Daemon]]:
+    def _daemons_by_ring(self) -> dict[object, list[Daemon]]:
         """Return all rings, each with its connected daemons."""
         rings = dict[object, list[Daemon]]()
         for node, corosync in sorted(self.world.totem.nodes.items()):
@@ -114,7 +121,7 @@ class ServiceChecker(Rule):
                 members.append(daemon)
         return rings
 
-    def _keep_account(self, rings: dict[object, list[Daemon]]) -> None:
+    def _update_records(self, rings: dict[object, list[Daemon]]) -> None:
         now = self.world.heap.now
         self._track_freezes(now)
         self._track_masters()
@@ -126,7 +133,7 @@ class ServiceChecker(Rule):
             if daemon.pump.core.state.standing.epoch != NOWHERE:
                 self.lined.setdefault(daemon, now)
         alone = [(ring, daemon) for ring, own in rings.items() for daemon in own if daemon not in self.masters]
-        pairs = [(daemon, node) for ring, daemon in alone for node in self._nodes(ring)]
+        pairs = [(daemon, node) for ring, daemon in alone for node in self._nodes_of_ring(ring)]
         self.together = {pair: self.together.get(pair, now) for pair in pairs}
 
     def _track_masters(self) -> None:
@@ -144,7 +151,7 @@ class ServiceChecker(Rule):
         self.frozen |= dict.fromkeys(frozen | self.standing, now)
         self.standing = frozen
 
-    def _spread_masters(self, daemons: list[Daemon]) -> None:
+    def _share_known_masters(self, daemons: list[Daemon]) -> None:
         """Record which current and former masters the daemons of one ring know. These daemons share their knowledge."""
         acting = {daemon.machine.id for daemon in daemons if daemon.pump.core.state.role.acting}
         for daemon in daemons if acting else ():
@@ -161,10 +168,10 @@ class ServiceChecker(Rule):
 
     # Start of a cluster
 
-    def _nodes(self, ring: object) -> Collection[NodeId]:
+    def _nodes_of_ring(self, ring: object) -> Collection[NodeId]:
         return next(each.ring.nodes for each in self.world.totem.nodes.values() if each.ring.id == ring)
 
-    def _started_too_soon(self, rings: dict[object, list[Daemon]]) -> str | None:
+    def _check_first_master_waited(self, rings: dict[object, list[Daemon]]) -> str | None:
         """Check that the cluster's first master did not act before the daemons of all nodes in the ring had time to start. Time
         that the daemons spent waiting in an earlier ring counts too."""
         now, wait_ms = self.world.heap.now, self.world.options.timing.hello_ms * 9 // 10
@@ -174,37 +181,37 @@ class ServiceChecker(Rule):
                 continue
             young = all(now - self.lined.get(daemon, now) <= SEEN_MS for daemon in daemons)
             if young and now - self.changed[ring][1] < wait_ms:
-                late = self._still_awaited(ring, daemons, acting[0], wait_ms)
+                late = self._nodes_still_awaited(ring, daemons, acting[0], wait_ms)
                 if late:
                     return f"the first master, node {acting[0].machine.id}, did not wait for the daemon of node {late[0]}"
         return None
 
-    def _still_awaited(self, ring: object, daemons: list[Daemon], master: Daemon, wait_ms: int) -> list[NodeId]:
+    def _nodes_still_awaited(self, ring: object, daemons: list[Daemon], master: Daemon, wait_ms: int) -> list[NodeId]:
         """Return the ring's nodes whose daemon the master must still wait for. The wait for each node ends after `wait_ms`."""
         now = self.world.heap.now
         spoken = set(master.pump.core.state.group.peers)
         there = spoken | {daemon.machine.id for daemon in daemons}
-        out = [node for node in self._nodes(ring) if node not in there and not self.world.machines[node].barred]
+        out = [node for node in self._nodes_of_ring(ring) if node not in there and not self.world.machines[node].barred]
         since = {node: min(self.together.get((daemon, node), now) for daemon in daemons) for node in out}
         return [node for node in out if now - since[node] < wait_ms]
 
-    def _swaps(self, node: NodeId, action: TicketedAction) -> str | None:
+    def _check_priority_swap(self, node: NodeId, action: TicketedAction) -> str | None:
         """Check that a master swaps node priorities in corosync.conf only after a takeover from another master."""
         if not isinstance(action, PrepareConfig) or not isinstance(action.change, SetPriorities):
             return None
         again = node in self.deposed  # only the first election after a start must not swap
-        if again or self._remembered(node) - {node}:
+        if again or self._masters_known_in_ring(node) - {node}:
             return None
         return f"node {node} swaps priorities, although no other node was master before"
 
     # Ability to be master
 
-    def _master_is_able(self, rings: dict[object, list[Daemon]]) -> str | None:
+    def _check_unfit_master_hands_over(self, rings: dict[object, list[Daemon]]) -> str | None:
         """Check that a master with a local problem hands its role over to a node that has no such problem."""
         now = self.world.heap.now
         for ring, daemons in rings.items():
             acting = next((daemon for daemon in daemons if daemon.pump.core.state.role.acting), None)
-            fit = self._better(daemons, acting) if acting is not None else []
+            fit = self._possible_successors(daemons, acting) if acting is not None else []
             if acting is None or not fit:
                 for each in daemons if self.unable else ():
                     self.unable.pop(each.machine.id, None)
@@ -216,12 +223,12 @@ class ServiceChecker(Rule):
                 return f"master {node} cannot run the service and has not handed over to node {fit[0].machine.id} in time"
         return None
 
-    def _better(self, daemons: list[Daemon], acting: Daemon) -> list[Daemon]:
+    def _possible_successors(self, daemons: list[Daemon], acting: Daemon) -> list[Daemon]:
         """Return the daemons that could replace the master; an empty list if the master needs no replacement."""
         addressed = self.world.options.cloud is not None
-        if not acting.machine.problems(addressed):
+        if not acting.machine.reasons_unfit_for_master(addressed):
             return []
-        able = [daemon for daemon in daemons if not daemon.machine.problems(addressed)]
+        able = [daemon for daemon in daemons if not daemon.machine.reasons_unfit_for_master(addressed)]
         return [daemon for daemon in able if daemon.responsive and _could_be_master(daemon, acting)]
 
 

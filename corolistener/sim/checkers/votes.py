@@ -43,15 +43,15 @@ class ClaimChecker(Rule):
         self.had: dict[NodeId, tuple[Daemon, Ring]] = {}
         self.stuck: dict[NodeId, int] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
-        return self._small_claim(able) or self._two_masters(able) or self._lost_count()
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        return self._check_lease_needs_majority(able) or self._check_master_overlap(able) or self._check_miscount_is_repaired()
 
-    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_action_issued(self, machine: Machine, action: TicketedAction) -> str | None:
         if isinstance(action, CastVote):
             self.casting[machine.id] = self.world.daemons[machine.id], action
         return None
 
-    def _has_won(self, node: NodeId) -> bool:
+    def _has_won_disk_vote(self, node: NodeId) -> bool:
         """Return whether the node's daemon votes for its ring. sim/checkers/arbiter checks that only one half does."""
         daemon, vote = self.casting.get(node, (None, None))
         corosync = self.world.totem.nodes.get(node)
@@ -62,21 +62,21 @@ class ClaimChecker(Rule):
             and vote.votes_for_ring(corosync.ring.nodes)
         )
 
-    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
+    def check_after_conf_change(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
         """Check that the first node to install a new corosync.conf does not take the quorum from its working majority."""
         world, health, corosync = self.world, self.records.health, self.world.totem.nodes.get(machine.id)
         if corosync is None or corosync.ring is not health.ring or health.steady_ms() < RECOUNTED_MS // 2:
             return None
-        if not isinstance(action, InstallConfig) or accounts.two_node(world) or world.options.quorum.device:
+        if not isinstance(action, InstallConfig) or accounts.uses_two_node(world) or world.options.quorum.device:
             return None
         first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
         votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}
         here, every = sum(votes.get(node, 0) for node in corosync.ring.nodes), sum(votes.values())
-        if first and 2 * here <= every and not accounts.recovered(world, corosync.ring.nodes, machine.id):
+        if first and 2 * here <= every and not accounts.include_all_nodes_in_sync(world, corosync.ring.nodes, machine.id):
             return f"node {machine.id} installs a file in which its ring has {here} of {every} votes"
         return None
 
-    def _lost_count(self) -> str | None:
+    def _check_miscount_is_repaired(self) -> str | None:
         """Check that a daemon restores a quorum that was lost only because votequorum miscounted.
 
         votequorum miscounts if announcements of expected votes race during a reload. The rule applies to daemons that were
@@ -90,45 +90,45 @@ class ClaimChecker(Rule):
                 or not daemon.connected
                 or not daemon.responsive
                 or daemon.asked
-                or not totem.lives(corosync.ring)
+                or not totem.is_ring_intact(corosync.ring)
             ):
                 self.had.pop(node, None)
                 wrong = False
-            elif totem.quorate(node):
+            elif totem.is_quorate(node):
                 self.had[node] = daemon, corosync.ring
                 wrong = False
             else:
-                wrong = self.had.get(node) == (daemon, corosync.ring) and _miscounted(corosync.ring.votes, node)
+                wrong = self.had.get(node) == (daemon, corosync.ring) and _is_quorum_miscounted(corosync.ring.votes, node)
             if not wrong:
                 self.stuck.pop(node, None)
             elif now > self.stuck.setdefault(node, now) + RECOUNTED_MS:
                 return f"node {node} has had no quorum since {self.stuck[node]} ms, only because votequorum miscounted"
         return None
 
-    def _small_claim(self, able: dict[NodeId, State]) -> str | None:
+    def _check_lease_needs_majority(self, able: dict[NodeId, State]) -> str | None:
         """Check that a node's lease is not renewed without a majority of all votes, even if corosync reports a quorum.
 
         Clusters with two_node are exempt, because that option makes a single node quorate. In such clusters a timeout does not
         count as proof that the peer has stopped, so a node does not take over merely because the peer is silent.
         """
-        now, every, two_node = self.world.heap.now, accounts.voters(self.world), accounts.two_node(self.world)
+        now, every, two_node = self.world.heap.now, accounts.current_voters(self.world), accounts.uses_two_node(self.world)
         rings = {each.ring for each in self.world.totem.nodes.values()}
-        self.intact = {ring: now if self.world.totem.lives(ring) else self.intact.get(ring, 0) for ring in rings}
+        self.intact = {ring: now if self.world.totem.is_ring_intact(ring) else self.intact.get(ring, 0) for ring in rings}
         for node, daemon in self.world.daemons.items():
             if Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended) or Allowance.TWO_NODE.covers(two_node):
                 self.most[node] = now
-            elif accounts.has_votes(self.world, node, every) or self._has_won(node):
+            elif accounts.is_in_majority_ring(self.world, node, every) or self._has_won_disk_vote(node):
                 self.most[node] = max(self.most.get(node, 0), self.intact.get(self.world.totem.nodes[node].ring, 0))
             lease_ms = daemon.pump.core.state.lease.duration_ms
             ends = daemon.pump.core.state.lease.ends
             if node in self.world.totem.strangers and daemon.pump.core.state.role.acting and daemon.connected:
                 return f"node {node} acts as master, although its corosync belongs to another cluster"
-            until = self.world.time_of(node, ends) if ends is not None else now
+            until = self.world.simulated_time_of(node, ends) if ends is not None else now
             if until > max(now, self.most.get(node, 0) + lease_ms + SLACK_MS):
                 return f"node {node} lost its majority at {self.most.get(node, 0)} ms, but still has a lease until {until} ms"
         return None
 
-    def _two_masters(self, able: dict[NodeId, State]) -> str | None:
+    def _check_master_overlap(self, able: dict[NodeId, State]) -> str | None:
         """Check that two nodes act as master at the same time only briefly. The limit is grace_ms plus the longer lease."""
         now, timing = self.world.heap.now, self.world.options.timing
         acting = [n for n, s in sorted(able.items()) if s.role.acting and not self.world.machines[n].suspended]
@@ -141,8 +141,8 @@ class ClaimChecker(Rule):
         return None
 
 
-def _miscounted(votes: votequorum.Members, node: NodeId) -> bool:
+def _is_quorum_miscounted(votes: votequorum.Members, node: NodeId) -> bool:
     """Return whether a simple majority of the expected votes is present, but votequorum requires more."""
-    there = votequorum.total(votes)
-    fair = votequorum.half(max(votes[node].expected, there))
-    return not votes[node].waits and fair <= there and fair < votequorum.needed(votes, node)
+    there = votequorum.total_votes(votes)
+    fair = votequorum.smallest_majority(max(votes[node].expected, there))
+    return not votes[node].waits and fair <= there and fair < votequorum.votes_needed(votes, node)

@@ -23,27 +23,27 @@ class DiskVotes:
         self.nodes, self.heap, self.tell = nodes, heap, tell
         self.orders: dict[NodeId, CastVote] = {}
 
-    def order(self, node: NodeId, action: CastVote) -> None:
+    def on_cast_vote(self, node: NodeId, action: CastVote) -> None:
         self.orders[node] = action
-        self._changed(node)
+        self._update_vote_and_notify_ring(node)
 
-    def poll(self, node: NodeId, ring: tuple[NodeId, ...]) -> None:
+    def update_vote(self, node: NodeId, ring: tuple[NodeId, ...]) -> None:
         """Cast or withhold the node's vote for this ring, if its daemon polls."""
         if node in self.orders:
             self.nodes[node].votes.casts = self.orders[node].votes_for_ring(ring)
 
-    def daemon_ended(self, node: NodeId) -> None:
+    def on_daemon_ended(self, node: NodeId) -> None:
         if self.orders.pop(node, None) is not None:
-            self.heap.after(TIMEOUT_MS, partial(self._expire, node))
+            self.heap.after(TIMEOUT_MS, partial(self._expire_unpolled_vote, node))
 
-    def _expire(self, node: NodeId) -> None:
+    def _expire_unpolled_vote(self, node: NodeId) -> None:
         if node not in self.orders and node in self.nodes:
             self.nodes[node].votes.casts = False
-            self._changed(node)
+            self._update_vote_and_notify_ring(node)
 
-    def _changed(self, node: NodeId) -> None:
+    def _update_vote_and_notify_ring(self, node: NodeId) -> None:
         if node in self.nodes:
             ring = self.nodes[node].ring.nodes
-            self.poll(node, ring)
+            self.update_vote(node, ring)
             for other in ring:
                 self.tell(other)

@@ -6,7 +6,7 @@ from functools import partial
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.process import Corosync
 from corolistener.sim.corosync.rings import Ring
-from corolistener.sim.corosync.votequorum import total
+from corolistener.sim.corosync.votequorum import total_votes
 from corolistener.sim.heap import Chance, Heap
 
 LOOK_MS = (1500, 500, 3000)
@@ -39,99 +39,99 @@ class Arbiter:
         self.isolated: set[NodeId] = set()
         self._free_at = 0
 
-    def formed(self, ring: Ring, former: list[Ring]) -> None:
+    def on_ring_formed(self, ring: Ring, former: list[Ring]) -> None:
         """Handle a new ring, formed from nodes of the `former` rings.
 
         The new ring gets the device's vote at once if one of the `former` rings had the vote, or if the vote is free.
         """
-        if self.works and (self.holder in former or self._holder() is None) and self.heap.now >= self._free_at:
-            self._grant(ring)
-        self.heap.after(self.chance.vary(*LOOK_MS), self.look)
+        if self.works and (self.holder in former or self._ring_with_vote() is None) and self.heap.now >= self._free_at:
+            self._grant_vote(ring)
+        self.heap.after(self.chance.draw_between(*LOOK_MS), self.reassign_vote)
 
-    def notice(self, votes: int) -> None:
+    def schedule_reassignment(self, votes: int) -> None:
         """Decide again soon, because a corosync has started or stopped whose device has these votes. No ring may form."""
         if votes:
-            self.heap.after(LOOK_MS[0], self.look)
+            self.heap.after(LOOK_MS[0], self.reassign_vote)
 
-    def look(self) -> None:
+    def reassign_vote(self) -> None:
         """Give the device's vote to a ring that would be quorate with that vote. Do nothing if the holder is quorate."""
         if not self.works or self.heap.now < self._free_at:
             return
         rings = {id(each.ring): each.ring for each in self.nodes.values() if self.lives(each.ring)}
-        better = [ring for ring in rings.values() if self._reached_by(ring) and self._quorate_with(ring)]
-        holder = self._holder()
-        if not better or (holder is not None and self._quorate_with(holder)):
+        better = [ring for ring in rings.values() if self._is_reachable_from(ring) and self._is_quorate_with_vote(ring)]
+        holder = self._ring_with_vote()
+        if not better or (holder is not None and self._is_quorate_with_vote(holder)):
             return
-        best = min(better, key=lambda ring: (-total(ring.votes), ring.id))
+        best = min(better, key=lambda ring: (-total_votes(ring.votes), ring.id))
         if holder is None:
-            self._grant(best)
-            self._news(best)
+            self._grant_vote(best)
+            self._notify_ring(best)
         else:
-            self.move(best)
+            self.move_vote_to(best)
 
-    def move(self, ring: Ring) -> None:
+    def move_vote_to(self, ring: Ring) -> None:
         """Take the device's vote from the ring that holds it, and give the vote to `ring` after a delay."""
         if ring is not self.holder:
-            self.take()
-            self._free_at = self.heap.now + self.chance.vary(*HANDOVER_MS)
-            self.heap.at(self._free_at, partial(self._hand_over, ring))
+            self.revoke_vote()
+            self._free_at = self.heap.now + self.chance.draw_between(*HANDOVER_MS)
+            self.heap.at(self._free_at, partial(self._finish_vote_handover, ring))
 
-    def _hand_over(self, ring: Ring) -> None:
-        if self.works and self._holder() is None and self.lives(ring):
-            self._grant(ring)
-            self._news(ring)
+    def _finish_vote_handover(self, ring: Ring) -> None:
+        if self.works and self._ring_with_vote() is None and self.lives(ring):
+            self._grant_vote(ring)
+            self._notify_ring(ring)
         else:
-            self.look()
+            self.reassign_vote()
 
-    def take(self) -> None:
+    def revoke_vote(self) -> None:
         """Take the quorum device's vote away from the ring that has it."""
         holder, self.holder = self.holder, None
         if holder is not None:
             for each in holder.votes.values():
                 each.casts = each.casts and each.file.arbiter
-            self._news(holder)
+            self._notify_ring(holder)
 
-    def work(self, works: bool) -> None:
+    def set_reachable(self, works: bool) -> None:
         """Make the arbiter reachable or unreachable."""
         self.works = works
-        self.look() if works else self.take()
+        self.reassign_vote() if works else self.revoke_vote()
 
-    def isolate(self, node: NodeId, isolated: bool) -> None:
+    def set_port_blocked(self, node: NodeId, isolated: bool) -> None:
         """Block or unblock a node's port. A node that is alone in its ring loses the vote with its connection."""
         if isolated:
             self.isolated.add(node)
         else:
             self.isolated.discard(node)
-        if self.holder is not None and not self._reached_by(self.holder):
-            self.take()
-        self.heap.after(LOOK_MS[0], self.look)
+        if self.holder is not None and not self._is_reachable_from(self.holder):
+            self.revoke_vote()
+        self.heap.after(LOOK_MS[0], self.reassign_vote)
 
-    def _reached_by(self, ring: Ring) -> bool:
+    def _is_reachable_from(self, ring: Ring) -> bool:
         return not self.isolated.issuperset(ring.nodes)
 
     def votes_for(self, ring: Ring) -> bool:
         """Return whether this device votes for the ring, or the heartbeat disk does (sim/corosync/disk_votes)."""
         return self.holder is ring or any(each.casts and each.file.arbiter for each in ring.votes.values())
 
-    def _grant(self, ring: Ring) -> None:
+    def _grant_vote(self, ring: Ring) -> None:
         if any(each.file.arbiter for each in ring.votes.values()):
             return  # sim/corosync/disk_votes
-        if not self._reached_by(ring):
+        if not self._is_reachable_from(ring):
             return
         self.holder = ring
         for each in ring.votes.values():
             each.casts = each.file.device > 0
 
-    def _news(self, ring: Ring) -> None:
+    def _notify_ring(self, ring: Ring) -> None:
         for node in ring.votes:
             self.tell(node)
 
-    def _holder(self) -> Ring | None:
+    def _ring_with_vote(self) -> Ring | None:
         """Return the ring that has the device's vote. A broken ring may recover, so it keeps the vote until its last node has
         left."""
         there = self.holder is not None and any(each.ring is self.holder for each in self.nodes.values())
         return self.holder if there else None
 
-    def _quorate_with(self, ring: Ring) -> bool:
+    def _is_quorate_with_vote(self, ring: Ring) -> bool:
         each = ring.votes.values()
         return sum(node.own for node in each) + max(node.file.device for node in each) >= max(node.quorum for node in each)

@@ -19,7 +19,7 @@ Process = tuple[NodeId, int]
 """A process in the group: node and pid."""
 
 
-def group_news(
+def group_changed_event(
     group: Iterable[Process], joined: tuple[NodeId, ...], left: tuple[tuple[NodeId, Departure], ...]
 ) -> GroupChanged:
     """Return the CPG event for a membership change. `group` lists the processes in the group after the change."""
@@ -27,8 +27,8 @@ def group_news(
 
 
 @lru_cache(maxsize=256)
-def decoded(data: bytes, sender: NodeId) -> Message | Part:
-    """The id of the process that sent the message, or that joined or left the group."""
+def decode_cached(data: bytes, sender: NodeId) -> Message | Part:
+    """Return the decoded message or part."""
     return wire.decode(data, sender)
 
 
@@ -44,7 +44,7 @@ class Item:
     """The id of the process that sent the message, joined or left."""
     decoded: Delivered | BadMessage | Piece | None = None
 
-    def read(self) -> Delivered | BadMessage | Piece:
+    def decode_once(self) -> Delivered | BadMessage | Piece:
         """Decode the message, once for all receivers. They can share the result, because it is immutable."""
         assert self.data is not None
         if self.decoded is None:
@@ -77,7 +77,7 @@ class Ring:
     lost: int | None = None
     """The position in `log` of a packet that exceeds the path MTU, or None. That packet blocks all later messages."""
 
-    def packet(self, node: NodeId, pid: int) -> int:
+    def packet_size(self, node: NodeId, pid: int) -> int:
         """Return the size of the packet into which corosync packs all messages that a node's daemon has in flight.
 
         Messages of other programs are not counted, because the daemon cannot take their size into account.
@@ -86,6 +86,6 @@ class Ring:
         return sum(len(data) + PACKED for data in own if data.startswith(wire.MAGIC))
 
     @property
-    def carried(self) -> int:
+    def deliverable_up_to(self) -> int:
         """Return the position in `log` up to which messages can currently be delivered."""
         return min(self.done.values()) if self.held else len(self.log) if self.lost is None else self.lost

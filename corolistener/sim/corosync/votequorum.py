@@ -49,7 +49,7 @@ class QuorumOptions:
         """Return the votes of the node at this zero-based index in the nodelist."""
         return self.votes[number] if self.votes else 1
 
-    def lines(self) -> str:
+    def format_conf_lines(self) -> str:
         """Return the lines for the section `quorum`."""
         found = [f"\texpected_votes: {self.expected}\n"] * bool(self.expected) + [f"\t{flag}: 1\n" for flag in self.flags]
         if self.arbiter:
@@ -60,7 +60,7 @@ class QuorumOptions:
             )
         return "".join(found)
 
-    def words(self) -> list[str]:
+    def story_arguments(self) -> list[str]:
         """Return these settings as arguments for the story command `nodes`."""
         return [
             *[f"votes={','.join(map(str, self.votes))}"] * bool(self.votes),
@@ -70,8 +70,9 @@ class QuorumOptions:
         ]
 
 
-def read_quorum(words: Iterable[str]) -> QuorumOptions:
-    """Parse arguments in the format of `QuorumOptions.words`, ignoring unrelated ones. Raises ValueError for a bad number."""
+def parse_quorum_options(words: Iterable[str]) -> QuorumOptions:
+    """Parse arguments in the format of `QuorumOptions.story_arguments`, ignoring unrelated ones. Raises ValueError for a bad
+    number."""
     named = dict(word.split("=", 1) for word in words if "=" in word)
     votes = tuple(int(text) for text in named["votes"].split(",")) if "votes" in named else ()
     flags = tuple(flag for flag in FLAGS if flag in words)
@@ -96,15 +97,15 @@ class FileRead(NamedTuple):
     arbiter: bool = False
 
     @property
-    def listed(self) -> tuple[NodeId, ...]:
+    def listed_nodes(self) -> tuple[NodeId, ...]:
         return tuple(node for node, _ in self.votes)
 
-    def removes(self, node: NodeId, older: "FileRead") -> bool:
+    def has_removed(self, node: NodeId, older: "FileRead") -> bool:
         """Return whether this file omits a node that runs with an older one. knet then ignores that node."""
-        return self.version > older.version and node not in self.listed
+        return self.version > older.version and node not in self.listed_nodes
 
 
-def file_read(text: bytes, path: str) -> FileRead:
+def parse_corosync_conf(text: bytes, path: str) -> FileRead:
     """Read the votes from a file's bytes. Raises ConfigError if the file is invalid."""
     facts = read_facts(parse(text, path))
     votes = tuple(sorted((node.nodeid, node.votes) for node in facts.nodes))
@@ -124,7 +125,7 @@ def file_read(text: bytes, path: str) -> FileRead:
     )
 
 
-def half(votes: int) -> int:
+def smallest_majority(votes: int) -> int:
     """Return the smallest number of votes that is a majority."""
     return votes // 2 + 1
 
@@ -147,17 +148,19 @@ class Counting:
     """This node's votes in `file`."""
 
     def __post_init__(self) -> None:
-        self.read(self.file)
+        self.load_file(self.file)
 
-    def read(self, file: FileRead) -> None:
+    def load_file(self, file: FileRead) -> None:
         """Read the votes from a file."""
         self.file = file
         self.own = next((count for node, count in file.votes if node == self.node), 1)
 
     @staticmethod
-    def begin(node: NodeId, file: FileRead) -> "Counting":
+    def initial_state(node: NodeId, file: FileRead) -> "Counting":
         """Return the state after a start of corosync. The only node of a file has seen all nodes."""
-        return Counting(node, file, file.expected, half(file.expected), file.wait_for_all and file.listed != (node,))
+        return Counting(
+            node, file, file.expected, smallest_majority(file.expected), file.wait_for_all and file.listed_nodes != (node,)
+        )
 
     @property
     def device(self) -> int:
@@ -167,7 +170,7 @@ class Counting:
 Members = Mapping[NodeId, Counting]
 
 
-def total(ring: Members) -> int:
+def total_votes(ring: Members) -> int:
     """Return the votes of a ring: those of its nodes, and those of the device if it votes for this ring."""
     votes = device = 0
     for each in ring.values():  # a plain loop, because checkers call this for every node after every event
@@ -177,62 +180,62 @@ def total(ring: Members) -> int:
     return votes + device
 
 
-def joined(ring: Members, cleanly: bool) -> None:
+def on_ring_formed(ring: Members, cleanly: bool) -> None:
     """Update the members' quorum state after a ring has formed. `cleanly` is True if all departed nodes have left cleanly."""
-    highest, there = max(each.expected for each in ring.values()), total(ring)
+    highest, there = max(each.expected for each in ring.values()), total_votes(ring)
     for each in ring.values():
         each.expected = highest
-        each.quorum = max(each.quorum, half(highest), half(there))
+        each.quorum = max(each.quorum, smallest_majority(highest), smallest_majority(there))
         if cleanly and each.file.allow_downscale and each.expected > each.file.expected:
-            expect(each, max(each.file.expected, there), there)
-    seen = there >= highest or set(next(iter(ring.values())).file.listed) <= ring.keys()
+            apply_expected_votes(each, max(each.file.expected, there), there)
+    seen = there >= highest or set(next(iter(ring.values())).file.listed_nodes) <= ring.keys()
     if seen or any(not each.waits for each in ring.values()):
         for each in ring.values():
             each.waits = False
 
 
-def expect(counting: Counting, votes: int, there: int) -> None:
+def apply_expected_votes(counting: Counting, votes: int, there: int) -> None:
     """Apply an announcement of expected votes. Only an announcement can lower the quorum."""
-    counting.expected, counting.quorum = votes, max(half(votes), half(there))
+    counting.expected, counting.quorum = votes, max(smallest_majority(votes), smallest_majority(there))
 
 
-def quorate(ring: Members, node: NodeId) -> bool:
+def is_quorate(ring: Members, node: NodeId) -> bool:
     """Return whether votequorum reports this node's ring as quorate."""
-    here, there = ring[node], total(ring)
+    here, there = ring[node], total_votes(ring)
     if here.waits:
         return False
-    if there >= needed(ring, node):
+    if there >= votes_needed(ring, node):
         return True
     tied = here.file.auto_tie_breaker and not here.file.device and 2 * there == here.expected
-    return tied and min(here.file.listed) in ring
+    return tied and min(here.file.listed_nodes) in ring
 
 
-def needed(ring: Members, node: NodeId) -> int:
+def votes_needed(ring: Members, node: NodeId) -> int:
     return 1 if ring[node].file.two_node and len(ring) <= 2 else ring[node].quorum
 
 
-def counted(ring: Members, node: NodeId) -> VotesCounted:
+def votes_counted_event(ring: Members, node: NodeId) -> VotesCounted:
     """Return the vote counts that votequorum reports to its clients."""
     here = ring[node]
     votes = dict(here.file.votes) | {other: each.own for other, each in ring.items()}
     two_node, offered = here.file.two_node, here.file.device
     return VotesCounted(
-        needed(ring, node), tuple(sorted(votes.items())), here.expected, here.device, two_node, offered, here.expected
+        votes_needed(ring, node), tuple(sorted(votes.items())), here.expected, here.device, two_node, offered, here.expected
     )
 
 
-def stands_alone(ring: Members) -> bool:
+def apply_last_man_standing(ring: Members) -> bool:
     """Lower the expected votes to the ring's total votes after last_man_standing_window. Returns False if nothing changes."""
-    there = total(ring)
+    there = total_votes(ring)
     lms = [each for each in ring.values() if each.file.last_man_standing and each.expected > there]
-    if not lms or not all(quorate(ring, node) for node in ring):
+    if not lms or not all(is_quorate(ring, node) for node in ring):
         return False
     for each in ring.values():
-        expect(each, there, there)
+        apply_expected_votes(each, there, there)
     return True
 
 
-def reread(ring: Members, files: Mapping[NodeId, FileRead], crossing: bool) -> None:
+def reload_config(ring: Members, files: Mapping[NodeId, FileRead], crossing: bool) -> None:
     """Reload corosync.conf on every node of the ring.
 
     A node whose expected votes changed announces the new value to all nodes, and the last announcement wins. If `crossing` is
@@ -240,33 +243,33 @@ def reread(ring: Members, files: Mapping[NodeId, FileRead], crossing: bool) -> N
     """
     said: list[int] = []
     for node, each in ring.items():
-        each.read(files[node])
+        each.load_file(files[node])
         if each.file.expected != each.expected:
             said.append(each.file.expected)
-    there = total(ring)
+    there = total_votes(ring)
     for each in ring.values():
         before = each.quorum
         if said:
-            expect(each, said[-1], there)
-        each.quorum = max(each.quorum, before if crossing or not said else 0, half(there))
+            apply_expected_votes(each, said[-1], there)
+        each.quorum = max(each.quorum, before if crossing or not said else 0, smallest_majority(there))
 
 
-def disagree(ring: Members, files: Mapping[NodeId, FileRead]) -> bool:
+def expected_votes_differ(ring: Members, files: Mapping[NodeId, FileRead]) -> bool:
     """Return whether the nodes disagree on the expected votes, either in their corosync.conf files or in their running
     state."""
     return len({files[node].expected for node in ring}) > 1 or len({each.expected for each in ring.values()}) > 1
 
 
-def told(ring: Members, votes: int) -> bool:
+def set_expected_votes(ring: Members, votes: int) -> bool:
     """Set the expected votes, as `corosync-quorumtool -e` does.
 
     Returns False if votequorum rejects the value: `votes` is lower than the ring's total votes, or so high that the ring would
     not be quorate.
     """
-    there = total(ring)
-    if votes < there or half(votes) > there:
+    there = total_votes(ring)
+    if votes < there or smallest_majority(votes) > there:
         return False
     for each in ring.values():
-        expect(each, votes, there)
+        apply_expected_votes(each, votes, there)
         each.waits = each.waits and votes != there
     return True

@@ -104,7 +104,7 @@ class Device:
     def frozen(self) -> bool:
         return self.fenced or (self.primary and Disk.UP_TO_DATE not in (self.disk, self.peer_disk))
 
-    def attach(self, limit: int) -> None:
+    def attach_disk(self, limit: int) -> None:
         """Take the state from the metadata. A lower `limit` truncates even a whole copy."""
         volume = self.backing
         volume.device_size = min(volume.device_size, limit)
@@ -115,32 +115,32 @@ class Device:
         if volume.peer_outdated and not self.connected:
             self.peer_disk = Disk.OUTDATED
 
-    def detach(self) -> None:
+    def detach_disk(self) -> None:
         """Lose the disk. Its metadata stays as it was."""
         self.disk = Disk.DISKLESS
         self.sync = Sync.NONE
 
-    def uses_disk(self) -> bool:
+    def try_disk_request(self) -> bool:
         """Make a request. If the disk is dead, detach it, act as the handler `local-io-error`, and return False."""
         if self.at_death is None:
             return True
         self.volume = replace(self.at_death)
-        self._fail()
+        self._on_io_error()
         return False
 
-    def reads_all(self) -> bool:
-        """Like `uses_disk`, for a request that meets a bad sector."""
-        if self.uses_disk() and self.backing.bad:
-            self._fail()
+    def try_read_whole_disk(self) -> bool:
+        """Like `try_disk_request`, for a request that meets a bad sector."""
+        if self.try_disk_request() and self.backing.bad:
+            self._on_io_error()
         return self.attached
 
-    def _fail(self) -> None:
-        self.detach()
+    def _on_io_error(self) -> None:
+        self.detach_disk()
         if self.link is not Link.ALONE and not (self.files.paired and self.connected):
             self.files.failed_source |= self.peer_disk is Disk.INCONSISTENT
             self.disconnect(Link.ALONE)
 
-    def store(self) -> None:
+    def write_metadata(self) -> None:
         """Write the state to the metadata."""
         if not self.attached:
             return
@@ -154,14 +154,14 @@ class Device:
         if self.good:
             self.exposed = volume.current
         if self.at_death not in (None, volume):
-            self.uses_disk()
+            self.try_disk_request()
 
     def begin_generation(self) -> None:
         self.generation_due = False
         if self.attached:
             self.backing.begin_generation(next(self.uuids))
 
-    def see_peer(self, disk: Disk, primary: bool) -> None:
+    def record_peer_state(self, disk: Disk, primary: bool) -> None:
         """Record the peer's state. A new generation begins if a primary may write what the peer's disk does not get."""
         lost = disk not in IN_CONTACT and disk is not self.peer_disk and self.peer_disk in (*IN_CONTACT, Disk.UNKNOWN)
         promoted = primary and not self.peer_primary and disk is Disk.DISKLESS
@@ -189,12 +189,12 @@ class Device:
         if self.primary and not known and self.disk in (Disk.CONSISTENT, Disk.UP_TO_DATE):
             self.fenced = self.fenced or was_connected
             self.asks = True
-        self.see_peer(self.peer_disk if known else Disk.UNKNOWN, primary=False)
+        self.record_peer_state(self.peer_disk if known else Disk.UNKNOWN, primary=False)
 
     def outdate_peer(self) -> None:
         """Go on alone, because the handler `fence-peer` has agreed."""
         self.files.paired = False
-        self.see_peer(Disk.OUTDATED, primary=False)
+        self.record_peer_state(Disk.OUTDATED, primary=False)
         if self.fenced and self.generation_due:
             self.begin_generation()
         self.fenced = False
@@ -209,7 +209,7 @@ class Device:
         if forced or (alone and not self.backing.bitmap):
             self.begin_generation()
 
-    def join(self, peer: "Device", sync: Sync) -> None:
+    def finish_handshake(self, peer: "Device", sync: Sync) -> None:
         """End a handshake. Every whole copy becomes UpToDate, unless it is the target of a resync."""
         self.link = Link.CONNECTED
         self.peer = peer

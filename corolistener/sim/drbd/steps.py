@@ -8,7 +8,7 @@ from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror,
 from corolistener.core.protocol.mirrors import MirrorStep
 from corolistener.ids import NodeId
 from corolistener.sim.drbd.device import BEHIND, Device, Sync
-from corolistener.sim.drbd.resource import Resource, hear
+from corolistener.sim.drbd.resource import Resource, receive_peer_state
 from corolistener.sim.drbd.volume import BLANK, Volume
 
 NO_DATA = "Need access to UpToDate data"
@@ -37,21 +37,21 @@ class Call:
     def device(self) -> Device:
         return self.resource.devices[self.node]
 
-    def carry_out(self, step: MirrorStep) -> None:
-        """Raises Refused or Waits."""
+    def execute_step(self, step: MirrorStep) -> None:
+        """Run the method that has the step's name, and write the metadata. Raises Refused or Waits."""
         method: Callable[[], None] = getattr(self, f"_{step.value}")
         method()
         for device in self.resource.devices.values():
-            device.store()
+            device.write_metadata()
 
-    def _peer(self) -> Device | None:
+    def _peer_that_must_agree(self) -> Device | None:
         """Return the peer that must agree to a change, or None without a connection."""
-        peer = self.resource.reached(self.device)
+        peer = self.resource.reachable_peer(self.device)
         if self.device.connected and peer is None:
             raise Waits
         return peer
 
-    def _use_disk(self) -> None:
+    def _require_working_disk(self) -> None:
         fault = self.resource.hardware.disks.get(self.node)
         if fault == "hangs":
             raise Waits
@@ -65,7 +65,7 @@ class Call:
         self.device.files.permit = ""
 
     def _make(self) -> None:
-        self._use_disk()
+        self._require_working_disk()
         serial = self.row.side_of(self.node).serial
         if self.device.volume is not None and self.device.volume.serial == serial:
             return
@@ -78,7 +78,7 @@ class Call:
         self.device.files.failed_source = False
 
     def _extend(self) -> None:
-        self._use_disk()
+        self._require_working_disk()
         if self.node in self.resource.hardware.full:
             raise Refused("the volume group has no room")
         if self.device.volume is not None:
@@ -91,25 +91,25 @@ class Call:
         if device.volume is None:
             raise Refused("the volume is missing")
         if not (device.primary or device.connected):
-            device = self.resource.remove(self.node)
+            device = self.resource.unload_device(self.node)
         if device.files.permit != self.row.id:
             self._forbid()
         device.disk = Disk.DISKLESS
-        self._use_disk()
+        self._require_working_disk()
         if device.files.failed_source:
             raise Refused(trust.FAILED_SOURCE)
-        peer = self._peer()
+        peer = self._peer_that_must_agree()
         alone = device.primary and device.peer_disk is not Disk.UP_TO_DATE
         if alone and not trust.may_attach_alone(device.backing.metadata, bool(device.pending)):
             raise Refused(trust.NOT_UNDER_GUEST)
-        self._correct(device.backing)
+        self._correct_metadata(device.backing)
         if alone and device.exposed != device.backing.current:
             raise Refused("Can only attach to the data we lost last")
-        device.attach(trust.size_at_attach(self.row.size, device.backing.device_size))
-        if peer is not None and not self.resource.meet(device, peer):
-            device.detach()
+        device.attach_disk(trust.size_at_attach(self.row.size, device.backing.device_size))
+        if peer is not None and not self.resource.try_handshake(device, peer):
+            device.detach_disk()
 
-    def _correct(self, volume: Volume) -> None:
+    def _correct_metadata(self, volume: Volume) -> None:
         wanted = trust.metadata_for_attach(volume.metadata, named=self.row.sole == self.node)
         volume.state = wanted.disk
         volume.connected = wanted.connected
@@ -132,7 +132,7 @@ class Call:
         self.device.disconnect(Link.ALONE)
 
     def _initialise(self) -> None:
-        peer = self._peer()
+        peer = self._peer_that_must_agree()
         if peer is None or not all(each.attached and each.backing.current == BLANK for each in (self.device, peer)):
             raise Refused("the copies are not both connected and blank")
         uuid = next(self.resource.uuids)
@@ -157,14 +157,14 @@ class Call:
 
     def _become_primary(self) -> None:
         device = self.device
-        peer = self._peer()
+        peer = self._peer_that_must_agree()
         if peer is None and device.peer_disk not in BEHIND:
             if not device.permit:
                 raise Refused("it has neither a peer nor the permit")
             device.outdate_peer()
         device.promote()
         if peer is not None:
-            hear(peer, device)
+            receive_peer_state(peer, device)
 
     def _demote(self) -> None:
         held = self.device.published and self.node in self.resource.hardware.holding
@@ -175,28 +175,28 @@ class Call:
 
     def _resize(self) -> None:
         device = self.device
-        if self.row.sole == self.node and device.link is Link.ALONE and device.attached and device.uses_disk():
+        if self.row.sole == self.node and device.link is Link.ALONE and device.attached and device.try_disk_request():
             device.backing.device_size = min(self.row.size, device.backing.size)
             return
-        peer = self._peer()
+        peer = self._peer_that_must_agree()
         if peer is None or not all(each.good and each.backing.size >= self.row.size for each in (self.device, peer)):
             raise Refused("a volume is missing or too small")
         for each in (self.device, peer):
             each.backing.device_size = each.limit = self.row.size
 
     def _read(self) -> None:
-        self._use_disk()
+        self._require_working_disk()
         if self.device.volume is None:
             raise Refused("the volume is missing")
         self.device.unreadable = BAD_SECTORS if self.device.volume.bad else ()
 
     def _verify(self) -> None:
-        """The copies of a whole mirror never differ here."""
-        peer = self._peer()
+        """Scrub the mirror. The copies of a whole mirror never differ here."""
+        peer = self._peer_that_must_agree()
         if peer is not None:
             self.device.hashed = True
             peer.hashed = True
-        if peer is None or not all(each.good and each.reads_all() for each in (self.device, peer)):
+        if peer is None or not all(each.good and each.try_read_whole_disk() for each in (self.device, peer)):
             raise Refused("a disk or the link has failed")
 
     def _close(self) -> None:
@@ -208,21 +208,21 @@ class Call:
         device = self.device
         if device.primary:
             raise Refused("the device is primary")
-        peer = self._peer()
+        peer = self._peer_that_must_agree()
         if peer is not None and peer.primary and device.good:
             if not peer.good:
                 raise Refused(NO_DATA)
             device.disk = Disk.OUTDATED
             if peer.sync is Sync.NONE:
-                peer.see_peer(Disk.OUTDATED, primary=False)
+                peer.record_peer_state(Disk.OUTDATED, primary=False)
         if peer is not None:
             peer.disconnect(Link.WAITING)
         device.disconnect(Link.ALONE)
-        device.store()
-        self.resource.remove(self.node)
+        device.write_metadata()
+        self.resource.unload_device(self.node)
 
     def _delete(self) -> None:
         self._down()
-        self._use_disk()
+        self._require_working_disk()
         self.device.volume = None
         self._forbid()

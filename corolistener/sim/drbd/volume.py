@@ -65,16 +65,17 @@ class Age(Enum):
     SPLIT = "split"
 
 
-def compare(mine: Volume, theirs: Volume) -> Age:
+def compare_generations(mine: Volume, theirs: Volume) -> Age:
     """Compare the generations, as drbd_uuid_compare does before it looks for a crashed primary."""
-    if _descends(mine, theirs):
+    if _check_descends_from(mine, theirs):
         return Age.NEWER
-    if _descends(theirs, mine):
+    if _check_descends_from(theirs, mine):
         return Age.OLDER
     return Age.SAME if mine.current == theirs.current else Age.SPLIT
 
 
-def _descends(newer: Volume, older: Volume) -> bool:
+def _check_descends_from(newer: Volume, older: Volume) -> bool:
+    """Return whether `newer` descends from `older`. Clear the bitmap of a source that has missed the end of a resync."""
     if newer.current != older.current:
         return older.current in (BLANK, newer.bitmap, *newer.history)
     if not newer.bitmap or older.bitmap:

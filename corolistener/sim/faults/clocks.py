@@ -26,23 +26,23 @@ def _suspend_machine(world: World, node: NodeId, words: Sequence[str]) -> Undo |
     watchdog, since = world.vm_world.nodes[node].watchdog, world.heap.now
     machine = world.machines[node]
     boot = machine.boot
-    watchdog.hold()
-    world.freeze(node, True)
+    watchdog.pause_timer()
+    world.set_machine_frozen(node, True)
     machine.suspended += 1
 
-    def end() -> None:
+    def resume_machine() -> None:
         if watchdog.held is not None and world.machines[node].boot == boot:
             world.offset[node] -= world.heap.now - since
-        world.freeze(node, False)
-        world.heap.at(world.heap.now + daemon.pump.core.state.lease.duration_ms + watchdog.timeout_ms, caught_up)
+        world.set_machine_frozen(node, False)
+        world.heap.at(world.heap.now + daemon.pump.core.state.lease.duration_ms + watchdog.timeout_ms, end_clock_allowance)
 
-    def caught_up() -> None:
+    def end_clock_allowance() -> None:
         machine.suspended -= 1
 
-    return end
+    return resume_machine
 
 
-def _confirms_early(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+def _confirm_off_too_early(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate an operator who confirms too early that a node is off.
 
     corosync hangs on the node, so the node drops out of the ring but keeps acting under its lease. The operator confirms that
@@ -58,37 +58,39 @@ def _confirms_early(world: World, node: NodeId, words: Sequence[str]) -> Undo | 
         or not vm_world.nodes[node].hypervisor.answers
     ):
         return None  # skip the fault: an early confirmation is safe only if the node can still stop its VMs and service
-    if node not in world.totem.nodes or not world.totem.quorate(node):
+    if node not in world.totem.nodes or not world.totem.is_quorate(node):
         return None
-    world.totem.freeze(node, True)
+    world.totem.set_frozen(node, True)
 
-    def speak(left: int) -> None:
+    def confirm_once_node_is_lost(left: int) -> None:
         witness = [n for n, d in sorted(world.daemons.items()) if n != node and d.responsive and world.totem.nodes.get(n)]
-        lost = [n for n in witness if world.totem.quorate(n) and node not in world.daemons[n].pump.core.state.group.ring_nodes]
+        lost = [
+            n for n in witness if world.totem.is_quorate(n) and node not in world.daemons[n].pump.core.state.group.ring_nodes
+        ]
         if lost:
             for each in lost:
                 vm_world.confirm(each, node)
             world.heap.after(int(words[0]), partial(world.power_off, node))
         elif left:
-            world.heap.after(LOOK_MS, partial(speak, left - 1))
+            world.heap.after(LOOK_MS, partial(confirm_once_node_is_lost, left - 1))
         else:
             world.power_off(node)
 
-    speak(80)
+    confirm_once_node_is_lost(80)
 
-    def end() -> None:
-        world.totem.freeze(node, False)
+    def restore_node() -> None:
+        world.totem.set_frozen(node, False)
         world.power_on(node)
 
-    return end
+    return restore_node
 
 
-def _early_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+def _draw_power_off_delay(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return (str(dice.choice(SPOKEN_MS)),)
 
 
 TIME_FAULTS: dict[str, Fault] = {
     "machine-suspended": Fault(_suspend_machine, 4, (3000, 9000, 25_000, 40_000)),
-    "operator-confirms-early": Fault(_confirms_early, 2, (15_000, 25_000), _early_words),
+    "operator-confirms-early": Fault(_confirm_off_too_early, 2, (15_000, 25_000), _draw_power_off_delay),
 }
 """Maps the fault names in stories and random runs to their definitions."""

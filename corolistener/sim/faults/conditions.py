@@ -14,50 +14,54 @@ from corolistener.sim.world.world import Predicate, World
 LEASE_ENDING_MS = 400
 
 
-def _states(world: World) -> dict[NodeId, State]:
+def _responsive_states(world: World) -> dict[NodeId, State]:
     return {node: daemon.pump.core.state for node, daemon in world.daemons.items() if daemon.responsive}
 
 
-def acting(world: World) -> NodeId | None:
+def acting_master(world: World) -> NodeId | None:
     """Return the node that acts as master. If several nodes do, return the lowest node id."""
-    return min((node for node, s in _states(world).items() if s.role.acting), default=None)
+    return min((node for node, s in _responsive_states(world).items() if s.role.acting), default=None)
 
 
-def _on_the_wire(kind: type[Message]) -> Predicate:
-    def sender(world: World) -> NodeId | None:
+def _sender_condition_for(kind: type[Message]) -> Predicate:
+    def find_sender(world: World) -> NodeId | None:
         when, node = world.sent.get(kind, (-1, NodeId(0)))
         return node if when == world.heap.now else None
 
-    return sender
+    return find_sender
 
 
-def _round_open(world: World) -> NodeId | None:
-    return min((node for node, s in _states(world).items() if s.group.open), default=None)
+def _node_with_open_round(world: World) -> NodeId | None:
+    return min((node for node, s in _responsive_states(world).items() if s.group.open), default=None)
 
 
-def _no_service_yet(world: World) -> NodeId | None:
-    node = acting(world)
+def _master_without_service(world: World) -> NodeId | None:
+    node = acting_master(world)
     return node if node is not None and not world.machines[node].service else None
 
 
-def _service_starting(world: World) -> NodeId | None:
-    starting = (node for node, s in _states(world).items() if s.duties.service.ticket is not None and s.duties.service.toward)
+def _node_starting_service(world: World) -> NodeId | None:
+    starting = (
+        node for node, s in _responsive_states(world).items() if s.duties.service.ticket is not None and s.duties.service.toward
+    )
     return min(starting, default=None)
 
 
-def _service_stopping(world: World) -> NodeId | None:
-    stopping = (n for n, s in _states(world).items() if s.duties.service.ticket is not None and not s.duties.service.toward)
+def _node_stopping_service(world: World) -> NodeId | None:
+    stopping = (
+        n for n, s in _responsive_states(world).items() if s.duties.service.ticket is not None and not s.duties.service.toward
+    )
     return min(stopping, default=None)
 
 
-def _lease_ending(world: World) -> NodeId | None:
-    for node, s in sorted(_states(world).items()):
+def _master_near_lease_end(world: World) -> NodeId | None:
+    for node, s in sorted(_responsive_states(world).items()):
         if s.role.acting and s.lease.ends is not None and 0 < s.lease.ends - world.clock(node) <= LEASE_ENDING_MS:
             return node
     return None
 
 
-def _installing(world: World) -> NodeId | None:
+def _node_installing_conf(world: World) -> NodeId | None:
     """Return a node that is installing a new corosync.conf as part of a configuration transaction."""
     for node, daemon in sorted(world.daemons.items()):
         lane = daemon.pump.lanes.get("config")
@@ -66,18 +70,18 @@ def _installing(world: World) -> NodeId | None:
     return None
 
 
-def _claiming(marks: bool, world: World) -> NodeId | None:
+def _node_writing_claim(marks: bool, world: World) -> NodeId | None:
     """Return a node that is writing the arbiter's ballot, or its mark."""
-    for node, s in sorted(_states(world).items()):
+    for node, s in sorted(_responsive_states(world).items()):
         claim = s.arbiter.claim
         if claim is not None and s.arbiter.bid and s.arbiter.undecided and (claim.marked == claim.ballot) == marks:
             return node
     return None
 
 
-def _erasing(world: World) -> NodeId | None:
+def _node_erasing_mark(world: World) -> NodeId | None:
     """Return a node whose mark is erased, but not yet on the disk."""
-    for node, s in sorted(_states(world).items()):
+    for node, s in sorted(_responsive_states(world).items()):
         own, claim = s.disk.cells.get(node), s.arbiter.claim
         if own is not None and own.claim is not None and own.claim.mark and claim is not None and not claim.mark:
             return node
@@ -85,21 +89,21 @@ def _erasing(world: World) -> NodeId | None:
 
 
 CONDITIONS: dict[str, Predicate] = {
-    "acting": acting,
-    "commit-on-the-wire": _on_the_wire(Committed),
-    "installing": _installing,
-    "lease-ending": _lease_ending,
-    "no-service-yet": _no_service_yet,
-    "offer-on-the-wire": _on_the_wire(Offer),
-    "round-open": _round_open,
-    "service-starting": _service_starting,
-    "service-stopping": _service_stopping,
-    "stored-on-the-wire": _on_the_wire(Stored),
-    "verdict-on-the-wire": _on_the_wire(Verdict),
+    "acting": acting_master,
+    "commit-on-the-wire": _sender_condition_for(Committed),
+    "installing": _node_installing_conf,
+    "lease-ending": _master_near_lease_end,
+    "no-service-yet": _master_without_service,
+    "offer-on-the-wire": _sender_condition_for(Offer),
+    "round-open": _node_with_open_round,
+    "service-starting": _node_starting_service,
+    "service-stopping": _node_stopping_service,
+    "stored-on-the-wire": _sender_condition_for(Stored),
+    "verdict-on-the-wire": _sender_condition_for(Verdict),
 }
 """Maps the name of each condition to its predicate. In scenario files and random runs, this name follows the word `when`."""
 ARBITER_CONDITIONS: dict[str, Predicate] = {
-    "bidding": partial(_claiming, False),
-    "marking": partial(_claiming, True),
-    "erasing": _erasing,
+    "bidding": partial(_node_writing_claim, False),
+    "marking": partial(_node_writing_claim, True),
+    "erasing": _node_erasing_mark,
 }

@@ -30,7 +30,7 @@ class Poison(Delivered):
         raise InvariantViolation("poison", "no core can take this message in")
 
 
-def _restarted(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _restart_as_upgrade(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Restart the daemon, as an upgrade does.
 
     `words` contains two delays in ms:
@@ -43,38 +43,38 @@ def _restarted(world: World, node: NodeId, words: Sequence[str]) -> None:
     if node not in world.daemons:
         return
     world.daemon_ends(node, Departure.LEAVE if "announced" in words else Departure.PROCDOWN)
-    world.heap.after(pause, partial(_begins, world, node, late))
+    world.heap.after(pause, partial(_start_with_late_capacity, world, node, late))
 
 
-def _restart(world: World, node: NodeId) -> None:
+def _restart_daemon(world: World, node: NodeId) -> None:
     world.daemon_ends(node, Departure.PROCDOWN)
     world.start_daemon(node)
 
 
-def see(world: World, node: NodeId) -> None:
+def restore_common_settings(world: World, node: NodeId) -> None:
     """If this node's settings differ from the common settings, restore the common settings and restart the daemon."""
     vm_world = world.vm_world
     if vm_world is not None and (node in vm_world.blind or node in vm_world.other_settings):
         vm_world.blind.discard(node)
         vm_world.other_settings.pop(node, None)
-        _restart(world, node)
+        _restart_daemon(world, node)
 
 
-def _other_settings(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+def _restart_with_other_settings(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Restart the daemon with settings that differ from those of the other nodes. Each item of `words` is KEY=VALUE."""
     if world.vm_world is None or node not in world.daemons:
         return None
-    world.vm_world.other_settings[node] = (*USUAL, *(_setting(word) for word in words))
-    _restart(world, node)
+    world.vm_world.other_settings[node] = (*USUAL, *(_parse_setting(word) for word in words))
+    _restart_daemon(world, node)
     return None
 
 
-def _setting(word: str) -> tuple[str, str]:
+def _parse_setting(word: str) -> tuple[str, str]:
     name, _, value = word.partition("=")
     return name, value
 
 
-def _settings_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+def _draw_settings_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     words = (
         f"fencing.proofs={'+'.join(('farewell', 'operator', *dice.choice((('agent',), ('watchdog',), ()))))}",
         f"vms.on_shutdown={dice.choice(('migrate', 'stop', 'refuse'))}",
@@ -84,34 +84,36 @@ def _settings_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return tuple(dice.sample(words, dice.randint(1, len(words))))
 
 
-def _begins(world: World, node: NodeId, late: int) -> None:
+def _start_with_late_capacity(world: World, node: NodeId, late: int) -> None:
     if world.vm_world is not None:
         world.vm_world.unmeasured.add(node)
-        world.wait(partial(_connected, node), lambda _: world.heap.after(late, partial(_measured, world, node)))
+        world.call_when(
+            partial(_node_if_connected, node), lambda _: world.heap.after(late, partial(_report_capacity_again, world, node))
+        )
     world.start_daemon(node)
 
 
-def _connected(node: NodeId, world: World) -> NodeId | None:
+def _node_if_connected(node: NodeId, world: World) -> NodeId | None:
     daemon = world.daemons.get(node)
     return node if daemon is not None and daemon.connected else None
 
 
-def _unmeasured(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+def _withhold_capacity(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Stop the hypervisor from reporting the node's capacity."""
     if world.vm_world is None:
         return None
     world.vm_world.unmeasured.add(node)
-    world.vm_world.measure(node)
-    return partial(_measured, world, node)
+    world.vm_world.report_capacity(node)
+    return partial(_report_capacity_again, world, node)
 
 
-def _measured(world: World, node: NodeId) -> None:
+def _report_capacity_again(world: World, node: NodeId) -> None:
     if world.vm_world is not None:
         world.vm_world.unmeasured.discard(node)
-        world.vm_world.measure(node)
+        world.vm_world.report_capacity(node)
 
 
-def _poisoned(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _send_poison_message(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Send this node a message that makes the core raise an exception. With the argument `all`, send it to the whole ring."""
     corosync = world.totem.nodes.get(node)
     nodes = corosync.ring.nodes if corosync is not None and words == ("all",) else (node,)
@@ -120,84 +122,84 @@ def _poisoned(world: World, node: NodeId, words: Sequence[str]) -> Undo:
         daemon.poisoned = True
         daemon.take(Poison())
         if daemon.pump.broken is not None:
-            _retires(world, other, daemon)
+            _leave_group_and_poll(world, other, daemon)
 
-    def end() -> None:
+    def restart_poisoned_daemons() -> None:
         for other, daemon in hit.items():
             if world.daemons.get(other) is daemon:
-                _restart(world, other)
+                _restart_daemon(world, other)
 
-    return end
+    return restart_poisoned_daemons
 
 
-def _retires(world: World, node: NodeId, daemon: Daemon) -> None:
+def _leave_group_and_poll(world: World, node: NodeId, daemon: Daemon) -> None:
     """Simulate a daemon whose core has failed: leave the CPG group, then poll the group's membership."""
     if daemon.connected:
         daemon.connected = False
-        world.totem.disconnect(node, Departure.PROCDOWN)
+        world.totem.disconnect_daemon(node, Departure.PROCDOWN)
 
-    def look() -> None:
+    def poll_membership() -> None:
         if world.daemons.get(node) is daemon:
             corosync = world.totem.nodes.get(node)
             there = tuple(sorted(corosync.group - {node})) if corosync is not None else ()
             daemon.take(GroupChanged(there, ()))
-            world.heap.after(ASK_MS, look)
+            world.heap.after(ASK_MS, poll_membership)
 
-    look()
+    poll_membership()
 
 
-def _stopped_twice(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _stop_daemon_twice(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Send SIGTERM to the daemon twice, `words[0]` ms apart. The second signal requests a quick shutdown."""
     world.ask_to_leave(node)
     world.heap.after(int(words[0]), partial(world.ask_to_leave, node))
     return partial(world.start_daemon, node)
 
 
-def _uri_removed(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+def _restart_without_hypervisor(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Restart the daemon with no hypervisor configured. With the argument `stopped`, also shut the daemon down 3 s later."""
     vm_world = world.vm_world
     if vm_world is None or node not in world.daemons:
         return None
     vm_world.blind.add(node)
-    _restart(world, node)
+    _restart_daemon(world, node)
     if words == ("stopped",):
         world.heap.after(3000, partial(world.ask_to_leave, node))
 
-    return partial(see, world, node)
+    return partial(restore_common_settings, world, node)
 
 
-def _all_stopped(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _stop_all_daemons(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Shut down all nodes: ask the daemons to leave the cluster at intervals of 400 ms, in the order given in `words`."""
     for number, word in enumerate(words):
         other = NodeId(int(word.removeprefix("n")))
         world.heap.after(number * 400, partial(world.ask_to_leave, other))
 
-    def back() -> None:
+    def start_all_daemons() -> None:
         for other in world.machines:
             world.start_daemon(other)
 
-    return back
+    return start_all_daemons
 
 
-def _all_cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _isolate_all_nodes(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Cut all nodes off from each other."""
     world.totem.cut([[other] for other in world.machines])
     return lambda: world.totem.cut([])
 
 
-def _not_installed(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _uninstall_daemon(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a node on which the daemon is not installed yet: terminate the daemon and disarm the watchdog."""
     world.daemon_ends(node, None)
     if world.vm_world is not None:
         world.vm_world.nodes[node].watchdog.disarm()
 
 
-def _installed(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _install_daemon(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Start the daemon for the first time."""
     world.start_daemon(node)
 
 
-def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) -> list[Drawn]:
+def draw_installation_times(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) -> list[Drawn]:
     """Choose a random installation time for each daemon. The daemons are installed in turn on nodes that already run VMs."""
     found: list[Drawn] = [(when, "not-installed", f"n{node}", (), None) for when, node in boots]
     for _, node in dice.sample(list(boots), len(boots)):
@@ -206,7 +208,7 @@ def installation(dice: Random, boots: Sequence[tuple[int, NodeId]], now: int) ->
     return found
 
 
-def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
+def draw_kills_of_new_daemons(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
     """Generate faults that kill some newly installed daemons and disconnect their nodes from the network.
 
     Often the node's disk hangs as well. The restarted daemon then has no record of the VMs that the killed process reported.
@@ -222,28 +224,31 @@ def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
     return more
 
 
-def _restart_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+def _draw_restart_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     pause, *how = dice.choice(("20", "300 announced", "1000", "2000 announced")).split()
     late = dice.choice((0, dice.randint(1, 40), dice.randint(1, 40), 3000))
     return (pause, str(late), *how)
 
 
 CARE_FAULTS: dict[str, Fault] = {
-    "daemon-restarted": Fault(_restarted, 6, (), _restart_words),
-    "poisoned": Fault(_poisoned, 1, (2000, 9000, 25_000), lambda dice, nodes: (dice.choice(("all", "all", "one")),)),
+    "daemon-restarted": Fault(_restart_as_upgrade, 6, (), _draw_restart_words),
+    "poisoned": Fault(_send_poison_message, 1, (2000, 9000, 25_000), lambda dice, nodes: (dice.choice(("all", "all", "one")),)),
     "daemon-stopped-twice": Fault(
-        _stopped_twice, 2, (9000, 25_000), lambda dice, nodes: (dice.choice(("1", "300", "2000", "8000")),)
+        _stop_daemon_twice, 2, (9000, 25_000), lambda dice, nodes: (dice.choice(("1", "300", "2000", "8000")),)
     ),
     "all-stopped": Fault(
-        _all_stopped, 1, (60_000, 120_000), lambda dice, nodes: tuple(f"n{node}" for node in dice.sample(nodes, len(nodes)))
+        _stop_all_daemons,
+        1,
+        (60_000, 120_000),
+        lambda dice, nodes: tuple(f"n{node}" for node in dice.sample(nodes, len(nodes))),
     ),
     "uri-removed": Fault(
-        _uri_removed, 2, (4000, 12_000, 40_000), lambda dice, nodes: ("stopped",) if dice.random() < 0.6 else ()
+        _restart_without_hypervisor, 2, (4000, 12_000, 40_000), lambda dice, nodes: ("stopped",) if dice.random() < 0.6 else ()
     ),
-    "other-settings": Fault(_other_settings, 2, (), _settings_words),
-    "all-cut": Fault(_all_cut, 2, (1000, 4000, 9000, 14_000, 25_000)),
-    "not-installed": Fault(_not_installed, 0),
-    "daemon-installed": Fault(_installed, 0),
-    "capacity-unknown": Fault(_unmeasured, 1, (20, 500, 4000)),
+    "other-settings": Fault(_restart_with_other_settings, 2, (), _draw_settings_words),
+    "all-cut": Fault(_isolate_all_nodes, 2, (1000, 4000, 9000, 14_000, 25_000)),
+    "not-installed": Fault(_uninstall_daemon, 0),
+    "daemon-installed": Fault(_install_daemon, 0),
+    "capacity-unknown": Fault(_withhold_capacity, 1, (20, 500, 4000)),
 }
 """Maps each fault name to its definition. Scenario files and random runs use these names."""

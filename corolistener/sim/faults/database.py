@@ -11,52 +11,52 @@ from corolistener.sim.world.databases import Databases
 from corolistener.sim.world.world import World
 
 
-def _databases(world: World) -> Databases:
+def _require_databases(world: World) -> Databases:
     if world.databases is None:
         raise ValueError("this fault needs a cluster with commits=N")
     return world.databases
 
 
-def _crashes(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _crash_server(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Kill the server."""
-    world.machines[node].dies("database", world.heap.now)
-    _databases(world).stopped(node)
+    world.machines[node].kill_duty("database", world.heap.now)
+    _require_databases(world).mark_server_stopped(node)
 
 
-def _broken(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _break_server(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Kill the server, and let its starts fail."""
-    _crashes(world, node, words)
-    _databases(world).servers[node].broken = True
-    return partial(restore, world, node)
+    _crash_server(world, node, words)
+    _require_databases(world).servers[node].broken = True
+    return partial(clear_faults, world, node)
 
 
-def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _isolate_server(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Keep the server from all other servers, as a firewall would. The ring is not affected."""
-    _databases(world).servers[node].cut = True
-    return partial(restore, world, node)
+    _require_databases(world).servers[node].cut = True
+    return partial(clear_faults, world, node)
 
 
-def _lost(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _wipe_server_data(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Remove the data. With the argument `empty`, the empty database of an installation takes its place."""
-    _databases(world).reinstall(node, "empty" in words)
+    _require_databases(world).replace_data(node, "empty" in words)
 
 
-def _accepted(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _accept_data_loss(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corolistener database promote --force` on the node."""
     world.requests += 1
-    world.observe(node, RequestMade(world.requests, AcceptLossRequest(), "root"))
+    world.post_event(node, RequestMade(world.requests, AcceptLossRequest(), "root"))
 
 
-def restore(world: World, node: NodeId) -> None:
+def clear_faults(world: World, node: NodeId) -> None:
     """Clear the faults of a server. Lost data stays lost."""
     if world.databases is not None:
         world.databases.servers[node].broken = world.databases.servers[node].cut = False
 
 
 DATABASE_FAULTS: dict[str, Fault] = {
-    "server-crashes": Fault(_crashes, 2),
-    "server-broken": Fault(_broken, 2, (4000, 20_000, 40_000)),
-    "server-cut": Fault(_cut, 3, (4000, 20_000, 40_000)),
-    "data-lost": Fault(_lost, 0),
-    "loss-accepted": Fault(_accepted, 0),
+    "server-crashes": Fault(_crash_server, 2),
+    "server-broken": Fault(_break_server, 2, (4000, 20_000, 40_000)),
+    "server-cut": Fault(_isolate_server, 3, (4000, 20_000, 40_000)),
+    "data-lost": Fault(_wipe_server_data, 0),
+    "loss-accepted": Fault(_accept_data_loss, 0),
 }

@@ -17,103 +17,103 @@ from corolistener.sim.world.world import World
 LONG = (4000, 9000, 20_000, 40_000, 80_000)
 
 
-def _dies(duty: str, world: World, node: NodeId, words: Sequence[str]) -> None:
-    world.machines[node].dies(duty, world.heap.now)
+def _kill_duty(duty: str, world: World, node: NodeId, words: Sequence[str]) -> None:
+    world.machines[node].kill_duty(duty, world.heap.now)
 
 
-def _keeps_dying(duty: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _kill_duty_repeatedly(duty: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Kill the service or the database at the interval in `words`, whenever it runs on this node."""
     ailments = world.machines[node].ailments
 
-    def again() -> None:
+    def kill_and_repeat() -> None:
         if duty in ailments.dying:
-            world.machines[node].dies(duty, world.heap.now)
-            world.heap.after(parse_milliseconds(words[0], bare="ms"), again)
+            world.machines[node].kill_duty(duty, world.heap.now)
+            world.heap.after(parse_milliseconds(words[0], bare="ms"), kill_and_repeat)
 
     ailments.dying.add(duty)
-    again()
+    kill_and_repeat()
     return partial(ailments.dying.discard, duty)
 
 
-def _set(name: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _set_ailment(name: str, world: World, node: NodeId, words: Sequence[str]) -> Undo:
     setattr(world.machines[node].ailments, name, True)
     return partial(setattr, world.machines[node].ailments, name, False)
 
 
-def _custom_hook(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _install_custom_hook(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Install a custom hook. Its `status` never reports a running service (`mute`), or only some time after the start."""
     ailments = world.machines[node].ailments
     ailments.status_mute, ailments.start_ms = (
         words[0] == "mute",
         0 if words[0] == "mute" else parse_milliseconds(words[0], bare="ms"),
     )
-    serving.serve(world, node, replace(world.serving.get(node, world.options.serving), hook=f"/{node}/{words[0]}"))
+    serving.set_service_config(world, node, replace(world.serving.get(node, world.options.serving), hook=f"/{node}/{words[0]}"))
 
 
-def _uplink_lost(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _unplug_uplink(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Pull the cable of the cloud IP's device, or of the bridge in `words`. The ring has a network of its own."""
     device = words[0] if words else world.options.cloud.device if world.options.cloud is not None else "vmbr0"
-    _plug(world, node, device, False)
-    return partial(_plug, world, node, device, True)
+    _set_cable_plugged(world, node, device, False)
+    return partial(_set_cable_plugged, world, node, device, True)
 
 
-def _plug(world: World, node: NodeId, device: str, plugged: bool) -> None:
+def _set_cable_plugged(world: World, node: NodeId, device: str, plugged: bool) -> None:
     ailments = world.machines[node].ailments
     ailments.unplugged = ailments.unplugged - {device} if plugged else ailments.unplugged | {device}
-    world.observe(node, ailments.uplinks())
+    world.post_event(node, ailments.uplinks_event())
 
 
-def _ring_link_down(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _cut_first_ring_link(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Cut the first of two ring links of this node. The ring goes on."""
     others = [each for each in world.machines if each != node]
 
-    def tell(down: bool) -> None:
+    def report_link_state(down: bool) -> None:
         for me in world.machines:
             peers = (others if me == node else [node]) * down
-            world.observe(me, RingLinksChanged(tuple((n, 0) for n in peers), tuple((n, f"198.51.100.{n}") for n in peers)))
+            world.post_event(me, RingLinksChanged(tuple((n, 0) for n in peers), tuple((n, f"198.51.100.{n}") for n in peers)))
 
-    tell(True)
-    return partial(tell, False)
+    report_link_state(True)
+    return partial(report_link_state, False)
 
 
-def _ask(world: World, node: NodeId, paused: bool | None) -> None:
+def _send_service_request(world: World, node: NodeId, paused: bool | None) -> None:
     world.requests += 1
-    world.observe(node, RequestMade(world.requests, ServiceRequest(paused), "operator"))
+    world.post_event(node, RequestMade(world.requests, ServiceRequest(paused), "operator"))
 
 
-def _paused(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    _ask(world, node, True)
-    return partial(_ask, world, node, False)
+def _pause_service_watching(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    _send_service_request(world, node, True)
+    return partial(_send_service_request, world, node, False)
 
 
-def restore(world: World, node: NodeId) -> None:
+def clear_faults(world: World, node: NodeId) -> None:
     """Clear all faults that this module defines. A reload makes the node forget their consequences."""
     machine, daemon = world.machines[node], world.daemons.get(node)
     ailments, machine.ailments = machine.ailments, Ailments(died=machine.ailments.died)
     ailments.dying.clear()
     if ailments.unplugged:
-        world.observe(node, machine.ailments.uplinks())
+        world.post_event(node, machine.ailments.uplinks_event())
     if daemon is not None and (daemon.pump.core.state.ability.gave_up or daemon.config.serving.hook):
-        world.configure(node)  # `daemon.config` may have a corosync.conf that has been replaced since
-        daemon.do(lambda: daemon.pump.post_event(Configured(daemon.config, reloaded=True)))
+        world.reconfigure_daemon(node)  # `daemon.config` may have a corosync.conf that has been replaced since
+        daemon.run_in_daemon(lambda: daemon.pump.post_event(Configured(daemon.config, reloaded=True)))
 
 
-def _interval(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+def _draw_kill_interval(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return (dice.choice(("100ms", "700ms", "3000ms", "8000ms")),)
 
 
 DUTY_FAULTS: dict[str, Fault] = {
-    "service-dies": Fault(partial(_dies, "service"), 3),
-    "database-dies": Fault(partial(_dies, "database"), 2),
-    "database-hangs": Fault(partial(_dies, "hung"), 1),
-    "service-keeps-dying": Fault(partial(_keeps_dying, "service"), 3, LONG, _interval),
-    "database-keeps-dying": Fault(partial(_keeps_dying, "database"), 1, LONG, _interval),
-    "service-cannot-start": Fault(partial(_set, "start_fails"), 2, LONG),
-    "service-status-hangs": Fault(partial(_set, "status_hangs"), 1, LONG),
-    "custom-hook": Fault(_custom_hook, 2, (), lambda dice, nodes: (dice.choice(("mute", "0ms", "8000ms", "25000ms")),)),
-    "uplink-lost": Fault(_uplink_lost, 3, (500, 1500, *LONG)),
-    "ring-link-down": Fault(_ring_link_down, 1, LONG),
-    "watching-paused": Fault(_paused, 0, LONG),
-    "failures-cleared": Fault(lambda world, node, words: _ask(world, node, None), 0),
+    "service-dies": Fault(partial(_kill_duty, "service"), 3),
+    "database-dies": Fault(partial(_kill_duty, "database"), 2),
+    "database-hangs": Fault(partial(_kill_duty, "hung"), 1),
+    "service-keeps-dying": Fault(partial(_kill_duty_repeatedly, "service"), 3, LONG, _draw_kill_interval),
+    "database-keeps-dying": Fault(partial(_kill_duty_repeatedly, "database"), 1, LONG, _draw_kill_interval),
+    "service-cannot-start": Fault(partial(_set_ailment, "start_fails"), 2, LONG),
+    "service-status-hangs": Fault(partial(_set_ailment, "status_hangs"), 1, LONG),
+    "custom-hook": Fault(_install_custom_hook, 2, (), lambda dice, nodes: (dice.choice(("mute", "0ms", "8000ms", "25000ms")),)),
+    "uplink-lost": Fault(_unplug_uplink, 3, (500, 1500, *LONG)),
+    "ring-link-down": Fault(_cut_first_ring_link, 1, LONG),
+    "watching-paused": Fault(_pause_service_watching, 0, LONG),
+    "failures-cleared": Fault(lambda world, node, words: _send_service_request(world, node, None), 0),
 }
 """Aimed runs draw the faults that have a weight."""

@@ -18,7 +18,7 @@ CONFIRMS_AFTER_MS = 9000
 longest lease of the random runs has expired."""
 
 
-def _misjudged(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+def _falsely_report_node_off(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Isolate a node and pause its daemon, so that its VMs keep running. Then make a false report that the node is off.
 
     `words[0]` selects the source of the report: an `operator` who confirms without checking, or a fence `agent` that reports
@@ -29,13 +29,13 @@ def _misjudged(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
         return None
     world.totem.cut([[node]])
     world.pause(node)
-    agent, errs = vm_world.nodes[node].agent, partial(_errs, world, daemon)
+    agent, errs = vm_world.nodes[node].agent, partial(_try_to_misjudge_node, world, daemon)
 
-    def confirm() -> None:
+    def confirm_falsely() -> None:
         for at in sorted(world.daemons.keys() - {node}) if errs() else ():
             vm_world.confirm(at, node)
 
-    def end() -> None:
+    def reconnect_node() -> None:
         agent.reports_early = lambda: False
         world.totem.cut([])
         world.go_on(node)
@@ -43,11 +43,11 @@ def _misjudged(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     if words[0] == "agent":
         agent.reports_early = errs
     else:
-        world.heap.after(CONFIRMS_AFTER_MS, confirm)
-    return end
+        world.heap.after(CONFIRMS_AFTER_MS, confirm_falsely)
+    return reconnect_node
 
 
-def _errs(world: World, daemon: Daemon) -> bool:
+def _try_to_misjudge_node(world: World, daemon: Daemon) -> bool:
     """Return whether the node may be falsely reported as off now. If so, allow its running VMs to also run on another node.
 
     The false report must affect only these VMs, so that all other checks stay strict. Therefore the node must not run the
@@ -59,11 +59,13 @@ def _errs(world: World, daemon: Daemon) -> bool:
     leased = machine.suspended or daemon.pump.core.state.lease.is_valid(daemon.now())
     if not daemon.alive or not daemon.paused or machine.service or machine.primary or busy or leased:
         return False
-    world.vm_world.executions.misjudge(machine.id)
+    world.vm_world.executions.mark_node_vms_rogue(machine.id)
     return True
 
 
 ERROR_FAULTS: dict[str, Fault] = {
-    "node-misjudged": Fault(_misjudged, 1, (20_000, 30_000), lambda dice, nodes: (dice.choice(("operator", "agent")),)),
+    "node-misjudged": Fault(
+        _falsely_report_node_off, 1, (20_000, 30_000), lambda dice, nodes: (dice.choice(("operator", "agent")),)
+    ),
 }
 """Maps the fault names in stories and random runs to their definitions."""

@@ -9,11 +9,11 @@ from corolistener.sim.world import outside
 from corolistener.sim.world.world import World
 
 
-def _emigrates(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _migrate_out_of_cluster(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Begin the migration of a VM that runs on this node. After `words[1]` ms, take the step `words[2]` of `outside.STEPS`."""
     vm_world = world.vm_world
     if vm_world is not None:
-        outside.attempt(vm_world, named(world, node, words[0]), node, int(words[1]), words[2])
+        outside.attempt_migration(vm_world, named(world, node, words[0]), node, int(words[1]), words[2])
 
 
-OUTSIDE_FAULTS = {"user-emigrates": Fault(_emigrates)}
+OUTSIDE_FAULTS = {"user-emigrates": Fault(_migrate_out_of_cluster)}

@@ -18,31 +18,31 @@ REMEMBERED = 60
 STARTS_MS = 200
 
 
-def _second_process(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _join_unrelated_process(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """An unrelated program on this node joins the CPG group, sends garbage, and replays messages from the group."""
     corosync, pid = world.totem.nodes.get(node), FIRST_PID + world.heap.now % 10_000
     there = [corosync is not None]
 
-    def say() -> None:
+    def replay_message_and_repeat() -> None:
         if corosync is None or not there[0] or world.totem.nodes.get(node) is not corosync:
             return
         heard = [item.data for item in corosync.ring.log[-REMEMBERED:] if item.data is not None]
-        data = heard[world.chance.vary(len(heard) - 1, 0, len(heard) - 1)] if heard else b"CL"
-        world.totem.other(Item(node, data if not world.chance.happens(0.2) else data[:-3], pid=pid))
-        world.heap.after(SAYS_MS, say)
+        data = heard[world.chance.draw_between(len(heard) - 1, 0, len(heard) - 1)] if heard else b"CL"
+        world.totem.inject_item(Item(node, data if not world.chance.happens(0.2) else data[:-3], pid=pid))
+        world.heap.after(SAYS_MS, replay_message_and_repeat)
 
-    def leave() -> None:
+    def leave_group() -> None:
         if there[0] and world.totem.nodes.get(node) is corosync:
-            world.totem.other(Item(node, reason=Departure.PROCDOWN, pid=pid))
+            world.totem.inject_item(Item(node, reason=Departure.PROCDOWN, pid=pid))
         there[0] = False
 
     if there[0]:
-        world.totem.other(Item(node, life=-1, pid=pid))
-        world.heap.after(SAYS_MS, say)
-    return leave
+        world.totem.inject_item(Item(node, life=-1, pid=pid))
+        world.heap.after(SAYS_MS, replay_message_and_repeat)
+    return leave_group
 
 
-def _late_leave(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _restart_with_late_leave(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Kill and restart the daemon. corosync reports the exit of the old process only after the restart."""
     if node in world.daemons and world.daemons[node].connected:
         world.totem.late[node] = int(words[0])
@@ -51,13 +51,13 @@ def _late_leave(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 PROCESS_FAULTS: dict[str, Fault] = {
-    "second-process": Fault(_second_process, 2, (2000, 8000, 20_000)),
-    "late-leave": Fault(_late_leave, 1, (), lambda dice, nodes: (str(dice.choice((260, 400, 1500))),)),
+    "second-process": Fault(_join_unrelated_process, 2, (2000, 8000, 20_000)),
+    "late-leave": Fault(_restart_with_late_leave, 1, (), lambda dice, nodes: (str(dice.choice((260, 400, 1500))),)),
 }
 """Maps the fault names in stories and random runs to their definitions."""
 
 
-def other_processes(seed: int, nodes: Sequence[NodeId], now: int, ends: int, excluded: bool) -> list[Drawn]:
+def draw_process_faults(seed: int, nodes: Sequence[NodeId], now: int, ends: int, excluded: bool) -> list[Drawn]:
     """Generate a few faults from PROCESS_FAULTS in half of all runs. If `excluded` is True, omit faults that kill a daemon.
 
     A separate random generator is used, so that these choices do not change the other values generated from the seed.

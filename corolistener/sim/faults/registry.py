@@ -12,7 +12,7 @@ from corolistener.ids import NodeId
 from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.basic import BASIC_FAULTS
 from corolistener.sim.faults.clocks import TIME_FAULTS
-from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting
+from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting_master
 from corolistener.sim.faults.daemon import CARE_FAULTS
 from corolistener.sim.faults.database import DATABASE_FAULTS
 from corolistener.sim.faults.disk import DISK_CONDITIONS, DISK_FAULTS
@@ -81,7 +81,7 @@ class Entry:
         return " ".join([*parts, *([f"for {self.lasts}ms"] if self.lasts is not None else [])])
 
 
-def entry(line: str) -> Entry:
+def parse_fault_entry(line: str) -> Entry:
     """Parse one scheduled fault; the inverse of str(Entry). Raises ValueError if the text is invalid."""
     found = LINE.fullmatch(line)
     if found is None:
@@ -94,43 +94,43 @@ def entry(line: str) -> Entry:
         raise ValueError(f"no condition named {when!r}; one of {', '.join(ALL_CONDITIONS)}")
     if target == IT and when is None:
         raise ValueError("the target `it` requires a condition, but there is no `when`")
-    vocabulary.check(words.split(), vocabulary.FAULTS.get(fault, ""))
+    vocabulary.check_words(words.split(), vocabulary.FAULTS.get(fault, ""))
     return Entry(
         parse_milliseconds(at), fault, target, tuple(words.split()), None if lasts is None else parse_milliseconds(lasts), when
     )
 
 
-def inject(world: World, fault: Entry) -> None:
+def schedule_fault(world: World, fault: Entry) -> None:
     """Schedule the fault in the simulated cluster."""
 
-    def strike(named: NodeId | None) -> None:
-        node = _target(world, fault.target, named)
+    def start_fault(named: NodeId | None) -> None:
+        node = _resolve_target(world, fault.target, named)
         if node not in world.machines:
             return
         world.struck.append((world.heap.now, " ".join([fault.fault, f"n{node}", *fault.words])))
         undo = ALL_FAULTS[fault.fault].strike(world, node, fault.words)
         world.changed()
         if undo is not None and fault.lasts is not None:
-            world.heap.after(fault.lasts, partial(end, undo, f"{fault.fault} n{node} ends"))
+            world.heap.after(fault.lasts, partial(end_fault, undo, f"{fault.fault} n{node} ends"))
 
-    def end(undo: Undo, what: str) -> None:
+    def end_fault(undo: Undo, what: str) -> None:
         world.struck.append((world.heap.now, what))
         undo()
         world.changed()
 
-    def begin() -> None:
+    def start_or_await_condition() -> None:
         if fault.when is None:
-            strike(None)
+            start_fault(None)
         else:
-            world.wait(ALL_CONDITIONS[fault.when], strike)
+            world.call_when(ALL_CONDITIONS[fault.when], start_fault)
 
-    world.heap.at(fault.at, begin)
+    world.heap.at(fault.at, start_or_await_condition)
 
 
-def _target(world: World, target: str, named: NodeId | None) -> NodeId:
+def _resolve_target(world: World, target: str, named: NodeId | None) -> NodeId:
     if target == IT:
         assert named is not None
         return named
     first, _, second = target.partition("|")
-    now = acting(world) if first == MASTER else None
+    now = acting_master(world) if first == MASTER else None
     return now if now is not None else NodeId(int((second or first).removeprefix("n")))

@@ -11,8 +11,8 @@ from corolistener.ids import NodeId
 from corolistener.sim.corosync.totem import SAMPLE
 from corolistener.sim.corosync.votequorum import FileRead
 from corolistener.sim.faults.fault import Fault, Undo
-from corolistener.sim.machine.conffile import cluster_of
-from corolistener.sim.machine.conffile import read as file_read
+from corolistener.sim.machine.conffile import parse_cluster
+from corolistener.sim.machine.conffile import parse_for_corosync as file_read
 from corolistener.sim.world import accounts
 from corolistener.sim.world.world import World
 
@@ -22,7 +22,7 @@ TRYING_MS = 25_000
 POLL_MS = 250
 
 
-def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _change_votes_with_retries(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corolistener votes` on this node, with the same checks as daemon/requests/votes. Retry until the checks pass.
 
     `n2 +1` gives node 2 one more vote, and `n2 -1` removes one vote. If the result would be below 0 or above VOTES_MOST, the
@@ -30,14 +30,14 @@ def _changed(world: World, node: NodeId, words: Sequence[str]) -> None:
     """
     other, step, deadline = NodeId(int(words[0].removeprefix("n"))), int(words[1]), world.heap.now + TRYING_MS
 
-    def attempt() -> None:
-        if not _push_step(world, node, other, step) and world.heap.now < deadline:
-            world.heap.after(POLL_MS, attempt)
+    def try_and_repeat() -> None:
+        if not _try_to_push_vote_change(world, node, other, step) and world.heap.now < deadline:
+            world.heap.after(POLL_MS, try_and_repeat)
 
-    attempt()
+    try_and_repeat()
 
 
-def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
+def _try_to_push_vote_change(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
     """Ask the daemon on the node `asked` to change the votes of `node` by `step`. Returns False if that is impossible now."""
     daemon = world.daemons.get(asked)
     if daemon is None or not daemon.responsive:
@@ -57,29 +57,29 @@ def _push_step(world: World, asked: NodeId, node: NodeId, step: int) -> bool:
     return True
 
 
-def _told(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _set_expected_votes(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corosync-quorumtool -e NUMBER` on this node."""
-    world.totem.expect(node, int(words[0]))
+    world.totem.set_expected_votes(node, int(words[0]))
 
 
-def _side_shrinks(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _load_nodelist_of_partition(world: World, node: NodeId, words: Sequence[str]) -> None:
     """If this node is in a minority partition, make corosync load a nodelist that contains only the nodes of that partition.
 
     The files on disk stay as they were, but corosync keeps the shorter nodelist until the next reload.
     """
     corosync = world.totem.nodes.get(node)
-    if corosync is None or accounts.in_most(world, node, accounts.voters(world)):
+    if corosync is None or accounts.is_in_intact_majority_ring(world, node, accounts.current_voters(world)):
         return
     gone = [other for other in world.machines if other not in corosync.ring.nodes]
-    world.totem.reload(node, lambda each: file_read(without(world.machines[each].disk.text, gone)))
+    world.totem.reload_config(node, lambda each: file_read(remove_nodes_from_conf(world.machines[each].disk.text, gone)))
 
 
-def _reload_read(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _reload_corosync_conf(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corosync-cfgtool -R` on this node, so that every node in its ring reloads its own corosync.conf."""
-    world.reload(node)
+    world.reload_corosync(node)
 
 
-def without(text: bytes, gone: Sequence[NodeId]) -> bytes:
+def remove_nodes_from_conf(text: bytes, gone: Sequence[NodeId]) -> bytes:
     """Return the file without the entries of these nodes."""
     head, *nodes = text.split(b"\tnode {\n")
     last, _, tail = nodes[-1].partition(b"\t}\n")
@@ -88,18 +88,18 @@ def without(text: bytes, gone: Sequence[NodeId]) -> bytes:
     return head + b"".join(b"\tnode {\n" + part for part in kept) + tail
 
 
-def _device_lost(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    world.totem.arbiter.work(False)
-    return lambda: world.totem.arbiter.work(True)
+def _make_qdevice_unreachable(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    world.totem.arbiter.set_reachable(False)
+    return lambda: world.totem.arbiter.set_reachable(True)
 
 
-def _device_moves(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _move_qdevice_vote(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Move the vote of the quorum device to this node's ring, after a short delay."""
     if node in world.totem.nodes and world.totem.arbiter.works:
-        world.totem.arbiter.move(world.totem.nodes[node].ring)
+        world.totem.arbiter.move_vote_to(world.totem.nodes[node].ring)
 
 
-def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+def _restart_with_sample_conf(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Restart corosync with the distribution's sample corosync.conf. That file has a different cluster name and lists only this
     node, so the node is quorate on its own.
 
@@ -109,41 +109,44 @@ def _sample(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     world.stop_corosync(node)
     world.totem.strangers.add(node)
     if world.machines[node].powered:
-        own = cluster_of(world.machines[node].disk.text)
+        own = parse_cluster(world.machines[node].disk.text)
         version, name = (own.id.version + 100, own.name) if "edited" in words else (0, SAMPLE)
-        world.totem.start(node, FileRead(version, ((node, 1),), 1, cluster=name))
-        world.connect_later(node)
+        world.totem.start_corosync(node, FileRead(version, ((node, 1),), 1, cluster=name))
+        world.connect_daemon_later(node)
 
-    def back() -> None:
+    def restart_with_real_conf() -> None:
         """Simulate an administrator who runs `systemctl restart corosync`."""
         if node in world.totem.nodes and node in world.totem.strangers:
             world.stop_corosync(node)
             world.start_corosync(node)
 
-    return back
+    return restart_with_real_conf
 
 
-def _crossing(world: World, node: NodeId, words: Sequence[str]) -> None:
+def _race_next_announcements(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Cause a race between the announcements of expected votes when the nodes next reload differing corosync.conf files."""
     world.totem.crossing = True
 
 
-def _number(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+def _draw_expected_votes(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return (str(dice.randint(1, len(nodes))),)
 
 
-def _step(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+def _draw_vote_change(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return f"n{dice.choice(nodes)}", dice.choice(("+1", "-1"))
 
 
 VOTES_FAULTS: dict[str, Fault] = {
-    "votes-told": Fault(_told, 3, (), _number),
-    "side-shrinks": Fault(_side_shrinks, 2),
-    "reload-read": Fault(_reload_read),
-    "device-lost": Fault(_device_lost, 2, (300, 4000, 9000, 20_000)),
-    "device-moves": Fault(_device_moves, 3),
-    "sample-started": Fault(_sample, 2, (4000, 12_000, 30_000), lambda dice, nodes: dice.choice(((), ("edited",)))),
-    "announcements-cross": Fault(_crossing),
-    "votes-changed": Fault(_changed, 0, (), _step),  # weight 0: seeds_votes draws this fault separately
+    "votes-told": Fault(_set_expected_votes, 3, (), _draw_expected_votes),
+    "side-shrinks": Fault(_load_nodelist_of_partition, 2),
+    "reload-read": Fault(_reload_corosync_conf),
+    "device-lost": Fault(_make_qdevice_unreachable, 2, (300, 4000, 9000, 20_000)),
+    "device-moves": Fault(_move_qdevice_vote, 3),
+    "sample-started": Fault(
+        _restart_with_sample_conf, 2, (4000, 12_000, 30_000), lambda dice, nodes: dice.choice(((), ("edited",)))
+    ),
+    "announcements-cross": Fault(_race_next_announcements),
+    # weight 0: seeds_votes draws this fault separately
+    "votes-changed": Fault(_change_votes_with_retries, 0, (), _draw_vote_change),
 }
 """Maps the fault names in stories and random runs to their definitions. Only sim/runs/seeds_votes picks these faults."""

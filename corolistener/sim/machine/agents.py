@@ -48,11 +48,11 @@ class Agent:
         over = sent = False
         manner = self.manner
 
-        def send() -> None:
+        def send_command() -> None:
             nonlocal sent
             sent = alive()
 
-        def end() -> None:
+        def finish_run() -> None:
             nonlocal over
             if over or not alive():
                 if sent and not over and manner is Manner.WORKS:
@@ -81,7 +81,7 @@ class Agent:
             over = True
 
         if manner is not Manner.HANGS:
-            wait = self.latency_ms if self.latency_ms is not None else self.chance.vary(*AGENT_MS)
-            self.heap.after(max(0, wait - SENT_MS), send)
-            self.heap.after(wait, end)
+            wait = self.latency_ms if self.latency_ms is not None else self.chance.draw_between(*AGENT_MS)
+            self.heap.after(max(0, wait - SENT_MS), send_command)
+            self.heap.after(wait, finish_run)
         return cancel

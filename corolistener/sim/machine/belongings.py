@@ -15,11 +15,11 @@ class Kept:
     snapshots: frozenset[int] = frozenset()
 
     def checksum(self, uuid: str) -> str:
-        """Return a name from which `named` reads the content."""
+        """Return a name from which `from_checksum` reads the content."""
         return " ".join([uuid, *map(str, (self.tpm, *sorted(self.snapshots)))])
 
     @staticmethod
-    def named(checksum: str) -> "Kept":
+    def from_checksum(checksum: str) -> "Kept":
         numbers = [int(each) for each in checksum.split()[1:]]
         return Kept(numbers[0], frozenset(numbers[1:])) if numbers else Kept()
 
@@ -33,7 +33,7 @@ class LocalBelongings:
         self.receipts: dict[str, dict[str, int]] = {}
         """By UUID, the series and the generation."""
 
-    def perform(self, action: SaveCopy | RestoreFiles | StoreReceipt | RestoreRecords | ClearLeftovers) -> Outcome:
+    def perform_action(self, action: SaveCopy | RestoreFiles | StoreReceipt | RestoreRecords | ClearLeftovers) -> Outcome:
         """Carry out an action at once."""
         if isinstance(action, ClearLeftovers) and action.forgotten:
             return Outcome(Result.DONE)  # files are kept by UUID here, so a namesake cannot get them
@@ -45,7 +45,7 @@ class LocalBelongings:
                 del self.files[uuid]
             case SaveCopy():
                 self.receipts.pop(uuid, None)
-                base = Kept.named(action.base)
+                base = Kept.from_checksum(action.base)
                 snapshots = here.snapshots | base.snapshots if action.handed_over else here.snapshots
                 checksum = Kept(here.tpm or base.tpm, snapshots).checksum(uuid)
                 self.copies.add(checksum)
@@ -57,29 +57,29 @@ class LocalBelongings:
             case _ if action.sha256 not in self.copies:
                 return Outcome(Result.FAILED, "the copy of its state cannot be fetched")
             case RestoreFiles():
-                self.files[uuid] = replace(here, tpm=Kept.named(action.sha256).tpm)
+                self.files[uuid] = replace(here, tpm=Kept.from_checksum(action.sha256).tpm)
             case RestoreRecords():
-                self.files[uuid] = replace(here, snapshots=here.snapshots | Kept.named(action.sha256).snapshots)
+                self.files[uuid] = replace(here, snapshots=here.snapshots | Kept.from_checksum(action.sha256).snapshots)
         if isinstance(action, RestoreFiles) and action.outdated:
             self.receipts[uuid] = {action.series: action.generation}
         return Outcome(Result.DONE)
 
-    def hand_over(self, uuid: str, checksum: str) -> bool:
+    def hand_over_snapshots(self, uuid: str, checksum: str) -> bool:
         """Remove the records before a migration. Return False if the copy lacks one."""
         self.receipts.pop(uuid, None)
         if uuid not in self.files:
             return True
-        if self.files[uuid].snapshots - Kept.named(checksum).snapshots:
+        if self.files[uuid].snapshots - Kept.from_checksum(checksum).snapshots:
             return False
         self.files[uuid] = Kept(self.files[uuid].tpm)
         return True
 
-    def send(self, uuid: str, target: "LocalBelongings") -> None:
+    def send_tpm_state(self, uuid: str, target: "LocalBelongings") -> None:
         """Carry the TPM state with a live migration."""
         if uuid in self.files:
             target.files[uuid] = replace(target.files[uuid], tpm=self.files[uuid].tpm)
 
-    def migrated(self, uuid: str, deletes: bool) -> Outcome:
+    def finish_migration(self, uuid: str, deletes: bool) -> Outcome:
         """Return the outcome of a completed migration. `deletes` plays a libvirt before 8.9."""
         if deletes:
             self.files.pop(uuid, None)

@@ -12,21 +12,21 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.successor import validate_successor
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId
-from corolistener.sim.corosync.votequorum import FileRead, file_read
+from corolistener.sim.corosync.votequorum import FileRead, parse_corosync_conf
 
 PATH = Path("/etc/corosync/corosync.conf")
 
 
 @lru_cache(maxsize=512)
-def cluster_of(text: bytes) -> Cluster:
+def parse_cluster(text: bytes) -> Cluster:
     """Return the cached result of `apply.parse_cluster`. The cache helps because most simulated nodes have the same file."""
     return apply.parse_cluster(text, str(PATH))
 
 
 @lru_cache(maxsize=512)
-def read(text: bytes) -> FileRead:
+def parse_for_corosync(text: bytes) -> FileRead:
     """Return the values that corosync reads from this file."""
-    return file_read(text, str(PATH))
+    return parse_corosync_conf(text, str(PATH))
 
 
 @dataclass(slots=True)
@@ -48,7 +48,7 @@ class Disk:
 
     def load(self) -> tuple[Cluster, bytes]:
         """Return corosync.conf both parsed and as raw bytes. Raises ConfigError."""
-        return cluster_of(self.text), self.text
+        return parse_cluster(self.text), self.text
 
     def read_saved_version(self, version: int) -> bytes:
         """Return a saved older version of corosync.conf. Raises ConfigError if that version was not saved."""
@@ -68,27 +68,27 @@ class Disk:
         facts = validate_successor(self.text, text, me, str(PATH))
         if facts.config_version != config.version:
             raise ConfigError(str(PATH), 0, f"the text received has version {facts.config_version}")
-        self._writable("install")
-        self.old[cluster_of(self.text).id.version] = self.text
+        self._require_free_space("install")
+        self.old[parse_cluster(self.text).id.version] = self.text
         self.text = text
         return ()
 
     def restore_previous(self, config: ConfigId, previous: ConfigId) -> tuple[tuple[str, str], ...]:
         """Roll corosync.conf back from `config` to the saved version `previous`. Raises ConfigError or EffectError."""
-        found = cluster_of(self.text).id
+        found = parse_cluster(self.text).id
         if found != config:
             return (("found", str(found)),)
         text = self.read_saved_version(previous.version)
-        self._writable("withdraw")
+        self._require_free_space("withdraw")
         self.text = text
         return ()
 
-    def _writable(self, action: str) -> None:
+    def _require_free_space(self, action: str) -> None:
         if self.full:
             raise EffectError(action, f"{PATH}: No space left on device")
 
 
-def carry_out(disk: Disk, me: NodeId, action: apply.ConfigAction) -> Outcome:
+def execute_action(disk: Disk, me: NodeId, action: apply.ConfigAction) -> Outcome:
     """Execute an action on corosync.conf (the `config` lane) immediately."""
     if disk.refused and isinstance(action, InstallConfig):
         return Outcome(Result.REFUSED, "corosync would not start with this file here: no such key")

@@ -65,14 +65,14 @@ class Executions:
     twice: set[VmName] = field(default_factory=set)
     ends: list[End] = field(default_factory=list)
 
-    def begin(self, vm: VmName, node: NodeId, when: int, rogue: bool, by_hand: bool = False) -> None:
+    def begin_interval(self, vm: VmName, node: NodeId, when: int, rogue: bool, by_hand: bool = False) -> None:
         where = self.now.setdefault(vm, {})
         where.setdefault(node, Interval(vm, node, when, rogue, by_hand=by_hand))
         self.at.setdefault(node, set()).add(vm)
         if len(where) > 1:
             self.twice.add(vm)
 
-    def end(self, vm: VmName, node: NodeId, when: int) -> None:
+    def end_interval(self, vm: VmName, node: NodeId, when: int) -> None:
         begun = self.now.get(vm, {}).pop(node, None)
         if begun is not None:
             self.at[node].discard(vm)
@@ -80,7 +80,7 @@ class Executions:
         if len(self.now.get(vm, {})) < 2:
             self.twice.discard(vm)
 
-    def overtaken(self, each: Interval, now: int, lag_ms: int = 0) -> bool:
+    def mark_rogue_if_just_started(self, each: Interval, now: int, lag_ms: int = 0) -> bool:
         """Return whether a user started this instance just as the cluster moved the VM to another node.
 
         This is the case if the start is so recent that the daemon may not have received the hypervisor's event yet. The
@@ -92,12 +92,12 @@ class Executions:
             return True
         return False
 
-    def misjudge(self, node: NodeId) -> None:
+    def mark_node_vms_rogue(self, node: NodeId) -> None:
         """Mark the node's running VMs as rogue (they may also be started elsewhere), because the node was wrongly declared
         off."""
-        for each in self.on(node):
+        for each in self.running_on(node):
             self.now[each.vm][node] = replace(each, rogue=True)
 
-    def on(self, node: NodeId) -> list[Interval]:
+    def running_on(self, node: NodeId) -> list[Interval]:
         """Return the current intervals of the VMs that are running on this node, sorted by VM name."""
         return [self.now[name][node] for name in sorted(self.at.get(node, ()))]

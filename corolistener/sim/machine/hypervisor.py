@@ -39,8 +39,8 @@ from corolistener.sim.machine.executions import Ending, Executions
 from corolistener.sim.machine.guests import GuestHost
 from corolistener.sim.machine.instances import Instance
 from corolistener.sim.machine.vm_events import Tell
-from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Copy, Guest, Job, VmAction, kind_of, name_of
-from corolistener.sim.machine.vm_refusals import start_refusal
+from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Copy, Guest, Job, VmAction, fault_name_of, vm_name_of
+from corolistener.sim.machine.vm_refusals import reason_to_refuse_start
 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
 """A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
@@ -70,18 +70,18 @@ class Hypervisor(GuestHost):
             for job in jobs:
                 job.orphan = True
             kept = list(jobs)[:1]
-            self._give_up(job for job in jobs if job not in kept)
+            self._abandon_jobs(job for job in jobs if job not in kept)
             self.jobs[name] = deque(kept)
 
-    def set_path(self, storage: str, state: str) -> None:
+    def set_storage_state(self, storage: str, state: str) -> None:
         """Break or repair a storage."""
         self.broken = {storage: state} if state else {}
         self.storages.discard(storage) if state else self.storages.add(storage)
         self.writing = self.writing if state == "hangs" else set()
-        self._end_lingering()
+        self._end_lingering_instances()
         for _, instance in sorted(self.instances.items()):
-            self.stumble(instance)
-        self.go_on()
+            self.pause_on_io_error(instance)
+        self.resume_queued_jobs()
 
     def set_mirrors(self, published: set[str], hung: set[str], awaited: set[str]) -> None:
         """Follow the state of this machine's mirrors."""
@@ -90,40 +90,40 @@ class Hypervisor(GuestHost):
         self.hung_mirrors = hung
         self.awaited_mirrors = awaited
         if thawed:
-            self._end_lingering()
-            self.go_on()
+            self._end_lingering_instances()
+            self.resume_queued_jobs()
 
-    def _end_lingering(self) -> None:
+    def _end_lingering_instances(self) -> None:
         for name in sorted(self.lingering):
-            if not self.is_writing(name):
+            if not self.has_pending_write(name):
                 self.lingering.pop(name)()
 
-    def _waits(self, job: Job) -> bool:
+    def _check_job_hangs(self, job: Job) -> bool:
         """Return whether this job hangs. A VM with a pending write is paused by a suspend, but the call does not return."""
-        action, name = job.action, name_of(job.action)
-        if self.frozen or kind_of(action) in self.faults or self.is_isolated(name):
+        action, name = job.action, vm_name_of(job.action)
+        if self.frozen or fault_name_of(action) in self.faults or self.is_isolated(name):
             return True
         instance = self.instances.get(name) if self.broken or self.hung_mirrors else None
         if isinstance(action, SuspendVm) and name in self.lingering:
             return True
-        if isinstance(action, SuspendVm) and self.is_writing(name) and instance is not None:
-            self._suspend(name, instance)
-            self.changed(name)
+        if isinstance(action, SuspendVm) and self.has_pending_write(name) and instance is not None:
+            self._suspend_instance(name, instance)
+            self.report_instance_change(name)
             return True
         vm = action.vm if isinstance(action, StartVm) else instance.vm if instance is not None else None
-        return isinstance(action, StartVm | MigrateVm) and vm is not None and self.hangs(vm)
+        return isinstance(action, StartVm | MigrateVm) and vm is not None and self.is_storage_hung(vm)
 
     # Requests
 
-    def ask(self, action: VmAction, answer: Answer) -> None:
+    def submit_action(self, action: VmAction, answer: Answer) -> None:
         """Queue a job for a VM. A suspend or a stop cancels a migration that is running."""
         if not self.answers:
             self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
             return
         if isinstance(action, LatchVm):
-            self.latch(action, answer)
+            self.execute_latch_action(action, answer)
             return
-        if isinstance(action, MarkVm) and self.migration(action.name) is not None:
+        if isinstance(action, MarkVm) and self.outgoing_migration_job(action.name) is not None:
             self.heap.after(times.LATCH_MS, lambda: answer(Outcome(Result.SUPERSEDED)))
             return
         if self._is_blocked_resume(action):
@@ -131,173 +131,177 @@ class Hypervisor(GuestHost):
             return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
             self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
-        self._queue(action, answer)
+        self._enqueue_job(action, answer)
 
-    def _queue(self, action: VmAction, answer: Answer) -> None:
-        jobs = self.jobs.setdefault(name_of(action), deque())
+    def _enqueue_job(self, action: VmAction, answer: Answer) -> None:
+        jobs = self.jobs.setdefault(vm_name_of(action), deque())
         busy = jobs and (jobs[0].begun or jobs[0].arrives or bool(self.broken or self.hung_mirrors))
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
-            self._end_migration(jobs.popleft(), "canceled by client")
+            self._cancel_migration_job(jobs.popleft(), "canceled by client")
         jobs.append(Job(action, answer))
-        self._advance(name_of(action))
+        self._start_next_job(vm_name_of(action))
 
     def _is_blocked_resume(self, action: VmAction) -> bool:
         """Return whether a migration's job keeps a stuck instance from its resume."""
         instance = self.instances.get(action.name) if isinstance(action, ResumeVm) else None
-        return instance is not None and instance.stuck and self.migration(instance.vm.name) is not None
+        return instance is not None and instance.stuck and self.outgoing_migration_job(instance.vm.name) is not None
 
-    def _advance(self, name: VmName) -> None:
+    def _start_next_job(self, name: VmName) -> None:
         jobs = self.jobs.get(name)
         if not jobs:
             self.jobs.pop(name, None)
             return
         job = jobs[0]
-        if job.begun or self._waits(job):
+        if job.begun or self._check_job_hangs(job):
             return
         job.begun = True
         if isinstance(job.action, MigrateVm) and not job.arrives:
-            self.heap.after(self.chance.vary(*times.PREPARE_MS), lambda: self._prepared(name, job))
+            self.heap.after(self.chance.draw_between(*times.PREPARE_MS), lambda: self._prepare_target_and_transfer(name, job))
         else:
-            self._go(name, job)
+            self._schedule_job_end(name, job)
 
-    def _prepared(self, name: VmName, job: Job) -> None:
+    def _prepare_target_and_transfer(self, name: VmName, job: Job) -> None:
         """Prepare the migration target, and begin to transfer the VM's memory unless the target refuses the VM."""
         if job not in self.jobs.get(name, ()) or not isinstance(job.action, MigrateVm):
             return
-        if self.frozen or kind_of(job.action) in self.faults:
+        if self.frozen or fault_name_of(job.action) in self.faults:
             job.begun = False
             return
         if not job.users and self.set_latch(name, closed=True, optional=job.action.may_omit_latch):
             job.aborted = True
-        job.arrives = not job.aborted and self._arrive(job.action)
+        job.arrives = not job.aborted and self._create_incoming_instance(job.action)
         if job.arrives and self.guests is not None:
             guest = self.guests.get(name, Guest())
             job.copy = Copy(guest, job.action.throttle, guest.used)
-            self._copy(name, job, job.copy)
+            self._transfer_memory_step(name, job, job.copy)
         elif job.arrives:
-            self._go(name, job)
+            self._schedule_job_end(name, job)
         else:
-            self.heap.after(20, lambda: self._end(name, job))
+            self.heap.after(20, lambda: self._finish_job(name, job))
 
-    def _copy(self, name: VmName, job: Job, copy: Copy) -> None:
+    def _transfer_memory_step(self, name: VmName, job: Job, copy: Copy) -> None:
         """Send some memory. The fault `vm-transfer` stalls the network. While the whole job hangs, an abort has no effect."""
         instance = self.instances.get(name)
         if job not in self.jobs.get(name, ()) or not isinstance(job.action, MigrateVm):
             return
-        target, hangs = self.reach(job.action.to, True), self._waits(job)
+        target, hangs = self.reach(job.action.to, True), self._check_job_hangs(job)
         refused = target is None or name not in target.instances
         stalled = hangs or "vm-transfer" in self.faults or self.reach(job.action.to, False) is None
         if not hangs and (job.aborted or instance is None or (refused and not stalled)):
             job.aborted = True
-            self._end(name, job)
-        elif copy.tick(stalled):
-            self._end(name, job)
+            self._finish_job(name, job)
+        elif copy.transfer_one_tick(stalled):
+            self._finish_job(name, job)
         else:
-            self.heap.after(times.TICK_MS, lambda: self._copy(name, job, copy))
+            self.heap.after(times.TICK_MS, lambda: self._transfer_memory_step(name, job, copy))
 
-    def _go(self, name: VmName, job: Job) -> None:
+    def _schedule_job_end(self, name: VmName, job: Job) -> None:
         slow = self.chance.happens(times.SLOW_SHARE)
-        takes = self.chance.vary(*(times.SLOW_MS if slow else LATENCY_MS[type(job.action)]))
+        takes = self.chance.draw_between(*(times.SLOW_MS if slow else LATENCY_MS[type(job.action)]))
         if isinstance(job.action, StartVm):
-            self.heap.after(self.chance.vary(takes, 0, takes), lambda: self._make(name, job))
-        self.heap.after(takes, lambda: self._end(name, job))
+            self.heap.after(self.chance.draw_between(takes, 0, takes), lambda: self._create_unlabelled_instance(name, job))
+        self.heap.after(takes, lambda: self._finish_job(name, job))
 
-    def _make(self, name: VmName, job: Job) -> None:
+    def _create_unlabelled_instance(self, name: VmName, job: Job) -> None:
         """Create the instance of a VM that is being started. The instance does not have its generation label yet."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
-        if start_refusal(self, job.action.vm):
+        if reason_to_refuse_start(self, job.action.vm):
             return
         if job.action.vm.storages <= self.storages and not self.locked(job.action.vm):
             instance = self.instances[name] = Instance(job.action.vm, making=True)
-            self._tell(lambda: InstanceChanged(name, self.observed(instance)) if instance.making else None)
+            self._send_event_later(lambda: InstanceChanged(name, self.observed_instance(instance)) if instance.making else None)
 
-    def _end(self, name: VmName, job: Job) -> None:
+    def _finish_job(self, name: VmName, job: Job) -> None:
         if job not in self.jobs.get(name, ()):
             return
-        if self._waits(job):
+        if self._check_job_hangs(job):
             job.begun = False
             return
         self.jobs[name].remove(job)
         if job.aborted:
-            self._give_up([job])
-        outcome = Outcome(Result.FAILED, "canceled by client") if job.aborted else self.carry_out(job.action)
+            self._abandon_jobs([job])
+        outcome = Outcome(Result.FAILED, "canceled by client") if job.aborted else self.execute_action(job.action)
         if isinstance(job.action, MigrateVm) and not job.arrives and name in self.migrated:
             outcome = Outcome(Result.FAILED, "no such domain", facts=(MIGRATED_BEFORE,))
         if outcome.result is not Result.DONE:
-            self.changed(name)  # the daemon rereads the instance's state after a failed call
-        self._advance(name)
+            self.report_instance_change(name)  # the daemon rereads the instance's state after a failed call
+        self._start_next_job(name)
         job.answer(outcome)
 
-    def go_on(self) -> None:
+    def resume_queued_jobs(self) -> None:
         """Start the queued jobs after a fault has been cleared or the machine has been unfrozen."""
         self.able_at = self.heap.now
         for name in sorted(self.jobs):
-            self._advance(name)
+            self._start_next_job(name)
 
-    def carry_out(self, action: VmAction) -> Outcome:
+    def execute_action(self, action: VmAction) -> Outcome:
         """Execute the action immediately."""
-        if f"{kind_of(action)}-fails" in self.faults:
+        if f"{fault_name_of(action)}-fails" in self.faults:
             return Outcome(Result.FAILED, "internal error", facts=(UNRESUMABLE,) if self._is_unresumable(action) else ())
-        name = name_of(action)
+        name = vm_name_of(action)
         instance = self.instances.get(name)
         uuid = action.vm.uuid if isinstance(action, StartVm) else action.uuid
         if instance is not None and not instance.vm.matches_uuid(uuid):
             gone = isinstance(action, SuspendVm | StopVm)
             return Outcome(Result.DONE) if gone else Outcome(Result.FAILED, "another VM of this name is here")
         if isinstance(action, EditVm) and instance is not None:
-            instance.edit(action.policy)
+            instance.apply_policy(action.policy)
         if isinstance(action, EditVm) and action.policy.managed is not None and name in self.defined:
             self.set_managed(name, action.policy.managed)
             if instance is None:
                 return Outcome(Result.DONE)
-        return self._apply(action, name, instance)
+        return self._apply_action_to_instance(action, name, instance)
 
     def _is_unresumable(self, action: VmAction) -> bool:
         """Return whether this is a resume whose error would not name a storage."""
         instance = self.instances.get(action.name) if isinstance(action, ResumeVm) else None
         return instance is not None and instance.vm.storages <= self.storages
 
-    def _apply(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
+    def _apply_action_to_instance(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
         """Apply the action to the VM, and report the change. `instance` is the existing instance, if any."""
         match action:
             case StartVm() | ResumeVm():
-                if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(action, instance):
+                if (
+                    why := self._start_instance(action, instance)
+                    if isinstance(action, StartVm)
+                    else self._resume_instance(action, instance)
+                ):
                     return REFUSALS.get(why, Outcome(Result.FAILED, why))
             case SuspendVm():
-                self._suspend(name, instance)
-            case StopVm() if self.is_writing(name):
-                self._kill_writer(action, instance)
+                self._suspend_instance(name, instance)
+            case StopVm() if self.has_pending_write(name):
+                self._kill_writing_instance(action, instance)
                 return Outcome(Result.FAILED, "its process does not end")
             case StopVm():
-                return self._destroy(action, instance)
+                return self._destroy_instance(action, instance)
             case MarkVm(generation=generation) if instance is not None:
                 if "vm-mark-lost" not in self.faults:
-                    instance.mark(generation, action.suspended, self.heap.now)
+                    instance.write_label(generation, action.suspended, self.heap.now)
                     instance.ending = action.ending
             case MigrateVm():
-                return self._migrated(action, instance)
+                return self._complete_migration(action, instance)
             case ShutDownVm() if instance is not None:
                 instance.asleep = False
                 instance.ending = True
-                self.press_button(instance)
+                self.press_power_button(instance)
             case ShutDownVm() | EditVm() | MarkVm() if instance is None:
                 return Outcome(Result.FAILED, "no such domain")
             case _:
                 pass
-        self.changed(name)
+        self.report_instance_change(name)
         return Outcome(Result.DONE)
 
-    def _kill_writer(self, action: StopVm, instance: Instance | None) -> None:
+    def _kill_writing_instance(self, action: StopVm, instance: Instance | None) -> None:
         if instance is not None and action.name not in self.lingering:
-            self._halt(instance)
-            self._destroy(action, instance) if self.forgets else self.changed(action.name)
+            self._halt_execution(instance)
+            self._destroy_instance(action, instance) if self.forgets else self.report_instance_change(action.name)
 
-    def _start(self, action: StartVm, instance: Instance | None) -> str:
+    def _start_instance(self, action: StartVm, instance: Instance | None) -> str:
         """Start a VM. Returns the reason for a failure, or '' on success."""
         vm = action.vm
-        if why := start_refusal(self, vm):
+        if why := reason_to_refuse_start(self, vm):
             return why
         if instance is None and not vm.storages <= self.storages:
             return f"cannot access storage {min(vm.storages - self.storages)}"
@@ -307,10 +311,10 @@ class Hypervisor(GuestHost):
             instance = self.instances[vm.name] = Instance(vm, making=True)
         if instance.making:
             instance.generation, instance.making, instance.since = action.generation, False, self.heap.now
-            self.define(vm.name, vm.uuid)
+            self.set_definition(vm.name, vm.uuid)
         return ""
 
-    def _resume(self, action: ResumeVm, instance: Instance | None) -> str:
+    def _resume_instance(self, action: ResumeVm, instance: Instance | None) -> str:
         """Resume an instance. Returns the reason for a failure, or '' on success."""
         if instance is None or instance.arriving:
             return "no such domain" if instance is None else "its memory is still arriving"
@@ -324,34 +328,35 @@ class Hypervisor(GuestHost):
         instance.noted = False
         instance.unlatched = False
         instance.asleep = False
-        self._run(instance, rogue=False)
+        self._begin_execution(instance, rogue=False)
         return ""
 
-    def _suspend(self, name: VmName, instance: Instance | None) -> None:
+    def _suspend_instance(self, name: VmName, instance: Instance | None) -> None:
         if instance is not None and instance.arriving:
             del self.instances[name]  # otherwise the incoming instance would start running when the migration ends
-            self._tell_unresumed(instance)
+            self._report_unresumed_arrival_end(instance)
         elif instance is not None and (instance.running or instance.pause in (Pause.BUSY, Pause.STARTING)):
             instance.labelled = instance.labelled and not instance.running
-            self._halt(instance, Pause.CALL)
+            self._halt_execution(instance, Pause.CALL)
             self.abort_emigration(name)
 
-    def _destroy(self, action: StopVm, instance: Instance | None) -> Outcome:
+    def _destroy_instance(self, action: StopVm, instance: Instance | None) -> Outcome:
         """Destroy the instance, and undefine the VM if it has moved to another node."""
         outcome = Outcome(Result.DONE)
         if instance is not None:
-            self._halt(instance)
-            self._record_end(instance, Ending.CUT)
+            self._halt_execution(instance)
+            self._record_guest_end(instance, Ending.CUT)
             del self.instances[action.name]
-            outcome = self._tell_destroyed(instance)
+            outcome = self._report_destroy_outcome(instance)
         if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
-            self.define(action.name, "")
-        self._stopped(action.name)
+            self.set_definition(action.name, "")
+        self._report_stopped_by_daemon(action.name)
         return outcome
 
     # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
 
-    def _arrive(self, action: MigrateVm) -> bool:
+    def _create_incoming_instance(self, action: MigrateVm) -> bool:
+        """Create the incoming instance on the target. Return False if the migration cannot begin."""
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
         if instance is None or not instance.can_migrate or other is None or action.name in other.instances or other.frozen:
             return False
@@ -359,7 +364,7 @@ class Hypervisor(GuestHost):
             return False
         if not instance.vm.storages <= other.storages or not mirrors_of(instance.vm) <= other.mirrors:
             return False
-        if not volumes_of(instance.vm) <= other.volumes or not self.belongings.hand_over(action.uuid, action.copy):
+        if not volumes_of(instance.vm) <= other.volumes or not self.belongings.hand_over_snapshots(action.uuid, action.copy):
             return False
         arrived = other.instances[action.name] = Instance(instance.vm, generation=instance.generation, arriving=True)
         arrived.ending = instance.ending and action.pressed
@@ -367,95 +372,95 @@ class Hypervisor(GuestHost):
         arrived.unlatched = "vm-fragile" in self.faults
         arrived.rests = not instance.running
         arrived.labelled = arrived.rests and (action.keeps_pause or instance.labelled)
-        other.changed(action.name)
+        other.report_instance_change(action.name)
         return True
 
-    def _migrated(self, action: MigrateVm, instance: Instance | None) -> Outcome:
+    def _complete_migration(self, action: MigrateVm, instance: Instance | None) -> Outcome:
         """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node.
         With `vm-migrate-both`, the hypervisor also tries to resume that instance.
         With `vm-migrate-rejected`, the target refuses the last page."""
         name, other = action.name, self.reach(action.to, False)
         arrived = other.instances.get(name) if other is not None else None
         if other is None or arrived is None or not arrived.arriving or instance is None or instance.running is arrived.rests:
-            self._leave_over(action)
+            self._clean_up_migration_target(action)
             return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
         if instance.spent:
-            self._leave_over(action)
+            self._clean_up_migration_target(action)
             self.end_by_hand(name, by_user=False)
             return Outcome(Result.FAILED, "QEMU has aborted")
         if "vm-migrate-rejected" in self.faults:
-            self._leave_over(action)
+            self._clean_up_migration_target(action)
             self.fail_in_final_pause(instance)
             return Outcome(Result.FAILED, "load of migration failed")
         if instance.running:
-            self._halt(instance)
+            self._halt_execution(instance)
         instance.sent = True
         resumes = not action.paused and not arrived.rests
         if resumes and "vm-resume-fails" in other.faults:
-            other.forget_arriving(name)
+            other.remove_incoming_instance(name)
             return Outcome(Result.FAILED, "unable to execute QEMU command 'cont'")
-        self.belongings.send(action.uuid, other.belongings)
+        self.belongings.send_tpm_state(action.uuid, other.belongings)
         arrived.arriving, arrived.since = False, self.heap.now
-        other.take_guest(instance, arrived)
+        other.continue_migrated_guest(instance, arrived)
         if resumes:
-            other._run(arrived, rogue=False)
-        other.changed(name)
-        return self._confirm(action, instance, other, arrived)
+            other._begin_execution(arrived, rogue=False)
+        other.report_instance_change(name)
+        return self._confirm_migration(action, instance, other, arrived)
 
-    def _confirm(self, action: MigrateVm, instance: Instance, other: "Hypervisor", arrived: Instance) -> Outcome:
+    def _confirm_migration(self, action: MigrateVm, instance: Instance, other: "Hypervisor", arrived: Instance) -> Outcome:
         """Remove the source's instance, unless the target's last answer is lost."""
         name = action.name
         if "vm-migrate-both" in self.faults and not instance.caught and not arrived.rests:
-            self._run(instance, rogue="vm-latch-absent" in self.faults)
+            self._begin_execution(instance, rogue="vm-latch-absent" in self.faults)
         if self.faults & {"vm-migrate-halves", "vm-migrate-both"}:
-            self.changed(name)
+            self.report_instance_change(name)
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]
-        self._log_migration(instance)
+        self._record_migrated_away(instance)
         if arrived.rests:
             self.carry_pause(instance, action.to, arrived)
-        other.define(name, instance.vm.uuid)
+        other.set_definition(name, instance.vm.uuid)
         if "vm-migrate-stays-defined" not in self.faults:
-            self.define(name, "")
-        self.changed(name)
-        return self.belongings.migrated(action.uuid, deletes="vm-migrate-deletes-tpm" in self.faults)
+            self.set_definition(name, "")
+        self.report_instance_change(name)
+        return self.belongings.finish_migration(action.uuid, deletes="vm-migrate-deletes-tpm" in self.faults)
 
-    def _end_migration(self, job: Job, why: str) -> None:
+    def _cancel_migration_job(self, job: Job, why: str) -> None:
         assert isinstance(job.action, MigrateVm)
-        self._leave_over(job.action)
+        self._clean_up_migration_target(job.action)
         if self.guests is not None:
-            self.changed(job.action.name)
+            self.report_instance_change(job.action.name)
         self.heap.after(1, lambda: job.answer(Outcome(Result.FAILED, why)))
 
-    def _give_up(self, jobs: Iterable[Job]) -> None:
+    def _abandon_jobs(self, jobs: Iterable[Job]) -> None:
         """Abandon these jobs."""
         for job in jobs:
             if job.arrives and isinstance(job.action, MigrateVm):
-                self._leave_over(job.action)
+                self._clean_up_migration_target(job.action)
 
-    def _leave_over(self, action: MigrateVm) -> None:
+    def _clean_up_migration_target(self, action: MigrateVm) -> None:
         """Remove the incomplete instance on the target of a failed migration. A real target detects the failure by itself."""
         other = self.reach(action.to, True)
         if other is not None:
-            other.forget_arriving(action.name)
+            other.remove_incoming_instance(action.name)
 
-    def _vanish(self, jobs: Iterable[Job]) -> None:
+    def _orphan_outgoing_migrations(self, jobs: Iterable[Job]) -> None:
         """Abort the outgoing migrations after a power loss. A target removes its incomplete instance late, or never."""
         for job in jobs:
             other = self.reach(job.action.to, True) if job.arrives and isinstance(job.action, MigrateVm) else None
-            instance = other.instances.get(name_of(job.action)) if other is not None else None
+            instance = other.instances.get(vm_name_of(job.action)) if other is not None else None
             if other is not None and instance is not None:
-                delay = self.chance.vary(*times.NOTICE_MS)
+                delay = self.chance.draw_between(*times.NOTICE_MS)
                 if delay < times.NEVER_NOTICED_MS:
-                    self.heap.after(delay, partial(other.forget_arriving, instance.vm.name, instance))
+                    self.heap.after(delay, partial(other.remove_incoming_instance, instance.vm.name, instance))
 
-    def forget_arriving(self, name: VmName, which: Instance | None = None) -> None:
+    def remove_incoming_instance(self, name: VmName, which: Instance | None = None) -> None:
         """Remove the incoming instance of a migration whose source is gone. If `which` is given, remove only that instance."""
         instance = self.instances.get(name)
         if instance is not None and instance.arriving and which in (None, instance):
             del self.instances[name]
-            self._tell_unresumed(instance)
-            self.changed(name)
+            self._report_unresumed_arrival_end(instance)
+            self.report_instance_change(name)
 
     # User actions and spontaneous events
 
@@ -463,50 +468,50 @@ class Hypervisor(GuestHost):
         """Simulate a manual start of a VM on this node. A suspended instance is resumed."""
         instance = self.instances.setdefault(vm.name, Instance(vm, let_go=vm.name in self.released))
         if not instance.arriving and not instance.refuses_user:
-            self.define(vm.name, vm.uuid)
-            self._run(instance, rogue, by_hand=True)
-            self.changed(vm.name)
+            self.set_definition(vm.name, vm.uuid)
+            self._begin_execution(instance, rogue, by_hand=True)
+            self.report_instance_change(vm.name)
 
-    def begin_by_hand(self, vm: Vm, rogue: bool) -> None:
+    def start_by_hand_after_pause(self, vm: Vm, rogue: bool) -> None:
         """Simulate a manual start of a VM in which the instance is briefly visible as suspended before it runs."""
         if vm.name in self.instances:
             self.start_by_hand(vm, rogue)
             return
-        self.define(vm.name, vm.uuid)
+        self.set_definition(vm.name, vm.uuid)
         instance = self.instances[vm.name] = Instance(vm, pause=Pause.STARTING, let_go=vm.name in self.released)
-        self.changed(vm.name)
+        self.report_instance_change(vm.name)
 
-        def over() -> None:
+        def finish_start() -> None:
             if self.instances.get(vm.name) is instance and instance.pause is Pause.STARTING and not self.frozen:
-                self._run(instance, rogue, by_hand=True)
-                self.changed(vm.name)
+                self._begin_execution(instance, rogue, by_hand=True)
+                self.report_instance_change(vm.name)
 
-        self.heap.after(times.STARTS_MS, over)
+        self.heap.after(times.STARTS_MS, finish_start)
 
     def begin_migration(self, job: Job) -> None:
         """Begin a user's migration. It waits for the target's hook."""
-        self.jobs[name_of(job.action)] = deque([job])
-        self.changed(name_of(job.action))
+        self.jobs[vm_name_of(job.action)] = deque([job])
+        self.report_instance_change(vm_name_of(job.action))
 
     def admit_migration(self, job: Job) -> None:
-        if not self._waits(job):
-            self._prepared(name_of(job.action), job)
+        if not self._check_job_hangs(job):
+            self._prepare_target_and_transfer(vm_name_of(job.action), job)
 
     def refuse_migration(self, job: Job) -> None:
         job.aborted = True
-        self._end(name_of(job.action), job)
+        self._finish_job(vm_name_of(job.action), job)
 
-    def revert(self, name: VmName, lasts: int) -> None:
+    def revert_to_snapshot(self, name: VmName, lasts: int) -> None:
         """Revert a running VM to a snapshot, which takes `lasts` ms and voids its label. libvirt runs one job at a time."""
         instance = self.instances.get(name)
         if instance is not None and instance.running and self.answers and not self.jobs.get(name):
-            instance.mark(0, "", self.heap.now)
+            instance.write_label(0, "", self.heap.now)
             instance.reverted = True
-            self.be_busy(name, lasts)
+            self.pause_as_busy(name, lasts)
 
     # Start and stop of the hypervisor
 
-    def stop(self) -> None:
+    def crash_libvirtd(self) -> None:
         """Simulate a libvirtd crash. VMs keep running. A running job may or may not finish, and its caller gets an error."""
         if not self.answers:
             return
@@ -520,16 +525,16 @@ class Hypervisor(GuestHost):
                 job.begun
                 and job.copy is None
                 and not self.frozen
-                and kind_of(job.action) not in self.faults
+                and fault_name_of(job.action) not in self.faults
                 and self.chance.happens(0.5)
             ):
-                self.carry_out(job.action)
+                self.execute_action(job.action)
             else:
-                self._give_up([job])
+                self._abandon_jobs([job])
             if not job.orphan:
                 self.heap.after(1, lambda job=job: job.answer(Outcome(Result.FAILED, "connection reset")))  # type: ignore[misc]
 
-    def start(self, listener: Tell | None) -> None:
+    def start_libvirtd(self, listener: Tell | None) -> None:
         """Start libvirtd again."""
         if not self.answers:
             self.answers = True
@@ -537,10 +542,10 @@ class Hypervisor(GuestHost):
                 self.connect(listener)
 
     def power_off(self) -> None:
-        self._vanish(job for jobs in self.jobs.values() for job in jobs)
+        self._orphan_outgoing_migrations(job for jobs in self.jobs.values() for job in jobs)
         for instance in self.instances.values():
-            self._halt(instance)
-            self._record_end(instance, Ending.WITH_HOST)
+            self._halt_execution(instance)
+            self._record_guest_end(instance, Ending.WITH_HOST)
         self.instances.clear()
         self.writing.clear()
         self.lingering.clear()

@@ -5,7 +5,7 @@ from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.instances import uuid_of
 
 
-def put_right(hypervisor: Hypervisor, ledger: Ledger) -> set[str]:
+def clear_identity_faults(hypervisor: Hypervisor, ledger: Ledger) -> set[str]:
     """Clear all identity faults: unhide VMs, and remove twins (other VMs with the same name). Returns the twins' UUIDs.
 
     A twin is not removed if the `ledger` lists the twin instead of the original VM.
@@ -18,7 +18,7 @@ def put_right(hypervisor: Hypervisor, ledger: Ledger) -> set[str]:
         if instance.vm.uuid != uuid_of(instance.vm.name.removesuffix("-renamed")) and ledger.row_of(instance.vm) is None:
             ended.add(instance.vm.uuid)
             hypervisor.end_by_hand(instance.vm.name)
-            hypervisor.define(instance.vm.name, "")
+            hypervisor.set_definition(instance.vm.name, "")
     if hypervisor.listener is not None:
         hypervisor.connect(hypervisor.listener)
     return ended

@@ -93,7 +93,7 @@ class Instance:
         self.latched = False
         self.spent = False
 
-    def mark(self, generation: int, suspended: str, now: int) -> None:
+    def write_label(self, generation: int, suspended: str, now: int) -> None:
         """Write the label."""
         if generation and not self.generation and not self.reverted:
             self.adopted_at = now
@@ -101,7 +101,7 @@ class Instance:
         self.ending = False
         self.generation, self.labelled, self.noted = generation, suspended == Pause.USER.value, suspended == Pause.NODE.value
 
-    def edit(self, policy: Policy) -> None:
+    def apply_policy(self, policy: Policy) -> None:
         """Write an operator's policy."""
         vm, (scores, failback) = self.vm, preferences.preferences_of(self.vm)
         given = {key: getattr(policy, key) for key in ("priority", "together", "apart") if getattr(policy, key) is not None}
@@ -114,7 +114,7 @@ class Instance:
         if policy.managed is not None:
             self.let_go = not policy.managed
 
-    def observed(self, hidden: bool = False) -> ObservedInstance:
+    def as_observed(self, hidden: bool = False) -> ObservedInstance:
         why = LET_GO if self.let_go else "the settings say so" if hidden else ""
         vm = replace(self.vm, definition="") if why else self.vm
         if vm.later:
@@ -143,7 +143,7 @@ def with_disks(vm: Vm) -> Vm:
     return replace(vm, later=with_fields(vm.later, origin=None, disks="disks"))
 
 
-def image_of(vm: Vm) -> VmName:
+def original_name_of(vm: Vm) -> VmName:
     """Return a stable identifier of the VM: the first name that it had (see `uuid_of`). A rename does not change it."""
     return VmName(vm.uuid.removeprefix(UUID)) if vm.uuid else vm.name
 
@@ -153,16 +153,16 @@ def uuid_of(name: str) -> str:
     return UUID + name
 
 
-def definition(vm: Vm) -> bytes:
+def definition_text(vm: Vm) -> bytes:
     """Return the VM's definition text, a serialization of all its fields. Sets are written in a deterministic order."""
     return values.dump_line(replace(vm, definition="")).encode()
 
 
-def known_as(vm: Vm) -> Vm:
-    """Return a copy of the VM, with the field `definition` set to the hash of the VM's definition text."""
-    return replace(vm, definition=hashlib.sha256(definition(vm)).hexdigest()[:16])
+def with_definition_hash(vm: Vm) -> Vm:
+    """Return a copy of the VM, with the field `definition_text` set to the hash of the VM's definition text."""
+    return replace(vm, definition=hashlib.sha256(definition_text(vm)).hexdigest()[:16])
 
 
-def defined(vm: Vm) -> Defined:
+def definition_event(vm: Vm) -> Defined:
     bulk = b" " * BULK if vm.definition.startswith(BULKY) else b""
-    return Defined(vm.name, vm.definition, definition(vm) + bulk)
+    return Defined(vm.name, vm.definition, definition_text(vm) + bulk)

@@ -57,13 +57,13 @@ class Memory:
         self.heard = dict(action.heard)
         self.writes += 1
         if self.backed_up and self.writes % EVERY == 0:
-            self.backups.append(self.backup())
+            self.backups.append(self.make_backup())
 
-    def backup(self) -> Backup:
+    def make_backup(self) -> Backup:
         """Return a copy of the file's content."""
         return Backup(self.version, self.ledger.all_rows(), dict(self.heard))
 
-    def restore(self, backup: Backup, doubt: str) -> None:
+    def restore_backup(self, backup: Backup, doubt: str) -> None:
         """Replace the ledger file with a backup.
 
         `doubt` tells the daemon why it must not trust the file. Pass '' if the file's identity markers were restored too, so
@@ -75,7 +75,7 @@ class Memory:
         self.ledger.apply_rows(backup.rows)
         self.backups.clear()
 
-    def recalled(self) -> LedgerRecalled:
+    def ledger_recalled_event(self) -> LedgerRecalled:
         """Return the event that passes the stored ledger to a starting daemon."""
         return LedgerRecalled(
             self.version, self.ledger.all_rows(), tuple(sorted(self.heard.items())), self.doubt, self.abstains

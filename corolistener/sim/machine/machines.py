@@ -62,11 +62,11 @@ class Ailments:
     started: int = 0
 
     @property
-    def hinder(self) -> bool:
+    def prevent_duties(self) -> bool:
         """True if the service or the database cannot stay up on this machine."""
         return bool(self.dying) or self.start_fails
 
-    def uplinks(self) -> UplinksChanged:
+    def uplinks_event(self) -> UplinksChanged:
         return UplinksChanged(tuple((device, "no carrier") for device in sorted(self.unplugged)))
 
 
@@ -152,30 +152,30 @@ class Machine:
         self.hold = HoldReport(drifts=self.hold.drifts)
 
     @property
-    def state_disk(self) -> str:
+    def state_disk_error(self) -> str:
         """Why no file can be written in the state directory, or ''."""
         if self.read_only:
             return "read-only file system"
         return "no space left on device" if self.memory.full or self.memory.on_reserve else ""
 
-    def problems(self, addressed: bool) -> tuple[str, ...]:
+    def reasons_unfit_for_master(self, addressed: bool) -> tuple[str, ...]:
         """Return the reasons why this machine cannot act as master."""
         device, hook = self.device or not addressed, self.hook
         found = (
-            (self.state_disk, bool(self.state_disk)),
+            (self.state_disk_error, bool(self.state_disk_error)),
             ("no device", not device),
             ("no hook", not hook),
             ("no keeper", not self.keeper),
         )
         return tuple(why for why, wrong in found if wrong)
 
-    def dies(self, what: str, now: int) -> None:
+    def kill_duty(self, what: str, now: int) -> None:
         """Kill the "service" or the "database", if it runs. A "hung" database stays a primary."""
         if self.service if what == "service" else self.primary:
             self.ailments.died.setdefault("service" if what == "service" else "database", now)
         self.service, self.primary = self.service and what != "service", self.primary and what != "database"
 
-    def checked(self, duty: str, now: int) -> tuple[bool | None, str]:
+    def duty_check_result(self, duty: str, now: int) -> tuple[bool | None, str]:
         """Return the result of a check of the service or the database."""
         ailments = self.ailments
         if duty == "database":
@@ -185,25 +185,25 @@ class Machine:
         runs = self.service and not ailments.status_mute and now >= ailments.started + ailments.start_ms
         return (True, "") if runs else (False, "it does not run")
 
-    def recalled(self) -> LedgerRecalled:
+    def ledger_recalled_event(self) -> LedgerRecalled:
         """Return the stored ledger for a starting daemon. A node that knows of its removal distrusts it."""
-        recalled = self.memory.recalled()
+        recalled = self.memory.ledger_recalled_event()
         if self.removed_from == self.disk.text:
             return replace(recalled, doubt=recalled.doubt or "the other nodes have removed this node", removed=True)
         return recalled
 
-    def found(self) -> HoldingsFound:
+    def holdings_found_event(self) -> HoldingsFound:
         """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""
         status = (self.service or self.primary) is not self.status_lies
         return HoldingsFound(self.address, tuple(sorted(self.locks, key=lambda lock: lock.value)), status, self.deadline)
 
-    def kill_fails(self, action: TicketedAction) -> bool:
+    def consume_kill_failure(self, action: TicketedAction) -> bool:
         """Return whether the action is a kill that fails, and count the failure."""
         fails = isinstance(action, KillService | KillNode) and self.failing_kills > 0
         self.failing_kills -= fails
         return fails
 
-    def let_go(self) -> None:
+    def release_duties(self) -> None:
         """Release the cloud IP, the locks and the service, as cli/let_go does after the daemon has exited permanently."""
         self.address = self.service = self.primary = False
         self.locks.clear()
@@ -215,7 +215,7 @@ class Machine:
         return self.protocol >= FIRST_LEVEL_WITH_HOLDS
 
 
-def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:
+def execute_on_machine(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:
     """Execute an action immediately."""
     match action:
         case HoldAddress():
@@ -232,21 +232,21 @@ def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> 
                 return Outcome(Result.FAILED, "read-only file system")
             machine.locks = machine.locks | {lock} if takes else machine.locks - {lock}
         case TakeDatabase() | FollowDatabase() | StartService() | StopService() | KillService():
-            return _serve(machine, action)
+            return _execute_service_action(machine, action)
         case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition() | SweepDefinitions():
-            return _store(machine, action)
+            return _execute_store_action(machine, action)
         case ReloadConfig():
-            return _reload(machine, action, reload)
+            return _reload_corosync_conf(machine, action, reload)
         case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig():
-            return conffile.carry_out(machine.disk, machine.id, action)
+            return conffile.execute_action(machine.disk, machine.id, action)
         case _:
             raise TypeError(f"{type(action).__name__} has a neighbour of its own")
     return Outcome(Result.DONE)
 
 
-def _reload(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) -> Outcome:
+def _reload_corosync_conf(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) -> Outcome:
     """Make corosync reload corosync.conf, unless the disk operation fails or corosync rejects the file."""
-    outcome = conffile.carry_out(machine.disk, machine.id, action)
+    outcome = conffile.execute_action(machine.disk, machine.id, action)
     if outcome.result is not Result.DONE:
         return outcome
     if machine.reload_refused:
@@ -255,7 +255,9 @@ def _reload(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) 
     return Outcome(Result.DONE)
 
 
-def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartService | StopService | KillService) -> Outcome:
+def _execute_service_action(
+    machine: Machine, action: TakeDatabase | FollowDatabase | StartService | StopService | KillService
+) -> Outcome:
     match action:
         case TakeDatabase(stale=True):
             return Outcome(Result.FAILED, "this node has no replica")
@@ -277,7 +279,9 @@ def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartServic
     return Outcome(Result.DONE)
 
 
-def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
+def _execute_store_action(
+    machine: Machine, action: Record | NoteAbstention | KeepDefinitions | ReadDefinition | SweepDefinitions
+) -> Outcome:
     memory = machine.memory
     if isinstance(action, NoteAbstention):
         memory.abstains = action.abstains
@@ -289,7 +293,7 @@ def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions |
         memory.definitions = {key: memory.definitions[key] for key in action.needed if key in memory.definitions}
         return Outcome(Result.DONE, facts=tuple(key for key in action.needed if key not in memory.definitions))
     if memory.full or machine.read_only or (memory.on_reserve and not isinstance(action, Record)):
-        return Outcome(Result.FAILED, machine.state_disk)
+        return Outcome(Result.FAILED, machine.state_disk_error)
     if isinstance(action, Record):
         memory.write(action)
     else:
@@ -297,7 +301,7 @@ def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions |
     return Outcome(Result.DONE)
 
 
-def fault_of(action: TicketedAction) -> str:
+def fault_that_hangs(action: TicketedAction) -> str:
     """Return the name of the fault that would make this action hang, or '' if there is no such fault."""
     match action:
         case StartService():
@@ -353,5 +357,5 @@ class Port:
         try:
             return self._begin(action, finish)
         except Exception as error:
-            self._heap.fail(error)
+            self._heap.abort_run(error)
             raise

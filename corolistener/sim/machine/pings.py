@@ -9,7 +9,7 @@ from corolistener.engine.ports import Finish
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import Heap
 from corolistener.sim.machine.executions import Executions
-from corolistener.sim.machine.instances import image_of
+from corolistener.sim.machine.instances import original_name_of
 
 PING_MS = 750
 
@@ -23,11 +23,11 @@ class Pings:
         self.heard: list[tuple[int, NodeId]] = []
         """When a member got an answer, with the lost node that it asked about."""
 
-    def start(self, action: PingVms, faults: Collection[str], finish: Finish) -> None:
+    def start_pings(self, action: PingVms, faults: Collection[str], finish: Finish) -> None:
         """Ping the VMs. The node's `faults`: `ping` hangs, `ping-fails`, `ping-lost` reaches none, `dns` resolves none."""
 
-        def end() -> None:
-            alive = {vm.name for vm in action.vms if self.executions.now.get(image_of(vm)) or vm.name in self.echoes}
+        def report_answers() -> None:
+            alive = {vm.name for vm in action.vms if self.executions.now.get(original_name_of(vm)) or vm.name in self.echoes}
             signs = {vm.name: ALIVE if vm.name in alive and "ping-lost" not in faults else SILENT for vm in action.vms}
             if "ping-fails" in faults:
                 finish(Outcome(Result.FAILED, "fping cannot be run"))
@@ -38,4 +38,4 @@ class Pings:
                 finish(Outcome(Result.DONE, facts=tuple(signs.items())))
 
         if "ping" not in faults:
-            self.heap.after(PING_MS, end)
+            self.heap.after(PING_MS, report_answers)

@@ -28,27 +28,27 @@ class Postgres:
     why: str = ""
     refused: bool = False
 
-    def answers(self, now: int) -> bool:
+    def is_answering(self, now: int) -> bool:
         return self.ready_at is not None and now >= self.ready_at
 
-    def report(self, now: int, state: str) -> Server:
+    def hook_report(self, now: int, state: str) -> Server:
         """Return what the hook would report. `state` applies if the server answers."""
         about = Server(system=self.system, empty=self.empty, why=self.why, refused=self.refused)
-        if self.answers(now):
+        if self.is_answering(now):
             return about._replace(state=state, history=self.history, position=self.position, replayed=self.position)
         stopped = databases.NO_DATA if not self.system else databases.FAILED if self.broken else databases.STOPPED
         return about._replace(state=stopped if self.ready_at is None else databases.STARTING)
 
-    def shared(self, other: "Postgres") -> int:
+    def common_wal_position(self, other: "Postgres") -> int:
         """Return the position up to which the other server has this server's WAL."""
         same = self.system == other.system
         return min(databases.fork_position(self.history, other.history), self.position, other.position) if same else 0
 
-    def take(self, other: "Postgres") -> None:
+    def copy_data_from(self, other: "Postgres") -> None:
         """Make the data equal to another server's."""
         self.system, self.history, self.position, self.empty = other.system, other.history, other.position, other.empty
 
-    def lacks(self, confirmed: dict[Branch, int]) -> int:
+    def count_missing_commits(self, confirmed: dict[Branch, int]) -> int:
         """Return how many confirmed commits are missing here. `confirmed` has the last such position of each branch."""
         ends = dict(zip(self.history, (*(each.begins for each in self.history[1:]), self.position), strict=True))
         ends = ends if self.system == SYSTEM else {}

@@ -38,31 +38,31 @@ class SharedDisk:
     mail: dict[NodeId, Mail] = field(default_factory=dict)
     landed: list[Cell] = field(default_factory=list)
 
-    def write(self, place: int, cell: Cell, mail: tuple[Mail, ...] = ()) -> None:
-        self._put(place, cell.node, cell)
+    def write_cell(self, place: int, cell: Cell, mail: tuple[Mail, ...] = ()) -> None:
+        self._overwrite_place(place, cell.node, cell)
         self.mail.update({each.node: each for each in mail})
         self.landed.append(cell)
 
-    def tear(self, place: int, node: NodeId) -> None:
-        self._put(place, node, None)
+    def write_torn_cell(self, place: int, node: NodeId) -> None:
+        self._overwrite_place(place, node, None)
 
-    def _put(self, place: int, node: NodeId, cell: Cell | None) -> None:
+    def _overwrite_place(self, place: int, node: NodeId, cell: Cell | None) -> None:
         """Overwrite one place. A record has several copies, so neither a torn nor a late write hides the newest one."""
-        slot, newest = self.slots.setdefault(node, {}), self.newest(node)
+        slot, newest = self.slots.setdefault(node, {}), self.newest_cell(node)
         hides = newest is not None and slot.get(place % RING) is newest and (cell is None or cell.rank < newest.rank)
         slot[(place + hides) % RING] = cell
 
-    def newest(self, node: NodeId) -> Cell | None:
+    def newest_cell(self, node: NodeId) -> Cell | None:
         """Return the intact cell of the node with the highest rank."""
         return max(filter(None, self.slots.get(node, {}).values()), key=lambda cell: cell.rank, default=None)
 
     def next_place(self, node: NodeId, place: int) -> int:
         """Return the place after `place` that does not hold the node's newest cell."""
-        newest = self.newest(node)
+        newest = self.newest_cell(node)
         return place + 1 + (newest is not None and self.slots[node].get((place + 1) % RING) is newest)
 
     def read(self) -> Reading:
-        found = {node: self.newest(node) for node in sorted(self.slots)}
+        found = {node: self.newest_cell(node) for node in sorted(self.slots)}
         return Reading(
             tuple(filter(None, found.values())),
             tuple(node for node, cell in found.items() if cell is None),

@@ -24,7 +24,7 @@ from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine import vm_jobs as times
 from corolistener.sim.machine.executions import NEWS_MS
-from corolistener.sim.machine.instances import LET_GO, Instance, defined, with_disks
+from corolistener.sim.machine.instances import LET_GO, Instance, definition_event, with_disks
 from corolistener.sim.machine.vm_jobs import Answer, Guest, Job
 
 Tell = Callable[[Event], None]
@@ -67,148 +67,154 @@ class EventSource:
         self.life_at = self.heap.now
         self.unheard.clear()
 
-        def connected() -> None:
+        def send_initial_listing() -> None:
             if self.life == life and self.answers:
                 self.listener, self.able_at = listener, self.heap.now
                 for _, instance in sorted(self.instances.items()):
-                    if self.observed(instance).vm.definition:
-                        listener(defined(instance.vm))
-                told = tuple(self.observed(instance) for _, instance in sorted(self.instances.items()))
-                written = tuple(report for name in sorted(self.released) if (report := self._written(name)))
+                    if self.observed_instance(instance).vm.definition:
+                        listener(definition_event(instance.vm))
+                told = tuple(self.observed_instance(instance) for _, instance in sorted(self.instances.items()))
+                written = tuple(report for name in sorted(self.released) if (report := self._released_definition_report(name)))
                 for name in sorted(self.migrated.keys() - self.instances.keys()):
                     listener(self.migrated[name])
                 listener(Listed(told, tuple(sorted(self.defined.items())), written=written))
                 for name, by_user in sorted(self.unheard.items()):
                     if name not in self.instances:
-                        self._ended(name, by_user)
+                        self._report_instance_ended(name, by_user)
 
-        self.heap.after(self.chance.vary(*times.CONNECT_MS), connected)
+        self.heap.after(self.chance.draw_between(*times.CONNECT_MS), send_initial_listing)
 
-    def _tell(self, say: Callable[[], Event | None]) -> None:
+    def _send_event_later(self, say: Callable[[], Event | None]) -> None:
         """Send an event to the daemon, delayed and in order. `say` builds the event on delivery, or returns None to drop it."""
         life, listener = self.life, self.listener
         if listener is None:
             return
         usual, least, most = NEWS_MS
-        self.news_due = max(self.news_due, self.heap.now + self.chance.vary(usual + self.lag_ms, least, most + self.lag_ms))
+        self.news_due = max(
+            self.news_due, self.heap.now + self.chance.draw_between(usual + self.lag_ms, least, most + self.lag_ms)
+        )
 
-        def tell() -> None:
+        def deliver_event() -> None:
             if self.life == life and self.listener is listener and (event := say()) is not None:
                 listener(event)
 
-        self.heap.at(self.news_due, tell)
+        self.heap.at(self.news_due, deliver_event)
 
-    def changed(self, name: VmName, by_user: bool = False) -> None:
+    def report_instance_change(self, name: VmName, by_user: bool = False) -> None:
         instance = self.instances.get(name)
         if instance is None:
             if self.heap.now >= self.cause_due.get(name, 0):  # a read of the VM invents no cause while the event is on its way
-                self._ended(name, by_user)
+                self._report_instance_ended(name, by_user)
             return
         self.cause_due.pop(name, None)
         self.migrated.pop(name, None)
-        told = self.observed(instance)
+        told = self.observed_instance(instance)
         if told.vm.definition:
-            text = defined(instance.vm)
-            self._tell(lambda: text)
+            text = definition_event(instance.vm)
+            self._send_event_later(lambda: text)
         changed, turn = InstanceChanged(name, told), self.turns.get(name, 0)
-        self._tell(lambda: changed if self.turns.get(name, 0) == turn else None)
+        self._send_event_later(lambda: changed if self.turns.get(name, 0) == turn else None)
 
-    def _ended(self, name: VmName, by_user: bool, late_ms: int | None = None) -> None:
+    def _report_instance_ended(self, name: VmName, by_user: bool, late_ms: int | None = None) -> None:
         """Report that an instance has terminated. Sometimes the first event lacks the cause, and a later event supplies it."""
         if self.listener is None:
             self.unheard[name] = by_user
             return
         if name in self.released:
-            self._tell_definition(name)
+            self._report_definition(name)
         turn = self.turns.get(name, 0)
 
         listener = self.listener
 
-        def ended() -> Event:
+        def report_migration_and_build_end() -> Event:
             if name in self.migrated:
                 listener(self.migrated[name])
             return InstanceChanged(name, None, by_user)
 
-        def cause() -> Event | None:
+        def late_end_event() -> Event | None:
             current = self.turns.get(name, 0) == turn and name not in self.instances
-            return ended() if current else None
+            return report_migration_and_build_end() if current else None
 
         if late_ms is not None or self.chance.happens(times.LATE_SHARE):
-            self._tell(lambda: InstanceChanged(name, None, None) if self.turns.get(name, 0) == turn else None)
-            self.cause_due[name] = self.heap.now + (late_ms or self.chance.vary(*times.CAUSE_MS))
-            self.heap.at(self.cause_due[name], lambda: self._tell(cause))
+            self._send_event_later(lambda: InstanceChanged(name, None, None) if self.turns.get(name, 0) == turn else None)
+            self.cause_due[name] = self.heap.now + (late_ms or self.chance.draw_between(*times.CAUSE_MS))
+            self.heap.at(self.cause_due[name], lambda: self._send_event_later(late_end_event))
         else:
-            self._tell(lambda: ended() if self.turns.get(name, 0) == turn else None)
+            self._send_event_later(lambda: report_migration_and_build_end() if self.turns.get(name, 0) == turn else None)
 
-    def _log_migration(self, instance: Instance) -> None:
+    def _record_migrated_away(self, instance: Instance) -> None:
         self.migrated[instance.vm.name] = MigratedAway(instance.vm.name, instance.vm.uuid, instance.generation)
 
-    def _tell_unresumed(self, instance: Instance) -> None:
+    def _report_unresumed_arrival_end(self, instance: Instance) -> None:
         """Report the end of an incoming instance that has never run."""
         if instance.heard_in == self.life and not instance.ran:
-            self._tell(lambda: ArrivalEnded(instance.vm.name, ran=False))
+            self._send_event_later(lambda: ArrivalEnded(instance.vm.name, ran=False))
 
-    def _tell_destroyed(self, instance: Instance) -> Outcome:
+    def _report_destroy_outcome(self, instance: Instance) -> Outcome:
         """Return the outcome of a destroy. An instance with a mirror gets SIGKILL, after which events prove nothing."""
         if not mirrors_of(instance.vm):
-            self._tell_unresumed(instance)
+            self._report_unresumed_arrival_end(instance)
         elif instance.heard_in is not None and not instance.ran:
             return Outcome(Result.DONE, facts=(NEVER_RESUMED,))
         return Outcome(Result.DONE)
 
-    def _stopped(self, name: VmName) -> None:
+    def _report_stopped_by_daemon(self, name: VmName) -> None:
         """Report that the daemon destroyed an instance. If a new start of the VM is already in progress, the event may wrongly
         report that the user stopped the VM."""
 
-        def said() -> Event:
+        def build_stop_event() -> Event:
             anew = any(isinstance(job.action, StartVm) and job.begun for job in self.jobs.get(name, ()))
             return InstanceChanged(name, None, by_user=anew and self.chance.happens(0.5))
 
         self.turns[name] = self.turns.get(name, 0) + 1  # invalidates pending events about the destroyed instance
-        self._tell(said)
+        self._send_event_later(build_stop_event)
 
-    def observed(self, instance: Instance) -> ObservedInstance:
+    def observed_instance(self, instance: Instance) -> ObservedInstance:
         """Return the instance as the daemon sees it. The instance appears unmanaged if this node's settings exclude the VM."""
-        seen = instance.observed(instance.vm.name in self.hidden)
-        job = self.migration(instance.vm.name)
+        seen = instance.as_observed(instance.vm.name in self.hidden)
+        job = self.outgoing_migration_job(instance.vm.name)
         if instance.emigrates:
             return replace(seen, migrating=True, job=OutgoingJob("outside"), transfers=True)
         if job is None:
             return replace(seen, transfers=instance.sent and self.guests is not None)
         return replace(seen, migrating=True, job=OutgoingJob(job.users) if job.users else None, transfers=job.arrives)
 
-    def migration(self, name: VmName) -> Job | None:
+    def outgoing_migration_job(self, name: VmName) -> Job | None:
         """Return the job that migrates the VM away, if the hypervisor reports such jobs."""
         jobs = self.jobs.get(name) if self.guests is not None else None
         return jobs[0] if jobs and isinstance(jobs[0].action, MigrateVm) else None
 
-    def steer(self, action: SteerMigration, answer: Answer) -> None:
+    def steer_migration(self, action: SteerMigration, answer: Answer) -> None:
         """Report the counters of a migration, and change it as requested. With the fault `vm-steer`, the call never returns."""
 
-        def steer() -> None:
-            job = self.migration(action.name)
+        def apply_and_answer() -> None:
+            job = self.outgoing_migration_job(action.name)
             if action.abort:
                 self.abort_emigration(action.name)
             if job is not None and job.copy is not None:
                 job.copy.downtime_ms = max(job.copy.downtime_ms, action.downtime_ms)
             if job is not None:
                 job.aborted = job.aborted or action.abort
-            answer(Outcome(Result.DONE, counters=job.copy.counters() if job is not None and job.copy is not None else None))
+            answer(
+                Outcome(
+                    Result.DONE, counters=job.copy.progress_counters() if job is not None and job.copy is not None else None
+                )
+            )
 
         if not self.frozen and "vm-steer" not in self.faults:
-            self.heap.after(self.chance.vary(*times.STEER_MS), steer)
+            self.heap.after(self.chance.draw_between(*times.STEER_MS), apply_and_answer)
 
     def abort_emigration(self, name: VmName) -> None:
         """End a migration out of the cluster, if there is one."""
         instance = self.instances.get(name)
         if instance is not None and instance.emigrates:
             instance.emigrates = False
-            self.changed(name)
+            self.report_instance_change(name)
 
-    def latch(self, action: LatchVm, answer: Answer) -> None:
+    def execute_latch_action(self, action: LatchVm, answer: Answer) -> None:
         """Close or release the latch. libvirt allows that beside a migration's job."""
         instance = self.instances.get(action.name)
-        job = None if instance is None else self.observed(instance).job
+        job = None if instance is None else self.observed_instance(instance).job
         if action.job and (job is None or job.id != action.job):
             why = "its migration has ended"
         else:
@@ -217,7 +223,8 @@ class EventSource:
         self.heap.after(times.LATCH_MS, lambda: answer(outcome))
 
     def set_latch(self, name: VmName, closed: bool, vouched: bool = False, optional: bool = False) -> str:
-        """Return the reason for a failure, or ''. With the fault `vm-latch-absent`, the latch has no effect, as with Xen.
+        """Close or release the latch. Return the reason for a failure, or ''. With the fault `vm-latch-absent`, the latch has
+        no effect, as with Xen.
 
         With the fault `vm-fragile`, the latch could damage the images of this node's VMs.
         """
@@ -226,7 +233,7 @@ class EventSource:
             return "QEMU refuses the latch"
         if closed and (why := self._why_no_latch(instance, optional)):
             return why
-        if not closed and not self._stays(name, instance, vouched):
+        if not closed and not self._is_sure_to_stay_here(name, instance, vouched):
             return "its migration may be complete"
         instance.unlatch()
         if instance.pause is Pause.CALL:
@@ -245,17 +252,17 @@ class EventSource:
             return "its image has checkpoints and no lock"
         return ""
 
-    def _stays(self, name: VmName, instance: Instance, vouched: bool) -> bool:
+    def _is_sure_to_stay_here(self, name: VmName, instance: Instance, vouched: bool) -> bool:
         if any(isinstance(job.action, MigrateVm) for job in self.jobs.get(name, ())):
             return False
         return instance.running or vouched or (self.has_latch and not instance.sent)
 
-    def define(self, name: VmName, uuid: str) -> None:
+    def set_definition(self, name: VmName, uuid: str) -> None:
         """Define a VM, or undefine it if `uuid` is empty."""
         if self.defined.get(name, "") != uuid:
             self.defined.update({name: uuid}) if uuid else self.defined.pop(name)
             self.released.discard(name)
-            self._tell(lambda: DefinitionSeen(name, uuid))
+            self._send_event_later(lambda: DefinitionSeen(name, uuid))
 
     def set_managed(self, name: VmName, managed: bool) -> None:
         """Write into the VM's definition whether the cluster may manage it."""
@@ -263,12 +270,14 @@ class EventSource:
             self.released.discard(name)
         else:
             self.released.add(name)
-        self._tell_definition(name)
+        self._report_definition(name)
 
-    def _tell_definition(self, name: VmName) -> None:
-        self._tell(lambda: DefinitionSeen(name, self.defined.get(name, ""), written=self._written(name)))
+    def _report_definition(self, name: VmName) -> None:
+        self._send_event_later(
+            lambda: DefinitionSeen(name, self.defined.get(name, ""), written=self._released_definition_report(name))
+        )
 
-    def _written(self, name: VmName) -> Report | None:
+    def _released_definition_report(self, name: VmName) -> Report | None:
         """Return the definition of a released VM without an instance. The simulator has no other edits of such VMs."""
         if name not in self.released or name in self.instances:
             return None

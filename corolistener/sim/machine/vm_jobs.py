@@ -67,7 +67,7 @@ class Copy:
     dirty: int = 0
     high: int = 0
 
-    def tick(self, stalled: bool) -> bool:
+    def transfer_one_tick(self, stalled: bool) -> bool:
         """Let TICK_MS pass. Return True if the transfer is complete."""
         self.dirty = min(self.guest.hot, self.dirty + self.guest.dirties * (100 - self.throttle) * TICK_MS // 100_000)
         part = 0 if stalled else min(self.left, LINK * TICK_MS // 1000)
@@ -80,7 +80,7 @@ class Copy:
         self.left, self.dirty, self.began, self.round = self.dirty, 0, self.sent, self.round + 1
         return self.left <= LINK * self.downtime_ms // 1000
 
-    def counters(self) -> Counters:
+    def progress_counters(self) -> Counters:
         return Counters(self.sent, self.left, self.round, self.throttle)
 
 
@@ -126,10 +126,10 @@ STARTS_MS = 40
 """How long a manually started VM appears as suspended before it begins to run."""
 
 
-def name_of(action: VmAction) -> VmName:
+def vm_name_of(action: VmAction) -> VmName:
     return action.vm.name if isinstance(action, StartVm) else action.name
 
 
-def kind_of(action: VmAction) -> str:
+def fault_name_of(action: VmAction) -> str:
     """Return the name of the fault that affects this action, for example vm-start, vm-suspend or vm-migrate."""
     return f"vm-{type(action).__name__.removesuffix('Vm').lower()}"

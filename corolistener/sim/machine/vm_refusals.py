@@ -6,7 +6,7 @@ from corolistener.sim.machine.instances import LET_GO
 from corolistener.sim.machine.vm_storage import StorageClient
 
 
-def start_refusal(host: StorageClient, vm: Vm) -> str:
+def reason_to_refuse_start(host: StorageClient, vm: Vm) -> str:
     """Return why the start of the VM must be refused (hidden VM, name or UUID conflict); '' if there is no reason."""
     if vm.name in host.hidden:
         return "it would not be ours: the settings say so"

@@ -49,15 +49,15 @@ class StorageClient(EventSource):
         instance = self.instances.get(name)
         return self.isolated is not None and instance is not None and instance.vm.uuid in dict(self.isolated.generations)
 
-    def is_writing(self, name: VmName) -> bool:
+    def has_pending_write(self, name: VmName) -> bool:
         """Return whether the VM's process waits for a write, to a storage or to a mirror."""
         instance = self.instances.get(name) if self.awaited_mirrors else None
         return name in self.writing or (instance is not None and bool(self.awaited_mirrors & mirrors_of(instance.vm)))
 
-    def hangs(self, vm: Vm) -> bool:
+    def is_storage_hung(self, vm: Vm) -> bool:
         """Return whether a storage or a mirror of the VM hangs."""
-        return self.cut(vm) == "hangs" or bool(self.hung_mirrors and self.hung_mirrors & mirrors_of(vm))
+        return self.storage_failure(vm) == "hangs" or bool(self.hung_mirrors and self.hung_mirrors & mirrors_of(vm))
 
-    def cut(self, vm: Vm) -> str:
+    def storage_failure(self, vm: Vm) -> str:
         """Return how a storage of the VM has failed, or ''."""
         return next((state for storage, state in self.broken.items() if storage in vm.storages), "")

@@ -33,15 +33,15 @@ class Watchdog:
         """Arm the watchdog, unless it is still armed from a previous daemon. Returns the device's timeout in ms."""
         if self.timeout_ms and not self.armed:
             self.armed_at, self.timeout_ms = self.heap.now, timeout_ms or self.first_ms
-            self._feed()
+            self._restart_timer()
         return self.timeout_ms
 
-    def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
+    def perform_action(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out an action of the lane `watchdog`."""
         match action:
             case FeedWatchdog(timeout_ms=asked_ms) if asked_ms and self.armed:
                 self.timeout_ms = min(asked_ms, self.most_ms)
-                self._feed()
+                self._restart_timer()
                 return Outcome(Result.DONE, facts=(("timeout_ms", str(self.timeout_ms)), ("asked_ms", str(asked_ms))))
             case FeedWatchdog():
                 self.feed()
@@ -49,7 +49,7 @@ class Watchdog:
                 self.open(self.timeout_ms)
             case ShortenWatchdog(timeout_ms=timeout_ms):
                 if self.armed:
-                    self._feed(self.timeout_ms - timeout_ms)
+                    self._restart_timer(self.timeout_ms - timeout_ms)
                 return Outcome(Result.DONE, facts=(("timeout_ms", str(timeout_ms)),))
             case _:
                 self.disarm()
@@ -57,7 +57,7 @@ class Watchdog:
 
     def feed(self) -> None:
         if self.armed:
-            self._feed()
+            self._restart_timer()
 
     def close(self) -> None:
         """Close the daemon's descriptor. The last close feeds the device."""
@@ -68,22 +68,22 @@ class Watchdog:
         """Disarm the watchdog until it is opened again. A power loss also disarms it."""
         self.fed_at = self.held = None
 
-    def hold(self) -> None:
+    def pause_timer(self) -> None:
         """Pause the watchdog's timer, as happens in a suspended virtual machine."""
         if self.fed_at is not None:
             self.held, self.fed_at = self.heap.now - self.fed_at, -1
 
-    def go_on(self) -> None:
+    def resume_timer(self) -> None:
         """Resume the watchdog's timer with the remaining time."""
         if self.held is not None and self.fed_at == -1:
-            self._feed(self.held)
+            self._restart_timer(self.held)
         self.held = None
 
-    def _feed(self, passed: int = 0) -> None:
+    def _restart_timer(self, passed: int = 0) -> None:
         fed_at = self.fed_at = self.heap.now - passed
-        self.heap.after(max(0, self.timeout_ms - passed), lambda: self._tick(fed_at))
+        self.heap.after(max(0, self.timeout_ms - passed), lambda: self._reset_machine_if_not_fed(fed_at))
 
-    def _tick(self, fed_at: int) -> None:
+    def _reset_machine_if_not_fed(self, fed_at: int) -> None:
         if self.fed_at == fed_at and self.works:
             self.disarm()
             self.bite()

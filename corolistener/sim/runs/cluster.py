@@ -12,7 +12,7 @@ from corolistener.sim.world.world import World
 PLAIN = QuorumOptions()
 
 
-def text(
+def corosync_conf_text(
     priorities: Sequence[int | None],
     version: int = 1,
     replication: Sequence[str] = (),
@@ -37,12 +37,12 @@ def text(
     return (
         f"totem {{\n\tversion: 2\n\tcluster_name: VMmanager\n\tconfig_version: {version}\n}}\n"
         f"quorum {{\n\tprovider: corosync_votequorum\n{chr(9) + 'two_node: 1' + chr(10) if two_node else ''}"
-        f"{quorum.lines()}}}\n"
+        f"{quorum.format_conf_lines()}}}\n"
         f"ihttpd {{\n\tcount: 1\n\tport0: 1500\n}}\nnodelist {{\n{nodes}}}\n"
     ).encode()
 
 
-def world(
+def build_world(
     priorities: Sequence[int | None],
     options: Options | None = None,
     replication: Sequence[str] = (),
@@ -52,13 +52,15 @@ def world(
     """Return a simulated cluster with a powered-off node for each given priority. Nodes in `later` can be started only after
     they have been added to the nodelist."""
     options = options or Options()
-    file = text(priorities, replication=replication, two_node=options.two_node, quorum=options.quorum, later=later)
+    file = corosync_conf_text(
+        priorities, replication=replication, two_node=options.two_node, quorum=options.quorum, later=later
+    )
     made = World({NodeId(node): file for node in range(1, len(priorities) + 1)}, options, seed)
-    plug_in(made, options.vms)
+    add_vms_and_checkers(made, options.vms)
     return made
 
 
-def plug_in(world: World, vms: VmOptions | None) -> None:
+def add_vms_and_checkers(world: World, vms: VmOptions | None) -> None:
     """Add new checkers to the simulation, and enable VMs if `vms` is given. Must be called before the simulation starts."""
     if vms is not None:
         world.vm_world = VmWorld(world, vms)

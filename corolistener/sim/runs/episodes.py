@@ -28,7 +28,7 @@ MET = (
 )
 
 
-def episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: frozenset[str]) -> list[Entry]:
+def draw_episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: frozenset[str]) -> list[Entry]:
     """Generate up to three random fault sequences between the times `begin` and `end`, without the `barred` faults."""
     found = list[Entry]()
     for _ in range(dice.choice((0, 1, 1, 2, 3))):
@@ -36,18 +36,18 @@ def episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barred: fr
     return [each for each in found if each.at < end and each.fault not in barred]
 
 
-def _comes_and_goes(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
+def _draw_fail_return_fail(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate this sequence: a node fails, usually long enough for its VMs to be relocated. Then the node returns, receives
     VMs, and fails again."""
     node, away = dice.choice(nodes), dice.choice(LONG_MS)
-    yield _hit(dice, nodes, now, dice.choice(AWAY), f"n{node}", away)
+    yield _draw_fault_entry(dice, nodes, now, dice.choice(AWAY), f"n{node}", away)
     now += away + dice.choice((4000, 8000, 12_000))
-    yield _hit(dice, nodes, now, "operator-fills", f"n{node}")
+    yield _draw_fault_entry(dice, nodes, now, "operator-fills", f"n{node}")
     now += dice.choice((1000, 3000, 6000))
-    yield _hit(dice, nodes, now, dice.choice(LOST), f"n{node}", dice.choice(AGAIN_MS))
+    yield _draw_fault_entry(dice, nodes, now, dice.choice(LOST), f"n{node}", dice.choice(AGAIN_MS))
 
 
-def _again_and_again(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
+def _draw_repeated_vm_crashes(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate faults that make the VMs of one node crash repeatedly, or fail to start on that node."""
     node = f"n{dice.choice(nodes)}"
     if dice.random() < 0.5:
@@ -58,17 +58,17 @@ def _again_and_again(dice: Random, nodes: list[NodeId], now: int) -> Iterator[En
         now += dice.choice((1000, 2000, 4000))
 
 
-def _on_the_way(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
+def _draw_faults_during_migration(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate VM migrations, and faults that hit the source, the target or both during the migrations."""
-    yield _hit(dice, nodes, now, "operator-fills", f"n{dice.choice(nodes)}")
+    yield _draw_fault_entry(dice, nodes, now, "operator-fills", f"n{dice.choice(nodes)}")
     for _ in range(dice.randint(1, 3)):
         side = dice.choice(SIDES)
         fault = dice.choice(MET)
-        entry = _hit(dice, nodes, now + dice.choice((0, 100, 500, 1500)), fault, "it")
-        yield Entry(entry.at, fault, "it", _about_it(fault, entry.words), entry.lasts, side)
+        entry = _draw_fault_entry(dice, nodes, now + dice.choice((0, 100, 500, 1500)), fault, "it")
+        yield Entry(entry.at, fault, "it", _aim_at_migrating_vm(fault, entry.words), entry.lasts, side)
 
 
-def _cannot_put_in_order(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
+def _draw_failed_cleanup_on_return(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate this sequence: a node is cut off until its VMs run elsewhere. Then the node returns, but its attempts to destroy
     its stale instances hang or fail."""
     node = dice.choice(nodes)
@@ -76,18 +76,18 @@ def _cannot_put_in_order(dice: Random, nodes: list[NodeId], now: int) -> Iterato
     now += dice.choice((0, 500, 3000))
     yield Entry(now, "cut", f"n{node}", (), dice.choice(CUT_MS))
     if dice.random() < 0.5:
-        yield _hit(dice, nodes, now + dice.choice((25_000, 35_000)), dice.choice(LOST), f"n{dice.choice(nodes)}")
+        yield _draw_fault_entry(dice, nodes, now + dice.choice((25_000, 35_000)), dice.choice(LOST), f"n{dice.choice(nodes)}")
 
 
-def _restarts(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
+def _draw_rolling_restart(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate an upgrade: either a rolling restart of all daemons, or several restarts of the master's daemon."""
     for node in dice.sample(nodes, len(nodes)):
         target = f"n{node}" if dice.random() < 0.5 else f"{MASTER}|n{node}"
-        yield _hit(dice, nodes, now, "daemon-restarted", target)
+        yield _draw_fault_entry(dice, nodes, now, "daemon-restarted", target)
         now += dice.choice((2500, 4000, 6000))
 
 
-def _forgotten_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
+def _draw_rollback_in_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate this sequence: a minority of nodes is off and misses many ledger changes. Then one up-to-date node has its
     ledger rolled back, and all other up-to-date nodes lose power."""
     order = dice.sample(nodes, len(nodes))
@@ -95,28 +95,34 @@ def _forgotten_majority(dice: Random, nodes: list[NodeId], now: int) -> Iterator
     for node in away:
         yield Entry(now, "power-off", f"n{node}", (), 14_000)
     for later in (6000, 8000):
-        yield _hit(dice, nodes, now + later, "operator-fills", f"n{dice.choice([back, *rest])}")
+        yield _draw_fault_entry(dice, nodes, now + later, "operator-fills", f"n{dice.choice([back, *rest])}")
     for later in (7000, 9000):
-        yield _hit(dice, nodes, now + later, "operator-drains", f"n{back}", 60_000)
+        yield _draw_fault_entry(dice, nodes, now + later, "operator-drains", f"n{back}", 60_000)
     words = dice.choice((("backup", "2"), ("backup", "9"), ("snapshot", "1"), ("clone", f"n{away[0] if away else back}")))
     yield Entry(now + 13_000, "store-goes-back", f"n{back}", words, 50)
     for node in rest:
         yield Entry(now + 13_000, "power-off", f"n{node}", (), dice.choice((20_000, 40_000)))
 
 
-def _about_it(fault: str, words: tuple[str, ...]) -> tuple[str, ...]:
+def _aim_at_migrating_vm(fault: str, words: tuple[str, ...]) -> tuple[str, ...]:
     """Return the fault's arguments, changed so that a VM fault affects the VM that is being migrated."""
     return (ITS, *words[1:]) if fault.startswith(("vm-crashes", "user-", "operator-moves")) else words
 
 
-def _hit(dice: Random, nodes: list[NodeId], at: int, name: str, target: str, lasts: int | None = None) -> Entry:
+def _draw_fault_entry(dice: Random, nodes: list[NodeId], at: int, name: str, target: str, lasts: int | None = None) -> Entry:
     fault = ALL_FAULTS[name]
     lasts = lasts if lasts is not None or not fault.lasts else dice.choice(fault.lasts)
     return Entry(at, name, target, fault.words(dice, nodes), lasts)
 
 
 EPISODES: tuple[Episode, ...] = (
-    *(_comes_and_goes, _comes_and_goes, _again_and_again, _on_the_way, _on_the_way),
-    *(_cannot_put_in_order, _forgotten_majority),
-    *(_restarts, _restarts),
+    *(
+        _draw_fail_return_fail,
+        _draw_fail_return_fail,
+        _draw_repeated_vm_crashes,
+        _draw_faults_during_migration,
+        _draw_faults_during_migration,
+    ),
+    *(_draw_failed_cleanup_on_return, _draw_rollback_in_majority),
+    *(_draw_rolling_restart, _draw_rolling_restart),
 )

@@ -23,14 +23,14 @@ from corolistener.ids import NodeId
 from corolistener.settings.words import means_no_value, parse_list, parse_milliseconds
 from corolistener.sim.checkers import checker
 from corolistener.sim.checkers.twins import forecast
-from corolistener.sim.corosync.votequorum import read_quorum
+from corolistener.sim.corosync.votequorum import parse_quorum_options
 from corolistener.sim.faults import registry
-from corolistener.sim.faults.votes import without
+from corolistener.sim.faults.votes import remove_nodes_from_conf
 from corolistener.sim.runs import cluster, seeds
 from corolistener.sim.runs.script_faults import FaultVerbs
 from corolistener.sim.runs.script_mirrors import MirrorVerbs
 from corolistener.sim.runs.script_settings import SettingsVerbs
-from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, shown_vm
+from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, format_vm_action
 from corolistener.sim.runs.script_xapi import XapiVerbs
 from corolistener.sim.world import corosync_lane, vocabulary
 from corolistener.sim.world.options import Options
@@ -77,7 +77,7 @@ class Story:
     blocks: list[Block]
 
 
-def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) -> Options:
+def parse_cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) -> Options:
     """Return the options for `count` nodes. `named` holds the arguments of the form name=value. Raises ValueError."""
     timing = {name: parse_milliseconds(value, bare="ms") for name, value in named.items() if name.endswith("_ms")}
     if unknown := sorted(timing.keys() - {each.name for each in fields(Timing)}):
@@ -91,7 +91,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         xapi="xapi" in words or "xapi" in named,
         xapi_timeout_ms=parse_milliseconds(named.get("xapi", "0s")),
         repeats=int(named.get("repeats", 0)),
-        quorum=read_quorum(words),
+        quorum=parse_quorum_options(words),
         disk=DiskConfig(arbiter="arbiter" in words, prefer=named.get("prefer", "master")) if "disk" in words else None,
         serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),
     )
@@ -128,7 +128,7 @@ def parse(text: str, path: str = "story") -> Story:
     return Story(lines[start:first], blocks)
 
 
-def told(story: Story) -> str:
+def play_and_format_story(story: Story) -> str:
     """Run the story, and return its text with the expected output replaced by the actual output."""
     teller = Teller()
     parts = ["\n".join(story.reason)]
@@ -160,11 +160,11 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         for number, command in enumerate(commands, line):
             words = command.split("#")[0].split()
             if words:
-                self._carry_out(number, words)
-        lines = self._lines() + self.extra
+                self._run_command(number, words)
+        lines = self._take_new_output_lines() + self.extra
         return lines or ["(nothing)"]
 
-    def _carry_out(self, number: int, words: list[str]) -> None:
+    def _run_command(self, number: int, words: list[str]) -> None:
         known = {name.removeprefix("do_").replace("_", "-"): name for name in dir(self) if name.startswith("do_")}
         verb, *rest = words
         if verb not in known:
@@ -180,14 +180,14 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
             usage = " ".join("WORD ..." if each.kind is each.VAR_POSITIONAL else each.name.upper() for each in parameters)
             raise ConfigError(self.path, number, f"the command reads: {verb} {usage}".rstrip()) from None
         try:
-            vocabulary.check(rest, vocabulary.COMMANDS.get(verb, "ANY"))
+            vocabulary.check_words(rest, vocabulary.COMMANDS.get(verb, "ANY"))
             do(*rest)
         except (ValueError, IndexError) as error:
             raise ConfigError(self.path, number, f"{verb}: {error}") from error
         except KeyError as error:
             raise ConfigError(self.path, number, f"{verb}: there is nothing named {error} (any more)") from error
 
-    def _lines(self) -> list[str]:
+    def _take_new_output_lines(self) -> list[str]:
         found: list[tuple[int, list[NodeId], str]] = []
         for when, node, what in self.w.told[self.heard :]:
             text = shown(what)
@@ -208,15 +208,15 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         priorities = [int(text) if text != "-" else None for text in parse_list(named.get("priority", "50,40,30,20,10"))]
         if not 1 <= int(count) <= len(priorities):
             raise ValueError(f"{count} nodes need as many priorities, and there are {len(priorities)}: priority=50,40,...")
-        options = cluster_options(count, words, named)
+        options = parse_cluster_options(count, words, named)
         replication = named["replication"].split(",") if "replication" in named else ()
         seed = int(named["seed"]) if "seed" in named else None
         later = [NodeId(int(each.removeprefix("n"))) for each in parse_list(named.get("later", ""))]
-        self.world = cluster.world(priorities[: int(count)], options, replication, seed, later)
+        self.world = cluster.build_world(priorities[: int(count)], options, replication, seed, later)
         self.heard = 0
 
     def do_boot(self, *names: str) -> None:
-        for node in self._nodes(names) or list(self.w.machines):
+        for node in self._parse_nodes(names) or list(self.w.machines):
             self.w.power_on(node)
 
     def do_settle(self) -> None:
@@ -225,7 +225,7 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         self.w.pass_time(1000)
         for _ in range(SETTLE_MS // 100):
             self.w.pass_time(100)
-            why = checker.unsettled(self.w, partly=True)
+            why = checker.why_unsettled(self.w, partly=True)
             if why is None:
                 self.w.pass_time(1000)
                 return
@@ -236,151 +236,151 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
     def do_power_at(self, duration: str, name: str) -> None:
         """Switch the node on at this simulated time."""
-        node = self._node(name)
+        node = self._parse_node(name)
         self.w.heap.at(parse_milliseconds(duration), lambda: self.w.power_on(node))
 
     def do_at(self, *words: str) -> None:
         """Inject a fault at a given time, or when a condition holds. See sim/faults/registry for the syntax."""
-        registry.inject(self.w, registry.entry(" ".join(["at", *words])))
+        registry.schedule_fault(self.w, registry.parse_fault_entry(" ".join(["at", *words])))
 
     def do_until(self, duration: str) -> None:
         """Run the simulation until the given simulated time."""
-        self.w.heap.run(parse_milliseconds(duration))
+        self.w.heap.run_until(parse_milliseconds(duration))
 
     def do_heal_everything(self, *absent: str) -> None:
         """Clear all network, disk, device, machine and daemon faults."""
-        seeds.heal(self.w, self._nodes(absent))
+        seeds.clear_all_faults(self.w, self._parse_nodes(absent))
 
     def do_settle_for_good(self, *absent: str) -> None:
         """Wait until the cluster has settled and stays stable. Raises Violated if the cluster does not settle."""
-        seeds.settle(self.w, self._nodes(absent))
+        seeds.run_until_settled(self.w, self._parse_nodes(absent))
 
     def do_outage(self, fault: str) -> None:
         """Hit the master with a fault that never ends, and wait until the other nodes have done what they can."""
-        seeds.outage(self.w, fault)
+        seeds.play_final_outage(self.w, fault)
 
     def do_lose_as_planned(self, seed: str) -> None:
         """Lose nodes whose loss `plan` says is tolerated. The seed chooses them. Raises Violated if the failover differs."""
-        forecast.lose(self.w, int(seed))
+        forecast.check_tolerated_loss(self.w, int(seed))
 
     # Faults
 
     def do_kill(self, *names: str) -> None:
-        for node in self._nodes(names):
+        for node in self._parse_nodes(names):
             self.w.power_off(node)
 
     def do_power(self, name: str, *words: str) -> None:
-        self.w.power_on(self._node(name), pull="no-pull" not in words, daemon="no-daemon" not in words)
+        self.w.power_on(self._parse_node(name), pull="no-pull" not in words, daemon="no-daemon" not in words)
 
     def do_cut(self, *names: str) -> None:
         """Isolate these nodes from the others. Use `|` between groups of nodes to create more than two partitions."""
-        self.w.totem.cut([self._nodes(side.split()) for side in " ".join(names).split("|")])
+        self.w.totem.cut([self._parse_nodes(side.split()) for side in " ".join(names).split("|")])
 
     def do_heal(self) -> None:
         self.w.totem.cut([])
 
     def do_deaf(self, name: str, *others: str) -> None:
         """Block traffic between the node `name` and each node in `others`. All other links keep working."""
-        corosync_lane.hush(self.w, ((self._node(name), other) for other in self._nodes(others)))
+        corosync_lane.set_blocked_links(self.w, ((self._parse_node(name), other) for other in self._parse_nodes(others)))
 
     def do_hear(self) -> None:
-        corosync_lane.hush(self.w, [])
+        corosync_lane.set_blocked_links(self.w, [])
 
     def do_freeze(self, name: str) -> None:
-        self.w.freeze(self._node(name), True)
+        self.w.set_machine_frozen(self._parse_node(name), True)
 
     def do_thaw(self, name: str) -> None:
-        self.w.freeze(self._node(name), False)
+        self.w.set_machine_frozen(self._parse_node(name), False)
 
     def do_corosync_hang(self, name: str) -> None:
         """Make corosync hang while the machine keeps running."""
-        self.w.totem.freeze(self._node(name), True)
+        self.w.totem.set_frozen(self._parse_node(name), True)
 
     def do_corosync_works(self, name: str) -> None:
-        self.w.totem.freeze(self._node(name), False)
+        self.w.totem.set_frozen(self._parse_node(name), False)
 
     def do_quorum_first(self) -> None:
         self.w.totem.quorum_first = True
 
     def do_corosync_stop(self, name: str, *words: str) -> None:
-        self.w.stop_corosync(self._node(name), clean="killed" not in words)
+        self.w.stop_corosync(self._parse_node(name), clean="killed" not in words)
 
     def do_corosync_start(self, name: str, *words: str) -> None:
-        self.w.start_corosync(self._node(name), pull="no-pull" not in words)
+        self.w.start_corosync(self._parse_node(name), pull="no-pull" not in words)
 
     def do_daemon_kill(self, *names: str) -> None:
-        for node in self._nodes(names):
+        for node in self._parse_nodes(names):
             self.w.daemon_ends(node, Departure.PROCDOWN)
 
     def do_daemon_exits_to_restart(self, *names: str) -> None:
-        for node in self._nodes(names):
+        for node in self._parse_nodes(names):
             self.w.daemon_ends(node, Departure.LEAVE)
 
     def do_daemon_start(self, *names: str) -> None:
-        for node in self._nodes(names):
+        for node in self._parse_nodes(names):
             self.w.start_daemon(node)
 
     def do_daemon_stop(self, name: str) -> None:
-        self.w.ask_to_leave(self._node(name))
+        self.w.ask_to_leave(self._parse_node(name))
 
     def do_sigstop(self, name: str) -> None:
-        self.w.pause(self._node(name))
+        self.w.pause(self._parse_node(name))
 
     def do_sigcont(self, name: str) -> None:
-        self.w.go_on(self._node(name))
+        self.w.go_on(self._parse_node(name))
 
     def do_crash(self, name: str, after: str) -> None:
         """Make the daemon crash after the given number of further actions."""
-        self.w.daemons[self._node(name)].crash_after = int(after)
+        self.w.daemons[self._parse_node(name)].crash_after = int(after)
 
     def do_device(self, name: str, state: str) -> None:
-        machine = self.w.machines[self._node(name)]
+        machine = self.w.machines[self._parse_node(name)]
         machine.device = state == "present"
         if machine.device:
-            self.w.observe(machine.id, DeviceCame())
+            self.w.post_event(machine.id, DeviceCame())
         elif machine.address:
             machine.address = False
-            self.w.observe(machine.id, AddressGone())
+            self.w.post_event(machine.id, AddressGone())
 
     def do_address_gone(self, name: str) -> None:
-        self.w.machines[self._node(name)].address = False
-        self.w.observe(self._node(name), AddressGone())
+        self.w.machines[self._parse_node(name)].address = False
+        self.w.post_event(self._parse_node(name), AddressGone())
 
     def do_conflict(self, name: str, mac: str) -> None:
-        self.w.observe(self._node(name), AddressConflict(mac))
+        self.w.post_event(self._parse_node(name), AddressConflict(mac))
 
     def do_disk(self, name: str, state: str) -> None:
-        self.w.machines[self._node(name)].disk.full = state == "full"
+        self.w.machines[self._parse_node(name)].disk.full = state == "full"
 
     def do_hang(self, name: str, what: str) -> None:
-        self.w.machines[self._node(name)].hung.add(what)
+        self.w.machines[self._parse_node(name)].hung.add(what)
 
     def do_works(self, name: str, what: str) -> None:
-        self.w.machines[self._node(name)].hung.discard(what)
+        self.w.machines[self._parse_node(name)].hung.discard(what)
         if self.w.vm_world is not None:
-            self.w.vm_world.go_on(self._node(name))
+            self.w.vm_world.resume_hypervisor_jobs(self._parse_node(name))
 
     def do_reload(self, name: str, state: str) -> None:
-        self.w.machines[self._node(name)].reload_refused = state == "refused"
+        self.w.machines[self._parse_node(name)].reload_refused = state == "refused"
 
     def do_say(self, name: str, *words: str) -> None:
         """Send bytes that are not a valid message to the CPG group."""
-        self.w.totem.say(self._node(name), " ".join(words).encode())
+        self.w.totem.multicast_message(self._parse_node(name), " ".join(words).encode())
 
     def do_hand_edit(self, name: str, version: str = "+0") -> None:
         """Simulate an administrator who edits corosync.conf and sends SIGHUP to the daemon."""
-        machine = self.w.machines[self._node(name)]
+        machine = self.w.machines[self._parse_node(name)]
         old = machine.disk.load()[0].id.version
         line = b"config_version: %d\n"
         machine.disk.old[old] = machine.disk.text
         machine.disk.text = machine.disk.text.replace(line % old, line % (old + int(version))) + b"# edited by hand\n"
         self.w.edited = True
         if machine.id in self.w.daemons:
-            self.w.configure(machine.id)
+            self.w.reconfigure_daemon(machine.id)
 
     def do_hand_remove(self, name: str, other: str, version: str) -> None:
         """Remove the node `other` by hand from the corosync.conf of the powered-off node `name`."""
-        machine = self.w.machines[self._node(name)]
+        machine = self.w.machines[self._parse_node(name)]
         old = machine.disk.load()[0].id.version
         line = b"config_version: %d\n"
         text = machine.disk.text.replace(line % old, line % (old + int(version)))
@@ -392,40 +392,42 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         for word in words:
             key, _, value = word.partition("=")
             if key == "lease":
-                timing = self.w.daemons[self._node(name)].config.timing
+                timing = self.w.daemons[self._parse_node(name)].config.timing
                 changes["timing"] = replace(timing, lease_ms=parse_milliseconds(value))
             else:
-                changes[key] = _cloud(value) if key == "cloud" else value == "on"
-        self.w.configure(self._node(name), **changes)
+                changes[key] = _parse_cloud_address(value) if key == "cloud" else value == "on"
+        self.w.reconfigure_daemon(self._parse_node(name), **changes)
 
     # Operators
 
     def do_push(self, name: str, *words: str) -> None:
-        node = self._node(name)
+        node = self._parse_node(name)
         text = self.w.machines[node].disk.text
         for word in words:
             text = EDITS[word.split("=")[0]](text, word.partition("=")[2])
-        self._ask(node, PushText(text))
+        self._request_change(node, PushText(text))
 
     def do_revert(self, name: str, version: str) -> None:
-        self._ask(self._node(name), RevertTo(int(version)))
+        self._request_change(self._parse_node(name), RevertTo(int(version)))
 
     def do_edit(self, name: str, other: str, priority: str) -> None:
-        self._ask(self._node(name), EditNode(self._node(other), priority=int(priority.removeprefix("priority="))))
+        self._request_change(
+            self._parse_node(name), EditNode(self._parse_node(other), priority=int(priority.removeprefix("priority=")))
+        )
 
     def do_edits(self, name: str, count: str) -> None:
         """Send `count` priority change requests to this node at once."""
         for number in range(int(count)):
-            self._ask(self._node(name), EditNode(NodeId(1), priority=100 + number))
+            self._request_change(self._parse_node(name), EditNode(NodeId(1), priority=100 + number))
 
     def do_add(self, name: str, address: str, *more: str) -> None:
         change = AddNodes(tuple(map(AddNode, (address, *more)))) if more else AddNode(address)
-        self._ask(self._node(name), change)
+        self._request_change(self._parse_node(name), change)
 
     def do_remove(self, name: str, other: str) -> None:
-        self._ask(self._node(name), RemoveNode(self._node(other)))
+        self._request_change(self._parse_node(name), RemoveNode(self._parse_node(other)))
 
-    def _ask(self, node: NodeId, change: Change) -> None:
+    def _request_change(self, node: NodeId, change: Change) -> None:
         self.w.ask(node, change)
 
     # Output
@@ -436,9 +438,9 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
             self.show_vms()
             return
         for node, machine in self.w.machines.items():
-            self.extra.append(f"n{node}: {self._where(node)}; version {machine.disk.load()[0].id.version}")
+            self.extra.append(f"n{node}: {self._describe_node(node)}; version {machine.disk.load()[0].id.version}")
 
-    def _where(self, node: NodeId) -> str:
+    def _describe_node(self, node: NodeId) -> str:
         machine = self.w.machines[node]
         if not machine.powered:
             return "off"
@@ -452,19 +454,19 @@ class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
     def do_priorities(self, name: str) -> None:
         """Show the node priorities in this node's corosync.conf."""
-        cluster_facts, _ = self.w.machines[self._node(name)].disk.load()
+        cluster_facts, _ = self.w.machines[self._parse_node(name)].disk.load()
         self.extra.append("priorities " + " ".join(f"n{entry.id}={entry.priority}" for entry in cluster_facts.nodes))
 
-    def _node(self, name: str) -> NodeId:
+    def _parse_node(self, name: str) -> NodeId:
         if not name.removeprefix("n").isdigit():
             raise ValueError(f"{name!r} is no node: they are n1, n2 ...")
         return NodeId(int(name.removeprefix("n")))
 
-    def _nodes(self, names: tuple[str, ...] | list[str]) -> list[NodeId]:
-        return [self._node(name) for name in parse_list(" ".join(names))]
+    def _parse_nodes(self, names: tuple[str, ...] | list[str]) -> list[NodeId]:
+        return [self._parse_node(name) for name in parse_list(" ".join(names))]
 
 
-def _cloud(text: str) -> CloudAddress | None:
+def _parse_cloud_address(text: str) -> CloudAddress | None:
     return None if means_no_value(text) else CloudAddress(text, 32, "vmbr0")
 
 
@@ -473,7 +475,7 @@ EDITS: dict[str, Callable[[bytes, str], bytes]] = {
     "expected": lambda text, value: text.replace(b"quorum {\n", b"quorum {\n\texpected_votes: %s\n" % value.encode(), 1),
     "two_node": lambda text, value: text.replace(b"quorum {\n", b"quorum {\n\ttwo_node: %s\n" % value.encode(), 1),
     "garbage": lambda text, value: b"totem {%s\n" % bytes.fromhex(value),
-    "without": lambda text, value: without(text, [NodeId(int(value.removeprefix("n")))]),
+    "without": lambda text, value: remove_nodes_from_conf(text, [NodeId(int(value.removeprefix("n")))]),
     "version": lambda text, value: text.replace(b"config_version: ", b"config_version: %s\n#" % value.encode(), 1),
     "long": lambda text, value: text + b"#" * 600_000,
     "latin": lambda text, value: text.replace(
@@ -498,7 +500,7 @@ def shown(what: Note | Answer | TicketedAction | str) -> str | None:
             return f"answers {'at last' if what.done else 'meanwhile'}: {what.code} {fields}".rstrip()
         case _:
             pass
-    text = shown_vm(what)
+    text = format_vm_action(what)
     if text != "":
         return text
     name = type(what).__name__
@@ -508,11 +510,11 @@ def shown(what: Note | Answer | TicketedAction | str) -> str | None:
     for field_name in ("lock", "config", "version", "change", "former", "reason"):
         value = getattr(what, field_name, None)
         if value is not None:
-            words.append(_word(field_name, value))
+            words.append(_format_action_field(field_name, value))
     return f"{name}({', '.join(words)})"
 
 
-def _word(name: str, value: object) -> str:
+def _format_action_field(name: str, value: object) -> str:
     if isinstance(value, Reason | Cause):
         return str(value.value)
     if isinstance(value, PushText):

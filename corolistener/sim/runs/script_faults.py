@@ -25,7 +25,7 @@ class FaultVerbs:
 
     def do_fault(self, fault: str, name: str, *words: str) -> None:
         """Inject a fault now. The command `fault-ends` clears it."""
-        vocabulary.check(words, vocabulary.FAULTS.get(fault, "") if fault in registry.ALL_FAULTS else "ANY")
+        vocabulary.check_words(words, vocabulary.FAULTS.get(fault, "") if fault in registry.ALL_FAULTS else "ANY")
         self.undo[fault, name] = registry.ALL_FAULTS[fault].strike(self.w, NodeId(int(name.removeprefix("n"))), words)
         self.w.changed()
 

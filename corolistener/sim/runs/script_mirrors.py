@@ -4,7 +4,7 @@ from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import Disk
 from corolistener.ids import NodeId
 from corolistener.sim.drbd.resource import Resource
-from corolistener.sim.faults.mirrors import command
+from corolistener.sim.faults.mirrors import run_mirror_command
 from corolistener.sim.runs.script_vms import VmVerbs
 
 
@@ -18,7 +18,7 @@ class MirrorVerbs(VmVerbs):
         """
         if self.world is None:
             raise ValueError("a story begins with `nodes`")
-        command(self.world, NodeId(int(name.removeprefix("n"))), [verb, mirror, *words])
+        run_mirror_command(self.world, NodeId(int(name.removeprefix("n"))), [verb, mirror, *words])
 
     def do_mirrors(self) -> None:
         """Show each mirror's row, and what its copies really are."""
@@ -26,12 +26,12 @@ class MirrorVerbs(VmVerbs):
         for row in mirrors.rows_of(self.vm_world.newest()).values():
             resource = self.vm_world.mirrors.resources.get(row.id)
             counting = f"only n{row.sole} counts" if row.sole else "both count"
-            copies = "; ".join(f"n{node} {_copy(resource, node)}" for node in row.hosts)
+            copies = "; ".join(f"n{node} {_describe_copy(resource, node)}" for node in row.hosts)
             lines.append(f"{row.name}: {row.stage.value}, {counting}; {copies}")
         self.extra.extend(lines or ["there is no mirror"])
 
 
-def _copy(resource: Resource | None, node: NodeId) -> str:
+def _describe_copy(resource: Resource | None, node: NodeId) -> str:
     if resource is None or resource.devices[node].volume is None:
         return "has no volume"
     device = resource.devices[node]

@@ -59,14 +59,14 @@ from corolistener.core.protocol.requests import (
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
-from corolistener.sim.faults.ledger import goes_back
-from corolistener.sim.faults.site import cold_start
+from corolistener.sim.faults.ledger import replace_ledger_file
+from corolistener.sim.faults.site import power_cycle_all_nodes
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.machine.guests import Button
 from corolistener.sim.machine.instances import Instance
 from corolistener.sim.runs import cluster
 from corolistener.sim.world import by_hand, outside, serving, vocabulary
-from corolistener.sim.world.options import STORAGE, read_options, read_policy, read_vm, span_ms
+from corolistener.sim.world.options import STORAGE, parse_optional_ms, parse_policy, parse_vm, parse_vm_options
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
 from corolistener.wire import former
@@ -83,7 +83,7 @@ HIDDEN_OF_VMS = {
 }
 
 
-def shown_vm(action: TicketedAction) -> str | None:
+def format_vm_action(action: TicketedAction) -> str | None:
     """Format a VM action for a story's output. Returns '' for other actions, and None if stories omit the action."""
     match action:
         case StartVm():
@@ -149,7 +149,7 @@ class VmVerbs:
         """
         if self.world is None:
             raise ValueError("a story begins with `nodes`")
-        cluster.plug_in(self.world, read_options(words))
+        cluster.add_vms_and_checkers(self.world, parse_vm_options(words))
 
     def do_vm(self, verb: str, *words: str) -> None:
         """Simulate a user's action on VMs.
@@ -165,41 +165,41 @@ class VmVerbs:
         options = [word for word in words if "=" in word]
         plain = [word for word in words if "=" not in word]
         at = plain.index("on") if "on" in plain else len(plain)
-        node = _node(plain[at + 1]) if at < len(plain) else None
-        vocabulary.check([*plain[at + 2 :], *(options if verb != "create" else ())], "")
+        node = _parse_node(plain[at + 1]) if at < len(plain) else None
+        vocabulary.check_words([*plain[at + 2 :], *(options if verb != "create" else ())], "")
         if not plain[:at] or (verb == "create" and node is None):
             raise ValueError(f"vm {verb} NAME on NODE")
         for name in map(VmName, plain[:at]):
             if verb == "create" and node is not None:
-                self.vm_world.create(read_vm(name, options), node)
+                self.vm_world.create_vm_by_hand(parse_vm(name, options), node)
             else:
-                self._by_hand(verb, name, node)
+                self._run_user_command(verb, name, node)
 
-    def _by_hand(self, verb: str, name: VmName, node: NodeId | None) -> None:
+    def _run_user_command(self, verb: str, name: VmName, node: NodeId | None) -> None:
         vm_world = self.vm_world
         if verb == "stop":
-            vm_world.shut_down(name)
+            vm_world.shut_down_by_hand(name)
             return
         if node is None:
             raise ValueError(f"vm {verb} NAME on NODE")
         match verb:
             case "start":
-                vm_world.start(name, node)
+                vm_world.start_vm_by_hand(name, node)
             case "suspend":
-                vm_world.suspend(name)
+                vm_world.suspend_by_hand(name)
             case "resume":
-                by_hand.resume(vm_world, name, node)
+                by_hand.resume_vm(vm_world, name, node)
             case "shutdown":
-                by_hand.press_button(vm_world, name, node)
+                by_hand.press_power_button(vm_world, name, node)
             case "sleep" | "wake":
                 vm_world.nodes[node].hypervisor.set_asleep(name, verb == "sleep")
             case "destroy":
                 vm_world.nodes[node].hypervisor.end_by_hand(name)
             case "crash":
-                vm_world.users.crashes(name, vm_world.world.heap.now)
+                vm_world.users.record_crash(name, vm_world.world.heap.now)
                 vm_world.nodes[node].hypervisor.end_by_hand(name, by_user=False)
             case "vanish":
-                vm_world.shut_down(name, LATE_MS)
+                vm_world.shut_down_by_hand(name, LATE_MS)
             case _:
                 raise ValueError(f"nobody can {verb!r} a vm")
 
@@ -221,15 +221,17 @@ class VmVerbs:
         """Stop or start a node's hypervisor: `hypervisor n1 stop|start`."""
         if state not in ("stop", "start"):
             raise ValueError("a hypervisor can stop or start")
-        self.vm_world.stop_hypervisor(_node(name)) if state == "stop" else self.vm_world.start_hypervisor(_node(name))
+        self.vm_world.stop_hypervisor(_parse_node(name)) if state == "stop" else self.vm_world.start_hypervisor(
+            _parse_node(name)
+        )
 
     def do_agent(self, name: str, *words: str) -> None:
         """Set how the fence agent for a node behaves: `agent n3 works|fails|hangs|times-out [3s]`."""
-        agent = self.vm_world.nodes[_node(name)].agent
-        vocabulary.check(words[:1], " ".join(each.value for each in Manner))
-        vocabulary.check(words, "_ _")
+        agent = self.vm_world.nodes[_parse_node(name)].agent
+        vocabulary.check_words(words[:1], " ".join(each.value for each in Manner))
+        vocabulary.check_words(words, "_ _")
         agent.manner = Manner(words[0])
-        agent.latency_ms = span_ms(words[1]) if len(words) > 1 else None
+        agent.latency_ms = parse_optional_ms(words[1]) if len(words) > 1 else None
 
     def do_echo(self, *names: str) -> None:
         """Let another machine answer the pings of these VMs: `echo a b`. `echo` alone ends that."""
@@ -237,29 +239,29 @@ class VmVerbs:
 
     def do_witness(self, name: str) -> None:
         """Show what a node's status reports about the VM witness: `witness n2`."""
-        world, node = self.vm_world.world, _node(name)
+        world, node = self.vm_world.world, _parse_node(name)
         owed = world.daemons[node].pump.core.status(Instant(world.clock(node)))["owed"]
         held = [f"{each['witness']} ({each['witness_ms'] // 1000} s left)" for each in owed if "witness" in each]
         self.extra.append(f"{name}: {'; '.join(held) or 'no fence is held back'}")
 
     def do_hooked_start(self, vm: str, name: str) -> None:
         """Start a VM as `virsh start` does with libvirt's hook, which asks the daemon first: `hooked-start a n3`."""
-        world, node = self.vm_world.world, _node(name)
-        world.observe(node, StartAsked(VmName(vm)))
+        world, node = self.vm_world.world, _parse_node(name)
+        world.post_event(node, StartAsked(VmName(vm)))
         world.pass_time(LATE_MS)
         core = world.daemons[node].pump.core
         if why := core.overcommit_refusal(VmName(vm)) or core.reason_not_to_start(VmName(vm), Instant(world.clock(node))):
             self.extra.append(f"{name}: {vm} does not start here: {why}")
         else:
-            self.vm_world.start(VmName(vm), node)
+            self.vm_world.start_vm_by_hand(VmName(vm), node)
 
     def do_outside(self, vm: str, name: str, step: str) -> None:
         """Migrate a VM between a node and a host outside the cluster: `outside a n2 begins|fails|hands-over|ends|returns`.
 
         After `outside a n4 joins`, n4 is that host. With `joins-booted`, the VM has booted there.
         """
-        vocabulary.check([step], outside.STEPS)
-        outside.migrate(self.vm_world, VmName(vm), _node(name), step)
+        vocabulary.check_words([step], outside.STEPS)
+        outside.take_migration_step(self.vm_world, VmName(vm), _parse_node(name), step)
 
     def do_copies(self) -> None:
         """Show for each VM whether the ledger's copy equals the files on its node, and which nodes have that copy."""
@@ -280,9 +282,9 @@ class VmVerbs:
         """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the
         cluster relies on the reset. `most=30s` limits the timeouts that the device accepts. With `unkept`, no holder keeps
         the device open."""
-        watchdog = self.vm_world.nodes[_node(name)].watchdog
+        watchdog = self.vm_world.nodes[_parse_node(name)].watchdog
         if state.startswith("most="):
-            watchdog.most_ms = span_ms(state.removeprefix("most=")) or 0
+            watchdog.most_ms = parse_optional_ms(state.removeprefix("most=")) or 0
         elif state == "unkept":
             watchdog.kept = False
         else:
@@ -290,27 +292,27 @@ class VmVerbs:
 
     def do_storage(self, name: str, state: str) -> None:
         """Remove or restore a node's access to the shared storage: `storage n1 lost|back`."""
-        storages = self.vm_world.nodes[_node(name)].hypervisor.storages
+        storages = self.vm_world.nodes[_parse_node(name)].hypervisor.storages
         storages.discard(STORAGE) if state == "lost" else storages.add(STORAGE)
 
     def do_lacks(self, name: str, *needs: str) -> None:
         """Set the resources that are missing on this node: `lacks n1 bridge:vmbr1`. `lacks n1` clears the list."""
-        self.vm_world.lacks[_node(name)] = frozenset(each.replace(":", " ") for each in needs)
-        self.vm_world.measure(_node(name))
+        self.vm_world.lacks[_parse_node(name)] = frozenset(each.replace(":", " ") for each in needs)
+        self.vm_world.report_capacity(_parse_node(name))
 
     def do_memory(self, name: str, state: str) -> None:
         """Fill or free the disk that stores the ledger: `memory n1 full|reserve|room`. `reserve`: only the ledger fits."""
         assert self.world is not None
-        memory = self.world.machines[_node(name)].memory
+        memory = self.world.machines[_parse_node(name)].memory
         memory.full, memory.on_reserve = state == "full", state == "reserve"
-        serving.probe_later(self.world, _node(name))
+        serving.schedule_probe(self.world, _parse_node(name))
 
     def do_fence(self, *words: str) -> None:
         """Confirm as an operator that a node is off. `fence --confirm n3 at n1` sends the confirmation about n3 to n1."""
         flag, node, _, at = words
         if flag != "--confirm":
             raise ValueError("fence --confirm NODE at NODE")
-        self.vm_world.confirm(_node(at), _node(node))
+        self.vm_world.confirm(_parse_node(at), _parse_node(node))
 
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
         """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2] [force]`,
@@ -318,76 +320,76 @@ class VmVerbs:
         `order n1 readmit n3 [stay]`, `order n1 balance MOST`, `order n1 fence n3`, `order n1 cancel VM [stop]`.
 
         With `wait=60s`, the last answer is the result of the work. `overcommit` overrides `tolerate`."""
-        node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
+        node = next((_parse_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
         overcommit = "overcommit" in words
         requests: dict[str, Callable[[], OperatorRequest]] = {
             "move": lambda: MoveRequest(VmName(what), node, "cold" not in words, overcommit),
             "start": lambda: StartRequest(VmName(what), node, "force" in words, overcommit),
             "stop": lambda: StopRequest(VmName(what), "force" in words),
             "restart": lambda: RestartRequest(VmName(what), "force" in words, overcommit),
-            "policy": lambda: PolicyRequest(VmName(what), read_policy(words)),
+            "policy": lambda: PolicyRequest(VmName(what), parse_policy(words)),
             "maintenance": lambda: MaintenanceRequest(
-                _node(what), drain="drain" in words, overcommit=overcommit, stay="stay" in words
+                _parse_node(what), drain="drain" in words, overcommit=overcommit, stay="stay" in words
             ),
-            "readmit": lambda: MaintenanceRequest(_node(what), on=False, stay="stay" in words),
+            "readmit": lambda: MaintenanceRequest(_parse_node(what), on=False, stay="stay" in words),
             "balance": lambda: BalanceRequest(int(what), overcommit),
-            "fence": lambda: FenceRequest(_node(what)),
+            "fence": lambda: FenceRequest(_parse_node(what)),
             "cancel": lambda: CancelRequest(VmName(what), "stop" in words),
             "forget": lambda: ForgetRequest(VmName(what)),
         }
         verb = former.ORDERS.get(verb, verb)
         if verb not in requests:
             raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
-        vocabulary.check(words, f"wait= {vocabulary.ORDERS.get(verb, '')}")
-        wait_ms = next((span_ms(word.removeprefix("wait=")) for word in words if word.startswith("wait=")), None)
+        vocabulary.check_words(words, f"wait= {vocabulary.ORDERS.get(verb, '')}")
+        wait_ms = next((parse_optional_ms(word.removeprefix("wait=")) for word in words if word.startswith("wait=")), None)
         request = requests[verb]()
         if isinstance(request, PolicyRequest):
-            by_hand.set_policy(self.vm_world, _node(name), request)
+            by_hand.set_policy(self.vm_world, _parse_node(name), request)
         else:
-            self.vm_world.request(_node(name), request, wait_ms)
+            self.vm_world.request(_parse_node(name), request, wait_ms)
 
     def do_cold_start(self, *words: str) -> None:
         """Cut the power of all nodes and restore it: `cold-start n1 n2 n3+8000`, where n3 needs 8 s longer to boot. With
         `n3+8000+2000` its daemon starts 2 s after its corosync."""
         assert self.world is not None
-        back = cold_start(self.world, NodeId(0), words)
+        back = power_cycle_all_nodes(self.world, NodeId(0), words)
         back()
 
     def do_identity(self, fault: str, name: str, *words: str) -> None:
         """Change the identity of a VM permanently: `identity vm-hidden n3 VM` and so on (sim/faults/identity)."""
         assert self.world is not None
-        vocabulary.check(words, "_")
-        IDENTITY_FAULTS[fault].strike(self.world, _node(name), words)
+        vocabulary.check_words(words, "_")
+        IDENTITY_FAULTS[fault].strike(self.world, _parse_node(name), words)
 
     def do_panic(self, name: str, *reason: str) -> None:
-        self.vm_world.alarm(_node(name), calm=False, reason=" ".join(reason))
+        self.vm_world.request_panic_change(_parse_node(name), calm=False, reason=" ".join(reason))
 
     def do_disarm(self, name: str, *reason: str) -> None:
-        self.vm_world.alarm(_node(name), calm=False, reason=" ".join(reason), by="operator")
+        self.vm_world.request_panic_change(_parse_node(name), calm=False, reason=" ".join(reason), by="operator")
 
     def do_arm(self, name: str) -> None:
-        self.vm_world.alarm(_node(name), calm=True, by="operator")
+        self.vm_world.request_panic_change(_parse_node(name), calm=True, by="operator")
 
     def do_host_stops(self, name: str) -> None:
         """Stop the daemon as a part of the machine's shutdown."""
-        self.vm_world.world.ask_to_leave(_node(name), host_stops=True)
+        self.vm_world.world.ask_to_leave(_parse_node(name), host_stops=True)
 
     def do_recover(self, name: str, *words: str) -> None:
         """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open, using only the available replicas.
         `recover n1 without n2 n3` goes on without these nodes."""
         if words == ("ledger",):
-            self.vm_world.open_ledger(_node(name))
+            self.vm_world.force_ledger_open(_parse_node(name))
         elif words[:1] == ("without",):
-            self.vm_world.recover(_node(name), tuple(sorted(map(_node, words[1:]))))
+            self.vm_world.recover(_parse_node(name), tuple(sorted(map(_parse_node, words[1:]))))
         else:
-            vocabulary.check(words, "ledger without" if len(words) == 1 else "without")
-            self.vm_world.alarm(_node(name), calm=True)
+            vocabulary.check_words(words, "ledger without" if len(words) == 1 else "without")
+            self.vm_world.request_panic_change(_parse_node(name), calm=True)
 
     def do_store(self, name: str, *words: str) -> None:
         """Cut the node's power and replace its ledger file: `store n1 backup 5`, `... snapshot 1`, `... clone n2`, `... another
         cluster`."""
         assert self.world is not None
-        if goes_back(self.world, _node(name), words) is None:
+        if replace_ledger_file(self.world, _parse_node(name), words) is None:
             raise ValueError("the ledger file cannot be replaced: no suitable copy exists, or too few other disks are intact")
 
     def show_vms(self) -> None:
@@ -403,20 +405,20 @@ class VmVerbs:
                 if mark := mark_of(row.vm):
                     where += f", {mark.name.lower().replace('_', ' ')}"
             instances = [
-                f"{_doing(instance)} on n{node} generation={instance.generation}"
+                f"{_describe_run_state(instance)} on n{node} generation={instance.generation}"
                 for node, at in sorted(self.vm_world.nodes.items())
                 if (instance := at.hypervisor.instances.get(name)) is not None
             ]
             self.extra.append(f"{name}: {where}; {', '.join(instances) or 'no instance'}")
 
 
-def _doing(instance: Instance) -> str:
+def _describe_run_state(instance: Instance) -> str:
     if instance.asleep:
         return "sleeps"
     return "runs" if instance.running else "suspended"
 
 
-def _node(name: str) -> NodeId:
+def _parse_node(name: str) -> NodeId:
     if not name.removeprefix("n").isdigit():
         raise ValueError(f"{name!r} is no node: they are n1, n2 ...")
     return NodeId(int(name.removeprefix("n")))

@@ -20,8 +20,8 @@ from corolistener.sim.faults import daemon, database, duties, mirrors, nodelist,
 from corolistener.sim.faults.conditions import CONDITIONS
 from corolistener.sim.faults.fault import Fault
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
-from corolistener.sim.faults.nodelist import draw_lists
-from corolistener.sim.faults.processes import other_processes
+from corolistener.sim.faults.nodelist import draw_nodelist_changes
+from corolistener.sim.faults.processes import draw_process_faults
 from corolistener.sim.faults.registry import (
     ALL_FAULTS,
     CONDITIONS_WITH_VMS,
@@ -31,19 +31,19 @@ from corolistener.sim.faults.registry import (
     IT,
     MASTER,
     Entry,
-    entry,
-    inject,
+    parse_fault_entry,
+    schedule_fault,
 )
-from corolistener.sim.faults.user import extra_faults
+from corolistener.sim.faults.user import draw_extra_faults
 from corolistener.sim.machine.vm_jobs import LINK
 from corolistener.sim.runs import cluster
-from corolistener.sim.runs.episodes import episodes
-from corolistener.sim.runs.seeds_defaults import default_options, default_words, has_defaults
-from corolistener.sim.runs.seeds_disk import draw_disk
-from corolistener.sim.runs.seeds_vms import draw_vms, hold_words
-from corolistener.sim.runs.seeds_votes import draw_votes, may_stay_off
+from corolistener.sim.runs.episodes import draw_episodes
+from corolistener.sim.runs.seeds_defaults import default_options, default_vm_words, uses_default_settings
+from corolistener.sim.runs.seeds_disk import draw_disk_faults
+from corolistener.sim.runs.seeds_vms import draw_hold_words, draw_vms
+from corolistener.sim.runs.seeds_votes import draw_quorum_setup, may_stay_off
 from corolistener.sim.world import accounts, corosync_lane
-from corolistener.sim.world.options import Options, read_options
+from corolistener.sim.world.options import Options, parse_vm_options
 from corolistener.sim.world.world import Predicate, World
 
 NODES_LEAST, NODES_MOST = 2, 9
@@ -106,26 +106,26 @@ class Plan:
     loses: bool = False
     """True if the run ends with a loss that `plan` says is tolerated, instead of the repair of all faults."""
 
-    def head(self) -> list[str]:
+    def summary_lines(self) -> list[str]:
         """Return lines of text that describe the plan without its faults."""
         then = "nodes are lost" if self.loses else "all heals"
         return [
             f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then {then}",
-            *self._world(),
+            *self._setup_commands(),
             *["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] * bool(self.weights),
         ]
 
-    def story(self, reason: str) -> str:
+    def format_as_story(self, reason: str) -> str:
         """Return the same run as a story for `corolistener simulate FILE`."""
         absent = "".join(f" n{node}" for node in self.absent)
         ends = [f"until {self.ends}ms"]
         ends += [f"lose-as-planned {self.seed}"] if self.loses else [f"heal-everything{absent}", f"settle-for-good{absent}"]
         ends += [f"outage {self.outage}"] * bool(self.outage)
         return "\n".join(
-            [*(f"# {line}" for line in reason.splitlines()), "", *self._world(), *map(str, self.entries), *ends, ""]
+            [*(f"# {line}" for line in reason.splitlines()), "", *self._setup_commands(), *map(str, self.entries), *ends, ""]
         )
 
-    def _world(self) -> list[str]:
+    def _setup_commands(self) -> list[str]:
         o = self.options
         changed = [field for field in fields(Timing) if getattr(o.timing, field.name) != field.default]
         words = [
@@ -143,7 +143,7 @@ class Plan:
             *[f"repeats={o.repeats}"] * bool(o.repeats),
             *["disk"] * (o.disk is not None),
             *(["arbiter", f"prefer={o.disk.prefer}"] if o.disk is not None and o.disk.arbiter else []),
-            *o.quorum.words(),
+            *o.quorum.story_arguments(),
             *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),
         ]
         return [
@@ -154,17 +154,17 @@ class Plan:
         ]
 
 
-def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = FAULTS_MS, vms: int = 0) -> Plan:
+def draw_plan(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = FAULTS_MS, vms: int = 0) -> Plan:
     """Generate a run from a seed, with at most `vms` VMs. `nodes` is the minimum and maximum node count, within 2 to 9."""
     dice = Random(seed)
     count = dice.randint(*nodes)
-    options = _options(dice, count)
+    options = _draw_cluster_options(dice, count)
     priorities = tuple(dice.choice((None, 10, 20, 30, 40, 50)) for _ in range(count))
     replication = tuple(dice.choice(("on", "on", "off", "-")) for _ in range(count))
     names = [NodeId(number) for number in range(1, count + 1)]
-    boots, now = _boots(dice, names)
+    boots, now = _draw_boot_times(dice, names)
     now_first, faults = now, FAULTS_WITH_VMS if vms else FAULTS
-    weights = _weights(dice, faults)
+    weights = _draw_fault_weights(dice, faults)
     quorum_first, ends = dice.random() < 0.3, now + faults_ms
     entries: list[Entry] = []
     conditions, words, absent, pace = CONDITIONS, tuple[str, ...](), tuple[NodeId, ...](), 1
@@ -173,47 +173,47 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         entries += drawn.created
         now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, CONDITIONS_WITH_VMS
         absent, pace = drawn.absent, dice.choice(PACES)
-        entries += episodes(dice, names, now, ends, drawn.excluded)
-        words += hold_words(seed)
-        options.vms = read_options(words)
+        entries += draw_episodes(dice, names, now, ends, drawn.excluded)
+        words += draw_hold_words(seed)
+        options.vms = parse_vm_options(words)
         options.serving = Serving(promotes=options.database)  # database promotion needs proofs, which require VMs
-        weights = _without(weights, drawn.excluded)
+        weights = _zero_excluded_weights(weights, drawn.excluded)
     while now < ends:
-        fault = _entry(dice, now, weights, names, conditions)
-        entries.append(_sometimes_longer(dice, fault) if vms else fault)
+        fault = _draw_fault_entry(dice, now, weights, names, conditions)
+        entries.append(_maybe_lengthen_fault(dice, fault) if vms else fault)
         now += dice.choice(PAUSES_MS) * pace
     if not options.two_node:
-        options.quorum, more = draw_votes(seed, names, now_first, ends)
+        options.quorum, more = draw_quorum_setup(seed, names, now_first, ends)
         entries += more
         absent = absent if may_stay_off(options.quorum, names, absent) else ()
     if vms:  # these values are drawn last, so that existing seeds still produce the same earlier values
         reconcile_ms = dice.choice(RECONCILE_MS)
         options.timing = replace(options.timing, reconcile_ms=reconcile_ms, start_grace_ms=dice.choice(START_GRACE_MS))
         if dice.random() < INSTALLED:
-            entries += _installation(dice, seed, boots, entries, now, drawn.excluded)
+            entries += _draw_installation(dice, seed, boots, entries, now, drawn.excluded)
         if dice.random() < IDENTITIES:
-            entries += _identities(dice, names, ends - faults_ms, ends, drawn.excluded)
-        entries += [Entry(*each) for each in extra_faults(EXTRA_FAULTS, seed, names, ends - faults_ms, ends)]
-    entries += [Entry(*each) for each in other_processes(seed, names, now_first, ends, "suspend" in " ".join(words))]
+            entries += _draw_identity_faults(dice, names, ends - faults_ms, ends, drawn.excluded)
+        entries += [Entry(*each) for each in draw_extra_faults(EXTRA_FAULTS, seed, names, ends - faults_ms, ends)]
+    entries += [Entry(*each) for each in draw_process_faults(seed, names, now_first, ends, "suspend" in " ".join(words))]
     plan = Plan(
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
     )
-    plan = _with_replica(_with_disk(_with_list_changes(plan, names, now_first), names, now_first), names)
+    plan = _with_staying_replica(_with_drawn_disk(_with_nodelist_changes(plan, names, now_first), names, now_first), names)
     return with_settings_of_seed(replace(plan, outage=Random(f"outage {seed}").choice(OUTAGES)))
 
 
 def with_settings_of_seed(plan: Plan) -> Plan:
     """Return the run with the default settings if its seed has them, and otherwise as it is."""
-    return with_defaults(plan) if has_defaults(plan.seed) else plan
+    return with_defaults(plan) if uses_default_settings(plan.seed) else plan
 
 
 def with_defaults(plan: Plan) -> Plan:
     """Return the same cluster and faults with the default settings."""
-    words = default_words(plan.vms)
+    words = default_vm_words(plan.vms)
     return replace(plan, options=default_options(plan.options, words), vms=words)
 
 
-def _options(dice: Random, count: int) -> Options:
+def _draw_cluster_options(dice: Random, count: int) -> Options:
     """Generate the basic options of a cluster with `count` nodes."""
     heartbeat_ms, lease_ms = dice.choice(TIMINGS)
     restart_ms = dice.choice((5000, 5000, 3000))
@@ -225,7 +225,7 @@ def _options(dice: Random, count: int) -> Options:
     )
 
 
-def _boots(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]], int]:
+def _draw_boot_times(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]], int]:
     """Return when each node is powered on, and the time at which faults may begin."""
     boots, now = [], 0
     for node in dice.sample(nodes, len(nodes)):
@@ -234,25 +234,25 @@ def _boots(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]],
     return boots, now + dice.choice((50, 500, 4000, 12_000))
 
 
-def _without(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> tuple[tuple[str, int], ...]:
+def _zero_excluded_weights(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> tuple[tuple[str, int], ...]:
     """Set the weights of the excluded faults to 0. If no fault remains, use only `cut`."""
     left = tuple((name, weight * (name not in excluded)) for name, weight in weights)
     return left if any(weight for _, weight in left) else (("cut", 1),)
 
 
-def _sometimes_longer(dice: Random, entry: Entry) -> Entry:
+def _maybe_lengthen_fault(dice: Random, entry: Entry) -> Entry:
     """Make the fault last five times as long, with the probability LONGER."""
     return replace(entry, lasts=entry.lasts * 5) if entry.lasts is not None and dice.random() < LONGER else entry
 
 
-def _with_disk(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
-    faults = draw_disk(plan.seed, nodes, now, plan.ends) if plan.vms else None
+def _with_drawn_disk(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
+    faults = draw_disk_faults(plan.seed, nodes, now, plan.ends) if plan.vms else None
     if faults is None:
         return plan
     return replace(plan, options=replace(plan.options, disk=DiskConfig()), entries=(*plan.entries, *faults))
 
 
-def _with_replica(plan: Plan, nodes: list[NodeId]) -> Plan:
+def _with_staying_replica(plan: Plan, nodes: list[NodeId]) -> Plan:
     """Give a cluster with a database a replica on a node that stays. Without one, the service rightly never starts."""
     staying = [node for node in nodes if node not in (*plan.absent, *plan.later)]
     if not plan.options.serving.promotes or any(plan.replication[node - 1] != "off" for node in staying):
@@ -260,11 +260,11 @@ def _with_replica(plan: Plan, nodes: list[NodeId]) -> Plan:
     return replace(plan, replication=tuple("on" if node == staying[0] else plan.replication[node - 1] for node in nodes))
 
 
-def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
+def _with_nodelist_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
     """Add nodelist changes to the plan. Drop rollbacks and permanent outages if the ledger could lose its majority."""
     options, entries, absent = plan.options, list(plan.entries), plan.absent
     plain = not options.two_node and options.quorum == QuorumOptions()
-    later, comings = draw_lists(plan.seed, nodes, now, plan.ends) if plain else ((), [])
+    later, comings = draw_nodelist_changes(plan.seed, nodes, now, plan.ends) if plain else ((), [])
     young = bool(comings) or any(each.fault == "daemon-installed" for each in entries)
     if young or options.quorum.votes:
         entries = [each for each in entries if each.fault != GOES_BACK] + [Entry(*each) for each in comings]
@@ -273,23 +273,23 @@ def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
     return replace(plan, entries=tuple(entries), absent=absent, later=later)
 
 
-def _installation(
+def _draw_installation(
     dice: Random, seed: int, boots: list[tuple[int, NodeId]], entries: list[Entry], now: int, excluded: frozenset[str]
 ) -> list[Entry]:
     created = min((each.at for each in entries if each.fault == "vm-created"), default=now) + CREATING_MS // 2
-    found = [Entry(*each) for each in daemon.installation(dice, boots, created)]
+    found = [Entry(*each) for each in daemon.draw_installation_times(dice, boots, created)]
     begun = [(each.at, each.target) for each in found if each.fault == "daemon-installed"]
-    killed = [] if "daemon-killed" in excluded else daemon.first_words(Random(f"first words {seed}"), begun)
+    killed = [] if "daemon-killed" in excluded else daemon.draw_kills_of_new_daemons(Random(f"first words {seed}"), begun)
     return [*found, *(Entry(*each) for each in killed)]
 
 
-def _weights(dice: Random, faults: Mapping[str, Fault]) -> tuple[tuple[str, int], ...]:
+def _draw_fault_weights(dice: Random, faults: Mapping[str, Fault]) -> tuple[tuple[str, int], ...]:
     share = dice.choice(SHARES)
     drawn = tuple((name, each.weight * dice.choice((1, 1, 1, 3)) * (dice.random() < share)) for name, each in faults.items())
     return drawn if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
 
 
-def _entry(
+def _draw_fault_entry(
     dice: Random, now: int, weights: tuple[tuple[str, int], ...], nodes: list[NodeId], conditions: Mapping[str, Predicate]
 ) -> Entry:
     """Generate a random fault. Half of all faults hit the master; a quarter are triggered by a condition."""
@@ -301,12 +301,12 @@ def _entry(
     return Entry(now, name, target, fault.words(dice, nodes), lasts, when)
 
 
-def _identities(dice: Random, nodes: list[NodeId], now: int, ends: int, excluded: frozenset[str]) -> list[Entry]:
+def _draw_identity_faults(dice: Random, nodes: list[NodeId], now: int, ends: int, excluded: frozenset[str]) -> list[Entry]:
     """Generate a few faults that change VM identities. The fault `vm-hidden` restarts a daemon, so it is omitted if `excluded`
     contains the faults that kill daemons."""
     barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
     weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
-    return [_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
+    return [_draw_fault_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
 
 
 class Played:
@@ -323,73 +323,73 @@ class Played:
         self.violation: str | None = None
         self.error: Exception | None = None
         self.promised = False
-        self.world: World = cluster.world(plan.priorities, replace(plan.options), plan.replication, plan.seed, plan.later)
+        self.world: World = cluster.build_world(plan.priorities, replace(plan.options), plan.replication, plan.seed, plan.later)
         self.world.totem.quorum_first = plan.quorum_first
 
-    def play(self) -> None:
+    def play_to_end(self) -> None:
         """Play the plan to its end or to the first violation. Any exception is re-raised as checkers.Violated, with the
         simulated time in the message."""
         try:
             for when, node in self.plan.boots:
                 self.world.heap.at(when, lambda node=node: self.world.power_on(node))  # type: ignore[misc]
             for fault in self.plan.entries:
-                inject(self.world, fault)
-            self.world.heap.run(self.plan.ends)
+                schedule_fault(self.world, fault)
+            self.world.heap.run_until(self.plan.ends)
             if self.plan.loses:
-                self.promised = forecast.lose(self.world, self.plan.seed)
+                self.promised = forecast.check_tolerated_loss(self.world, self.plan.seed)
                 return
-            needed = Allowance.FIRST_NODES.covers(accounts.irreplaceable(self.world, self.plan.absent))
+            needed = Allowance.FIRST_NODES.covers(accounts.are_irreplaceable(self.world, self.plan.absent))
             absent = () if needed else self.plan.absent
-            heal(self.world, absent)
-            settle(self.world, absent)
+            clear_all_faults(self.world, absent)
+            run_until_settled(self.world, absent)
             if self.plan.outage:
-                outage(self.world, self.plan.outage)
+                play_final_outage(self.world, self.plan.outage)
         except Exception as error:
             said = str(error) if isinstance(error, checker.Violated) else f"{type(error).__name__}: {error}"
             self.violation, self.error = f"at {self.world.heap.now} ms: {said}", error
             raise checker.Violated(self.violation) from error
 
 
-def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
+def clear_all_faults(world: World, absent: Sequence[NodeId] = ()) -> None:
     """Clear all faults, start all nodes except the `absent` ones, and discard faults that have not been triggered yet."""
     world.moments.clear()
-    world.totem.arbiter.work(True)
+    world.totem.arbiter.set_reachable(True)
     world.totem.crossing = False
     for node in sorted(world.totem.strangers):
         world.totem.strangers.discard(node)
         world.stop_corosync(node)
     for node in sorted(world.totem.arbiter.isolated):
-        world.totem.arbiter.isolate(node, False)
+        world.totem.arbiter.set_port_blocked(node, False)
     world.totem.cut([])
-    corosync_lane.hush(world, [])
-    world.totem.mend()
+    corosync_lane.set_blocked_links(world, [])
+    world.totem.clear_transport_faults()
     if world.shared_disk is not None:
-        world.shared_disk.heal()
+        world.shared_disk.clear_faults()
     for node, machine in world.machines.items():
         machine.disk.full = machine.disk.refused = machine.reload_refused = False
         machine.hung.clear()
-        duties.restore(world, node)
-        service.restore(world, node)
-        database.restore(world, node)
+        duties.clear_faults(world, node)
+        service.clear_faults(world, node)
+        database.clear_faults(world, node)
         if world.vm_world is not None:
-            world.vm_world.go_on(node)  # record the recovery time first: the checkers' timeouts start then
+            world.vm_world.resume_hypervisor_jobs(node)  # record the recovery time first: the checkers' timeouts start then
         if not machine.device:
             machine.device = True
-            world.observe(node, DeviceCame())
-        world.freeze(node, False)
+            world.post_event(node, DeviceCame())
+        world.set_machine_frozen(node, False)
         if node in absent:
             world.power_off(node)
             continue
         world.power_on(node)
         world.start_corosync(node)
         world.start_daemon(node)
-        daemon.see(world, node)
+        daemon.restore_common_settings(world, node)
     if world.vm_world is not None:
-        world.vm_world.heal()
+        world.vm_world.clear_faults()
     world.changed()  # the checkers must see the repaired ring, even if another ring soon replaces it
 
 
-def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
+def run_until_settled(world: World, absent: Sequence[NodeId] = ()) -> None:
     """Wait until the cluster has been settled for STEADY_MS. Raises checkers.Violated if that does not happen."""
     steady, asked = 0, world.heap.now
     why: str | None = "not looked"
@@ -398,26 +398,26 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
     for _ in range((HEALED_MS + migration_ms) // 500):
         world.pass_time(500)
         if world.vm_world is not None:
-            world.vm_world.keep_up(absent)
+            world.vm_world.act_as_operator(absent)
         for node in world.machines:  # as systemd would, restart corosync and the daemon if they have exited
             world.start_corosync(node)
             world.start_daemon(node)
         if world.heap.now - asked >= nodelist.AGAIN_MS:
             asked = world.heap.now
-            mirrors.repair(world)
-            for node in nodelist.outside(world):
+            mirrors.repair_copies_as_operator(world)
+            for node in nodelist.nodes_off_or_unlisted(world):
                 if node not in absent:
-                    nodelist.join(world, node)
-        why = checker.unsettled(world, partly=bool(absent)) or checker.undone(world, absent)
+                    nodelist.try_to_join(world, node)
+        why = checker.why_unsettled(world, partly=bool(absent)) or checker.find_unfinished_work(world, absent)
         steady = 0 if why is not None else steady + 500
         if steady >= STEADY_MS:
             return
     raise checker.Violated(f"did not settle: {why}")
 
 
-def outage(world: World, fault: str) -> None:
+def play_final_outage(world: World, fault: str) -> None:
     """Hit the master with a fault that never ends. Wait until the other nodes have taken over, if they can."""
-    inject(world, entry(f"at {world.heap.now}ms {fault} {MASTER}|n1"))
+    schedule_fault(world, parse_fault_entry(f"at {world.heap.now}ms {fault} {MASTER}|n1"))
     world.pass_time(NOTICED_MS)
     for _ in range(OUTAGE_MS // 500):
         if not world.checker.owes():
@@ -425,11 +425,11 @@ def outage(world: World, fault: str) -> None:
         world.pass_time(500)
 
 
-def play(plan: Plan) -> Played:
+def play_plan(plan: Plan) -> Played:
     """Run a plan. If a rule is violated, the result's field `violation` has the details."""
     played = Played(plan)
     try:
-        played.play()
+        played.play_to_end()
     except checker.Violated:
         assert played.violation is not None
     return played

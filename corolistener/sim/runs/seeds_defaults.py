@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from corolistener.core.model.config import DiskConfig, OnTakeover, Timing
 from corolistener.coroconf.rewrite import ARBITER_SYNC_MS
-from corolistener.sim.world.options import Options, read_options
+from corolistener.sim.world.options import Options, parse_vm_options
 
 FIRST_SEED = 5_000_000_000
 """Lower seeds draw their settings: tests name them, and other settings would change their runs."""
@@ -13,11 +13,11 @@ DRAWN = ("hold=", "limit=", "parallel=", "proofs=", "shutdown=", "watchdog=60s",
 """The words of the story command `vms` by which runs vary a setting that is not their subject."""
 
 
-def has_defaults(seed: int) -> bool:
+def uses_default_settings(seed: int) -> bool:
     return seed >= FIRST_SEED and seed % 4 != 3
 
 
-def default_words(words: Sequence[str]) -> tuple[str, ...]:
+def default_vm_words(words: Sequence[str]) -> tuple[str, ...]:
     """Return the words of the story command `vms` without the drawn settings. Migrations are watched, as with QEMU."""
     if not words:
         return ()
@@ -25,10 +25,10 @@ def default_words(words: Sequence[str]) -> tuple[str, ...]:
 
 
 def default_options(options: Options, words: Sequence[str]) -> Options:
-    """Return the options without the drawn settings. `words` come from `default_words`."""
+    """Return the options without the drawn settings. `words` come from `default_vm_words`."""
     found = replace(options, timing=Timing(), on_takeover=OnTakeover.SWAP)
     if words:
-        found.vms = read_options(words)
+        found.vms = parse_vm_options(words)
     if found.disk is not None and found.disk.arbiter:
         found.disk = DiskConfig(arbiter=True)
         found.timing = Timing(lease_ms=Timing().lease_ms + ARBITER_SYNC_MS)

@@ -10,7 +10,7 @@ FIRST_SEED, SHARE = 1_000_000, 0.35
 """Lower seeds have no disk: tests name them, and a disk would change their runs."""
 
 
-def draw_disk(seed: int, nodes: list[NodeId], now: int, ends: int) -> list[Entry] | None:
+def draw_disk_faults(seed: int, nodes: list[NodeId], now: int, ends: int) -> list[Entry] | None:
     """Return the faults of the disk between `now` and `ends`; None if this run has no disk."""
     dice = Random(f"disk {seed}")
     if seed < FIRST_SEED or dice.random() >= SHARE:

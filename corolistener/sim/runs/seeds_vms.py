@@ -57,7 +57,9 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
             continue
         room[node] -= size
         at = now + dice.randint(0, 3000) if dice.random() < 0.8 else dice.randint(now, ends)
-        created.append(Entry(at, "vm-created", f"n{node}", (f"v{number}", f"memory={size}G", *_details(dice, nodes, node))))
+        created.append(
+            Entry(at, "vm-created", f"n{node}", (f"v{number}", f"memory={size}G", *_draw_vm_policy_words(dice, nodes, node)))
+        )
     words += [f"shutdown={dice.choice(('migrate', 'migrate', 'stop', 'refuse'))}"] + ["locks"] * (dice.random() < 0.5)
     excluded = TRUSTING if "suspend" in " ".join(fencing) else frozenset()
     if "weak" not in fencing:
@@ -69,14 +71,14 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
     return VmDraw(tuple(words), tuple(created), excluded, tuple(sorted(absent)))
 
 
-def hold_words(seed: int) -> tuple[str, ...]:
+def draw_hold_words(seed: int) -> tuple[str, ...]:
     """Return the words of the story command `vms` that set the hold of this seed."""
     if seed < FIRST_HOLDING_SEED:
         return ("hold=off",)
     return Random(f"hold {seed}").choice(((), (), (), (), ("hold=20s",), ("hold=off",)))
 
 
-def _details(dice: Random, nodes: list[NodeId], node: NodeId) -> list[str]:
+def _draw_vm_policy_words(dice: Random, nodes: list[NodeId], node: NodeId) -> list[str]:
     found = []
     if dice.random() < 0.3:
         found.append(f"priority={dice.randint(1, 9)}")

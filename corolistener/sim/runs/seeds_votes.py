@@ -25,66 +25,75 @@ CHANGES = (3, 8)
 Draw = Callable[[Random, int], QuorumOptions]
 
 
-def _weights(dice: Random, count: int) -> QuorumOptions:
+def _draw_unequal_votes(dice: Random, count: int) -> QuorumOptions:
     return QuorumOptions(tuple(dice.choice((1, 1, 2, 3)) for _ in range(count)))
 
 
-def _too_few(dice: Random, count: int) -> QuorumOptions:
+def _draw_low_expected_votes(dice: Random, count: int) -> QuorumOptions:
     flags = (("allow_downscale",), ("wait_for_all",), (), (), ())
     return QuorumOptions((), dice.randint(1, count - 1), 0, dice.choice(flags))
 
 
-def _last_man(dice: Random, count: int) -> QuorumOptions:
+def _draw_last_man_standing(dice: Random, count: int) -> QuorumOptions:
     others = ((), ("wait_for_all",), ("wait_for_all",), ("auto_tie_breaker",))
     return QuorumOptions((), 0, 0, ("last_man_standing", *dice.choice(others)))
 
 
-def _tie(dice: Random, count: int) -> QuorumOptions:
+def _auto_tie_breaker_options(dice: Random, count: int) -> QuorumOptions:
     return QuorumOptions((), 0, 0, ("auto_tie_breaker",))
 
 
-def _device(dice: Random, count: int) -> QuorumOptions:
-    votes = _weights(dice, count).votes if dice.random() < 0.2 else ()
+def _draw_quorum_device(dice: Random, count: int) -> QuorumOptions:
+    votes = _draw_unequal_votes(dice, count).votes if dice.random() < 0.2 else ()
     return QuorumOptions(votes, 0, dice.choice((1, count - 1)))
 
 
-def _all(dice: Random, count: int) -> QuorumOptions:
+def _wait_for_all_options(dice: Random, count: int) -> QuorumOptions:
     return QuorumOptions((), 0, 0, ("wait_for_all",))
 
 
-KINDS: tuple[Draw, ...] = (_weights, _too_few, _too_few, _last_man, _tie, _device, _device, _all)
+KINDS: tuple[Draw, ...] = (
+    _draw_unequal_votes,
+    _draw_low_expected_votes,
+    _draw_low_expected_votes,
+    _draw_last_man_standing,
+    _auto_tie_breaker_options,
+    _draw_quorum_device,
+    _draw_quorum_device,
+    _wait_for_all_options,
+)
 
 
-def draw_votes(seed: int, nodes: list[NodeId], begin: int, ends: int) -> tuple[QuorumOptions, list[Entry]]:
+def draw_quorum_setup(seed: int, nodes: list[NodeId], begin: int, ends: int) -> tuple[QuorumOptions, list[Entry]]:
     """Generate the quorum settings of corosync.conf, and random quorum faults between the times `begin` and `ends`."""
     dice = Random(f"votes of {seed}")
     options = QuorumOptions() if dice.random() < PLAIN else dice.choice(KINDS)(dice, len(nodes))
     faults = [name for name in VOTES_FAULTS if options.device or not name.startswith("device")]
     entries, now = list[Entry](), begin
     if options != QuorumOptions() and dice.random() < 0.3:
-        entries.append(_parts(dice, nodes, 0, dice.choice(APART_MS)))  # the cluster boots with a partitioned network
+        entries.append(_draw_partition(dice, nodes, 0, dice.choice(APART_MS)))  # the cluster boots with a partitioned network
     for _ in range(dice.choice(SHARES)):
         now += dice.randint(*EVERY_MS)
         name = dice.choices(faults, [VOTES_FAULTS[each].weight for each in faults])[0]
         if name in ("side-shrinks", "votes-told") or (options != QuorumOptions() and dice.random() < 0.5):
             lasts = dice.choice(CUT_MS)
-            entries.append(_parts(dice, nodes, now, lasts))
+            entries.append(_draw_partition(dice, nodes, now, lasts))
             now += dice.randint(0, lasts)
-        entries += _strikes(dice, nodes, now, name)
-    changes = _changes(seed, options, nodes, begin, ends)
+        entries += _draw_fault_entries(dice, nodes, now, name)
+    changes = _draw_vote_changes(seed, options, nodes, begin, ends)
     return replace(options, changing=bool(changes)), [entry for entry in entries + changes if entry.at < ends]
 
 
-def _changes(seed: int, options: QuorumOptions, nodes: list[NodeId], begin: int, ends: int) -> list[Entry]:
+def _draw_vote_changes(seed: int, options: QuorumOptions, nodes: list[NodeId], begin: int, ends: int) -> list[Entry]:
     """Generate an operator's changes of votes, with a separate random generator."""
     dice = Random(f"vote changes of {seed}")
     if not options.votes or dice.random() >= CHANGING:
         return []
     times = sorted(dice.randint(begin, ends) for _ in range(dice.randint(*CHANGES)))
-    return [entry for at in times for entry in _strikes(dice, nodes, at, "votes-changed")]
+    return [entry for at in times for entry in _draw_fault_entries(dice, nodes, at, "votes-changed")]
 
 
-def _strikes(dice: Random, nodes: list[NodeId], at: int, name: str) -> list[Entry]:
+def _draw_fault_entries(dice: Random, nodes: list[NodeId], at: int, name: str) -> list[Entry]:
     """Choose the duration and the targets of one fault. Returns one entry for each target."""
     fault = VOTES_FAULTS[name]
     lasts_ms = dice.choice(fault.lasts) if fault.lasts else None
@@ -92,7 +101,7 @@ def _strikes(dice: Random, nodes: list[NodeId], at: int, name: str) -> list[Entr
     return [Entry(at, name, f"n{node}", fault.words(dice, nodes), lasts_ms) for node in struck]
 
 
-def _parts(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
+def _draw_partition(dice: Random, nodes: list[NodeId], at: int, lasts: int) -> Entry:
     first, *others = sorted(dice.sample(nodes, dice.randint(1, len(nodes) - 1)))
     return Entry(at, "cut", f"n{first}", tuple(f"n{node}" for node in others), lasts)
 

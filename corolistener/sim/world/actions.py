@@ -18,79 +18,85 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.lanes import LaneKind, lane_kind
 from corolistener.engine.ports import Cancel, Finish
-from corolistener.sim.machine.machines import CONFIG_MS, LATENCY_MS, Machine, do, fault_of
+from corolistener.sim.machine.machines import CONFIG_MS, LATENCY_MS, Machine, execute_on_machine, fault_that_hangs
 from corolistener.sim.world import corosync_lane, manager
 from corolistener.sim.world.nodes import Daemon
 
 LANE_KINDS: tuple[LaneKind, ...] = ("address", "lock", "service", "config", "store", "corosync")
 
 
-def begin(
+def begin_action(
     daemon: Daemon, database: Callable[[Machine, TicketedAction], Outcome | None], action: TicketedAction, finish: Finish
 ) -> Cancel:
     """Begin an action. Returns the function that cancels it. `database` is the hook, which returns its failures."""
-    daemon.count()
+    daemon.count_down_to_crash()
     world, machine, boot = daemon.world, daemon.machine, daemon.machine.boot
     world.tell(machine.id, action)
-    refused = machine.kill_fails(action)
+    refused = machine.consume_kill_failure(action)
     if isinstance(action, KillService) and not refused:
         machine.kills, machine.jobs_until = machine.kills + 1, 0
     kills, over = machine.kills, False
     world.checker.begins(machine, action)
 
-    def carry_out() -> Outcome:
+    def check_and_execute() -> Outcome:
         world.checker.before(machine, action)
         text, file = machine.disk.text, machine.disk.load()[0].id if lane_kind(action) == "config" else None
         if isinstance(action, corosync_lane.Asked):
-            return corosync_lane.carry_out(world, machine.id, action)
+            return corosync_lane.execute_action(world, machine.id, action)
         machine.ailments.started = machine.ailments.started if machine.service else world.heap.now
         outcome = (
-            manager.carry_out(world, machine.id, action)
+            manager.run_hook(world, machine.id, action)
             or database(machine, action)
-            or do(machine, action, lambda: world.reload(machine.id))
+            or execute_on_machine(machine, action, lambda: world.reload_corosync(machine.id))
         )
         if file is not None and machine.disk.text != text:
-            world.checker.after(machine, action, file)
+            world.checker.on_conf_changed(machine, action, file)
         return outcome
 
-    def end() -> None:
+    def finish_action() -> None:
         nonlocal over
         if over or machine.boot != boot or not machine.powered:
             return
         over = True
         if machine.kills != kills and isinstance(action, StartService | StopService):
-            daemon.do(lambda: finish(Outcome(Result.FAILED, "the service was killed")))
+            daemon.run_in_daemon(lambda: finish(Outcome(Result.FAILED, "the service was killed")))
             return
-        if not daemon.alive and not _survives(daemon, action):
+        if not daemon.alive and not _draw_whether_it_survives(daemon, action):
             return
         if not daemon.alive and lane_kind(action) == "store" and machine.id in world.daemons:
             return  # the next daemon has opened the file, which rolled back the killed daemon's unfinished write
-        outcome = _failure(daemon, action, refused) or carry_out()
+        outcome = _failed_kill_outcome(daemon, action, refused) or check_and_execute()
         if not (isinstance(action, ReloadConfig) and "reload-answer" in machine.hung):
-            daemon.do(lambda: finish(outcome))
+            daemon.run_in_daemon(lambda: finish(outcome))
 
     def cancel() -> None:
         nonlocal over
-        if not over and not refused and daemon.alive and world.chance.happens(0.5) and not machine.hung & {fault_of(action)}:
-            carry_out()
+        if (
+            not over
+            and not refused
+            and daemon.alive
+            and world.chance.happens(0.5)
+            and not machine.hung & {fault_that_hangs(action)}
+        ):
+            check_and_execute()
         over = True
 
-    if fault_of(action) not in machine.hung:
-        takes_ms = _takes_ms(daemon, action)
+    if fault_that_hangs(action) not in machine.hung:
+        takes_ms = _draw_duration_ms(daemon, action)
         when = world.heap.now + (machine.stop_ms or takes_ms if isinstance(action, StopService) else takes_ms)
         if isinstance(action, StartService | StopService):  # systemd runs one job at a time, regardless of the caller
             when = machine.jobs_until = max(when, machine.jobs_until + 1)
-        world.heap.at(when, end)
+        world.heap.at(when, finish_action)
     return cancel
 
 
-def _takes_ms(daemon: Daemon, action: TicketedAction) -> int:
+def _draw_duration_ms(daemon: Daemon, action: TicketedAction) -> int:
     if isinstance(action, SweepDefinitions):
         return 1  # without dice, so that the course of a seed does not depend on the interval of sweeps
-    return daemon.world.chance.vary(*LATENCY_MS.get(type(action), CONFIG_MS))
+    return daemon.world.chance.draw_between(*LATENCY_MS.get(type(action), CONFIG_MS))
 
 
-def _survives(daemon: Daemon, action: TicketedAction) -> bool:
+def _draw_whether_it_survives(daemon: Daemon, action: TicketedAction) -> bool:
     """Return whether this action ends although its daemon has exited."""
     if isinstance(action, StopService) and daemon.machine.unkillable_ms:
         return True  # the stop goes on where the service runs
@@ -98,7 +104,7 @@ def _survives(daemon: Daemon, action: TicketedAction) -> bool:
     return may and daemon.world.chance.happens(0.5)
 
 
-def _failure(daemon: Daemon, action: TicketedAction, refused: bool) -> Outcome | None:
+def _failed_kill_outcome(daemon: Daemon, action: TicketedAction, refused: bool) -> Outcome | None:
     """Return the outcome of a kill that fails, or None. An unkillable service survives if the other nodes wait for it."""
     kills = isinstance(action, KillService) and daemon.machine.service
     if kills and 0 < daemon.machine.unkillable_ms < daemon.pump.core.state.role.serves_ms:

@@ -6,24 +6,24 @@ from corolistener.core.protocol.actions import Answer, EditVm
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.ids import NodeId, Ticket, VmName
-from corolistener.sim.world.vms import VmWorld, once_known
+from corolistener.sim.world.vms import VmWorld, call_once_cluster_knows
 
 
-def press_button(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
+def press_power_button(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
     """Simulate `virsh shutdown`, which returns before the guest has reacted."""
     hypervisor = vm_world.nodes[node].hypervisor
     instance = hypervisor.instances.get(name)
-    if instance is not None and instance.running and hypervisor.press_button(instance):
+    if instance is not None and instance.running and hypervisor.press_power_button(instance):
         vm_world.users.wanted[name] = False
         vm_world.users.shut_down.add(name)
         vm_world.users.began.pop(name, None)
 
 
-def resume(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
+def resume_vm(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
     """Simulate `virsh resume`."""
     instance = vm_world.nodes[node].hypervisor.instances.get(name)
     if instance is not None and not instance.running:
-        vm_world.start(name, node)
+        vm_world.start_vm_by_hand(name, node)
 
 
 def set_policy(vm_world: VmWorld, at: NodeId, request: PolicyRequest) -> int:
@@ -34,17 +34,19 @@ def set_policy(vm_world: VmWorld, at: NodeId, request: PolicyRequest) -> int:
     if request.policy.managed is False:
         vm_world.users.let_go.add(name)
     elif request.policy.managed:
-        once_known(vm_world, name, lambda instance: not instance.let_go, partial(vm_world.users.let_go.discard, name))
+        call_once_cluster_knows(
+            vm_world, name, lambda instance: not instance.let_go, partial(vm_world.users.let_go.discard, name)
+        )
     if name not in hypervisor.released or at not in world.daemons:
         return vm_world.request(at, request)
     world.requests += 1
     number = world.requests
 
-    def answer(outcome: Outcome) -> None:
+    def record_answer(outcome: Outcome) -> None:
         if outcome.result is Result.DONE:
             world.tell(at, Answer(number, True, "ok", (("node", str(at)),)))
         else:
             world.tell(at, Answer(number, True, "failed", (("why", outcome.why),)))
 
-    hypervisor.ask(EditVm(Ticket(0), name, request.policy), answer)
+    hypervisor.submit_action(EditVm(Ticket(0), name, request.policy), record_answer)
     return number

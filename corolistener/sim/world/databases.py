@@ -33,121 +33,132 @@ class Databases:
         self.confirmed: dict[Branch, int] = {}
         self._promotions = 0
         self._names: dict[NodeId, str] = {}
-        world.heap.after(COMMIT_MS, self._commit)
-        world.heap.after(REPORT_MS, self._report_all)
+        world.heap.after(COMMIT_MS, self._commit_and_replicate)
+        world.heap.after(REPORT_MS, self._report_all_periodically)
 
-    def stopped(self, node: NodeId) -> None:
+    def mark_server_stopped(self, node: NodeId) -> None:
         self.servers[node].ready_at = None
         self.world.machines[node].primary = False
 
-    def may_wait(self, working: Collection[NodeId]) -> bool:
+    def may_promotion_wait(self, working: Collection[NodeId]) -> bool:
         """Return whether these nodes may lack a confirmed commit, or one of them has a server that is not ready."""
-        return len(self.servers) - len(working) > self.sync or not all(map(self._ready, working))
+        return len(self.servers) - len(working) > self.sync or not all(map(self._is_server_ready, working))
 
-    def _ready(self, node: NodeId) -> bool:
+    def _is_server_ready(self, node: NodeId) -> bool:
         """A master's stopped server counts as ready, because the master has to start it."""
         server = self.servers[node]
-        up = server.answers(self.world.heap.now) or (server.ready_at is None and self.world.machines[node].address)
+        up = server.is_answering(self.world.heap.now) or (server.ready_at is None and self.world.machines[node].address)
         return up and not server.broken and not server.cut and server.system == SYSTEM
 
-    def _reaches(self, node: NodeId, other: NodeId) -> bool:
+    def _can_reach_server(self, node: NodeId, other: NodeId) -> bool:
         machine, servers = self.world.machines[other], self.servers
-        up = machine.powered and not machine.frozen and servers[other].answers(self.world.heap.now)
-        return up and not servers[node].cut and not servers[other].cut and self.world.totem.hears(node, other)
+        up = machine.powered and not machine.frozen and servers[other].is_answering(self.world.heap.now)
+        return up and not servers[node].cut and not servers[other].cut and self.world.totem.can_reach(node, other)
 
-    def _standbys(self, node: NodeId) -> list[NodeId]:
+    def _streaming_standbys(self, node: NodeId) -> list[NodeId]:
         """Return the servers that stream from this primary."""
-        near = [other for other in self.servers if other != node and self._reaches(node, other)]
-        ours = [other for other in near if self.servers[other].shared(self.servers[node]) == self.servers[other].position]
+        near = [other for other in self.servers if other != node and self._can_reach_server(node, other)]
+        ours = [
+            other
+            for other in near
+            if self.servers[other].common_wal_position(self.servers[node]) == self.servers[other].position
+        ]
         return [other for other in ours if not self.world.machines[other].primary]
 
-    def _primaries(self) -> list[NodeId]:
+    def _running_primaries(self) -> list[NodeId]:
         return [node for node, machine in self.world.machines.items() if machine.primary and not machine.frozen]
 
-    def _commit(self) -> None:
-        for node in self._primaries():
+    def _commit_and_replicate(self) -> None:
+        for node in self._running_primaries():
             server = self.servers[node]
             server.position, server.empty = server.position + COMMIT, False
-            standbys = [other for other in self._standbys(node) if not self.world.chance.happens(0.3)]
+            standbys = [other for other in self._streaming_standbys(node) if not self.world.chance.happens(0.3)]
             for other in standbys:
-                self.servers[other].take(server)
+                self.servers[other].copy_data_from(server)
             if len(standbys) >= self.sync:
                 self.confirmed[server.history[-1]] = server.position
-        self.world.heap.after(COMMIT_MS, self._commit)
+        self.world.heap.after(COMMIT_MS, self._commit_and_replicate)
 
     # -- reports
 
-    def _server(self, node: NodeId) -> Server:
+    def _build_server_report(self, node: NodeId) -> Server:
         now = self.world.heap.now
         if not self.world.machines[node].primary:
-            streams = any(node in self._standbys(each) for each in self._primaries())
+            streams = any(node in self._streaming_standbys(each) for each in self._running_primaries())
             return (
-                self.servers[node].report(now, databases.STREAMING if streams else databases.STANDBY)._replace(sync=self.sync)
+                self.servers[node]
+                .hook_report(now, databases.STREAMING if streams else databases.STANDBY)
+                ._replace(sync=self.sync)
             )
         entries = self.world.machines[node].disk.load()[0].nodes
         self._names.update((entry.id, entry.name or str(entry.id)) for entry in entries)  # a removed standby keeps its name
-        found = tuple(Stream(self._names.get(it, ""), *[self.servers[it].position] * 2) for it in self._standbys(node))
-        return self.servers[node].report(now, databases.PRIMARY)._replace(sync=self.sync, streams=found)
+        found = tuple(
+            Stream(self._names.get(it, ""), *[self.servers[it].position] * 2) for it in self._streaming_standbys(node)
+        )
+        return self.servers[node].hook_report(now, databases.PRIMARY)._replace(sync=self.sync, streams=found)
 
-    def report(self, node: NodeId) -> None:
+    def report_to_daemon(self, node: NodeId) -> None:
         if (daemon := self.world.daemons.get(node)) is not None and self.world.machines[node].postgresql:
-            daemon.take(DatabaseSeen(databases.dumps(self._server(node))))
+            daemon.take(DatabaseSeen(databases.dumps(self._build_server_report(node))))
 
-    def _report_all(self) -> None:
+    def _report_all_periodically(self) -> None:
         for node in list(self.world.daemons):
-            self.report(node)
-        self.world.heap.after(REPORT_MS, self._report_all)
+            self.report_to_daemon(node)
+        self.world.heap.after(REPORT_MS, self._report_all_periodically)
 
     # -- the hook
 
-    def carry_out(self, machine: Machine, action: TicketedAction) -> Outcome | None:
+    def run_hook(self, machine: Machine, action: TicketedAction) -> Outcome | None:
         """Do the hook's part of an action. Returns its outcome unless that is success."""
         node, server = machine.id, self.servers[machine.id]
         match action:
             case TakeDatabase(stale=False):
-                outcome = self._promote(node, databases.loads(action.succession, Succession()))
+                outcome = self._try_to_promote(node, databases.loads(action.succession, Succession()))
                 server.refused = outcome is not None and outcome.result is Result.FAILED
             case FollowDatabase():
-                outcome, server.refused = self._follow(node), False
+                outcome, server.refused = self._follow_primary(node), False
             case StopService() | KillService():
-                self._demote(node, isinstance(action, StopService))
+                self._stop_or_kill_primary(node, isinstance(action, StopService))
                 outcome = None
             case _:
                 return None
         server.why = outcome.why if outcome is not None else ""
-        self.world.heap.after(50, lambda: self.report(node))
+        self.world.heap.after(50, lambda: self.report_to_daemon(node))
         return outcome
 
-    def _start(self, node: NodeId) -> Outcome | None:
+    def _start_server(self, node: NodeId) -> Outcome | None:
         server, now = self.servers[node], self.world.heap.now
         if server.ready_at is None and server.broken:
             return Outcome(Result.FAILED, "the server does not start")
         if server.ready_at is None and server.system:
-            server.ready_at = now + self.world.chance.vary(*REPLAY_MS)
-            self.world.heap.at(server.ready_at + 1, lambda: self.report(node))  # the real hook waits, and then reports
-        return Outcome(Result.LATER, "the server is replaying its WAL") if server.system and not server.answers(now) else None
+            server.ready_at = now + self.world.chance.draw_between(*REPLAY_MS)
+            # the real hook waits, and then reports
+            self.world.heap.at(server.ready_at + 1, lambda: self.report_to_daemon(node))
+        return (
+            Outcome(Result.LATER, "the server is replaying its WAL") if server.system and not server.is_answering(now) else None
+        )
 
-    def _demote(self, node: NodeId, cleanly: bool) -> None:
+    def _stop_or_kill_primary(self, node: NodeId, cleanly: bool) -> None:
         if cleanly and self.world.machines[node].primary:
-            for other in self._standbys(node):
-                self.servers[other].take(self.servers[node])
+            for other in self._streaming_standbys(node):
+                self.servers[other].copy_data_from(self.servers[node])
         elif not cleanly:
-            self.stopped(node)
+            self.mark_server_stopped(node)
 
-    def _promote(self, node: NodeId, known: Succession) -> Outcome | None:
+    def _try_to_promote(self, node: NodeId, known: Succession) -> Outcome | None:
         server = self.servers[node]
-        if failure := self._start(node):
+        if failure := self._start_server(node):
             return failure
-        known = known._replace(others=tuple(self._asked(node, each) for each in known.others))
-        me = self._server(node)._replace(node=node)
+        known = known._replace(others=tuple(self._query_other_server(node, each) for each in known.others))
+        me = self._build_server_report(node)._replace(node=node)
         verdict = promotion.decide_next_step(me, known)
         if verdict.step is Step.FETCH:
-            server.take(self.servers[NodeId(verdict.source.node)])
-            return self._promote(node, known)
+            server.copy_data_from(self.servers[NodeId(verdict.source.node)])
+            return self._try_to_promote(node, known)
         if verdict.step is not Step.PROMOTE:
             return Outcome(Result.LATER if verdict.step is Step.WAIT else Result.FAILED, verdict.why)
         if me.state != databases.PRIMARY:
-            if lost := server.lacks(self.confirmed):
+            if lost := server.count_missing_commits(self.confirmed):
                 self.world.tell(node, f"is promoted without {lost} confirmed commits")
                 self.lost += 0 if known.overruled else lost
                 self.confirmed.clear()
@@ -156,32 +167,32 @@ class Databases:
             server.history += (Branch(timeline, server.position, term, f"p{self._promotions}"),)
         return None
 
-    def _asked(self, node: NodeId, about: Server) -> Server:
+    def _query_other_server(self, node: NodeId, about: Server) -> Server:
         other = NodeId(about.node)
-        if other not in self.servers or not self._reaches(node, other):
+        if other not in self.servers or not self._can_reach_server(node, other):
             return about._replace(history=(), position=0)
-        return self._server(other)._replace(node=other, name=about.name, address=about.address)
+        return self._build_server_report(other)._replace(node=other, name=about.name, address=about.address)
 
-    def _follow(self, node: NodeId) -> Outcome | None:
+    def _follow_primary(self, node: NodeId) -> Outcome | None:
         server = self.servers[node]
         self.world.machines[node].primary = False
-        if failure := self._start(node):
+        if failure := self._start_server(node):
             return failure
-        source = next((self.servers[each] for each in self._primaries() if self._reaches(node, each)), None)
+        source = next((self.servers[each] for each in self._running_primaries() if self._can_reach_server(node, each)), None)
         if source is None:
             return Outcome(Result.LATER, "the primary does not answer")
         if server.system not in ("", source.system):
             return Outcome(Result.FAILED, "it contains another database")
-        own = (server.position - server.shared(source)) // COMMIT if server.system else 0
+        own = (server.position - server.common_wal_position(source)) // COMMIT if server.system else 0
         if own and (daemon := self.world.daemons.get(node)) is not None:
             replaced = DataReplaced(own, own * COMMIT, "/kept")
             self.world.heap.after(0, lambda: daemon.take(replaced))
-        server.take(source)
+        server.copy_data_from(source)
         server.ready_at = self.world.heap.now
         return None
 
-    def reinstall(self, node: NodeId, empty: bool) -> None:
+    def replace_data(self, node: NodeId, empty: bool) -> None:
         """Replace a node's data: by the empty database of an installation, or by nothing."""
-        self.stopped(node)
+        self.mark_server_stopped(node)
         system = f"9{node}" if empty else ""
         self.servers[node] = Postgres(system=system, empty=empty, cut=self.servers[node].cut)

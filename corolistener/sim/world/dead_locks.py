@@ -19,13 +19,13 @@ class DeadLocks:
         self.world, self.lock_ms = world, lock_ms
         self.held: dict[VmName, tuple[NodeId, int]] = {}
 
-    def power_off(self, node: NodeId, hypervisor: Hypervisor) -> None:
+    def on_power_off(self, node: NodeId, hypervisor: Hypervisor) -> None:
         if self.lock_ms:
             names = [name for name, each in hypervisor.instances.items() if not each.arriving]
             self.held = {name: each for name, each in self.held.items() if each[0] != node}
             self.held |= dict.fromkeys(names, (node, self.world.heap.now + self.lock_ms))
 
-    def until(self, name: VmName) -> int:
+    def locked_until(self, name: VmName) -> int:
         """Return when the lock on the VM's image ends; 0 if it has ended. A machine that has booted has ended its locks."""
         node, until = self.held.get(name, (NodeId(0), 0))
         return until if until > self.world.heap.now and not self.world.machines[node].powered else 0
@@ -36,18 +36,19 @@ class DeadLocks:
             return True
         return not hypervisor.forgotten and self.world.heap.now < hypervisor.isolated_at + self.lock_ms
 
-    def start(self, caller: NodeId, action: PingHost | ReportRestart, path: Path, finish: Finish) -> None:
+    def start_action(self, caller: NodeId, action: PingHost | ReportRestart, path: Path, finish: Finish) -> None:
         """Carry out an action about the machine that has this path."""
         if isinstance(action, PingHost):
-            self._ping(caller, path, finish)
+            self._ping_host(caller, path, finish)
         else:
             outcome = self.report_restart(caller, path.hypervisor)
             self.world.heap.after(0, lambda: finish(outcome))
 
-    def _ping(self, caller: NodeId, path: Path, finish: Finish) -> None:
-        """A machine answers on the networks of the ring and of the storage."""
+    def _ping_host(self, caller: NodeId, path: Path, finish: Finish) -> None:
+        """Ping a lost machine. The action fails if the machine answers. A machine answers on the networks of the ring and of
+        the storage."""
         lost = path.hypervisor
-        reached = path.wire != "hangs" or self.world.totem.hears(caller, lost.node)
+        reached = path.wire != "hangs" or self.world.totem.can_reach(caller, lost.node)
         outcome = Outcome(Result.DONE)
         if reached and self.world.machines[lost.node].powered and not lost.frozen:
             outcome = Outcome(Result.FAILED, "the node answers a ping")
@@ -61,12 +62,12 @@ class DeadLocks:
         lost.forgotten = lost.isolated is not None
         return Outcome(Result.DONE)
 
-    def release(self, caller: NodeId, action: FreeDisks, finish: Finish) -> Cancel:
+    def run_release_hook(self, caller: NodeId, action: FreeDisks, finish: Finish) -> Cancel:
         """Run the hook. With the fault `volumes`, it hangs. With `activate-fails`, it fails."""
         machine, cancelled = self.world.machines[caller], list[bool]()
         boot = machine.boot
 
-        def end() -> None:
+        def finish_hook() -> None:
             if cancelled or not machine.powered or machine.boot != boot:
                 return
             if "activate-fails" in machine.hung:
@@ -77,5 +78,5 @@ class DeadLocks:
             finish(Outcome(Result.DONE))
 
         if "volumes" not in machine.hung or not action.held:
-            self.world.heap.after(RELEASE_MS, end)
+            self.world.heap.after(RELEASE_MS, finish_hook)
         return lambda: cancelled.append(True)

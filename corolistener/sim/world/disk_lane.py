@@ -28,24 +28,24 @@ class DiskLane:
         self.places: dict[NodeId, tuple[int, Daemon | None]] = {}
         self.hindered: dict[NodeId, int] = {}
 
-    def heal(self) -> None:
+    def clear_faults(self) -> None:
         self.paths = {node: Path() for node in self.paths}
 
-    def begin(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
+    def begin_beat(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         """Begin a beat. It cannot be cancelled: a timeout leaves it behind."""
         assert isinstance(action, BeatDisk)
         world, node = self.world, daemon.machine.id
-        daemon.count()
+        daemon.count_down_to_crash()
         world.checker.begins(daemon.machine, action)
         place, last = self.places.get(node, (0, None))
         if action.cell is not None:
             place = place if last is daemon else self.content.next_place(node, place)
             self.places[node] = place, None
-        takes_ms = world.chance.vary(*WRITE_MS) + self.paths[node].slow_ms
-        world.heap.after(takes_ms, partial(self._write, daemon, daemon.machine.boot, action, place, finish))
+        takes_ms = world.chance.draw_between(*WRITE_MS) + self.paths[node].slow_ms
+        world.heap.after(takes_ms, partial(self._write_beat, daemon, daemon.machine.boot, action, place, finish))
         return lambda: None
 
-    def _write(self, daemon: Daemon, boot: int, action: BeatDisk, place: int, finish: Finish, hung_ms: int = 0) -> None:
+    def _write_beat(self, daemon: Daemon, boot: int, action: BeatDisk, place: int, finish: Finish, hung_ms: int = 0) -> None:
         world, machine, cell = self.world, daemon.machine, action.cell
         path = self.paths[machine.id]
         if path != Path():
@@ -54,21 +54,21 @@ class DiskLane:
             return
         if path.hangs:
             if action.within_ms <= hung_ms < action.within_ms + RETRY_MS:
-                daemon.do(lambda: finish(Outcome(Result.FAILED, f"no answer within {action.within_ms / 1000:g} s")))
-            world.heap.after(RETRY_MS, partial(self._write, daemon, boot, action, place, finish, hung_ms + RETRY_MS))
+                daemon.run_in_daemon(lambda: finish(Outcome(Result.FAILED, f"no answer within {action.within_ms / 1000:g} s")))
+            world.heap.after(RETRY_MS, partial(self._write_beat, daemon, boot, action, place, finish, hung_ms + RETRY_MS))
             return
         if cell is not None and not path.cut:
             if path.tears:
-                self.content.tear(place, machine.id)
+                self.content.write_torn_cell(place, machine.id)
             else:
-                world.heap.after(path.late_ms, partial(self.content.write, place, cell, action.mail))
+                world.heap.after(path.late_ms, partial(self.content.write_cell, place, cell, action.mail))
         if path.cut or (cell is not None and (path.tears or path.late_ms)):
-            daemon.do(lambda: finish(FAILED))
+            daemon.run_in_daemon(lambda: finish(FAILED))
             return
         if self.places.get(machine.id) == (place, None) and cell is not None:
             self.places[machine.id] = place, daemon
-        world.heap.after(world.chance.vary(*READ_MS), partial(self._read, daemon, finish))
+        world.heap.after(world.chance.draw_between(*READ_MS), partial(self._read_disk_and_finish, daemon, finish))
 
-    def _read(self, daemon: Daemon, finish: Finish) -> None:
+    def _read_disk_and_finish(self, daemon: Daemon, finish: Finish) -> None:
         outcome = Outcome(Result.DONE, disk=self.content.read())
-        daemon.do(lambda: finish(outcome))
+        daemon.run_in_daemon(lambda: finish(outcome))

@@ -7,9 +7,9 @@ from corolistener.core.model.rows import Ledger, Placed
 from corolistener.sim.machine.hypervisor import Hypervisor
 
 
-def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
+def compare_with_ledger(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
     """Return how the VMs of this machine differ from the ledger."""
-    changed = _created(hypervisor, ledger)
+    changed = _tags_of_new_vms(hypervisor, ledger)
     astray = set[int]()
     stopped = set[int]()
     for row in ledger.placements_on(hypervisor.node):
@@ -23,7 +23,7 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
                 stopped.add(tag)
             if (row.to and row.live) or origin.is_elsewhere(row.vm, hypervisor.node):
                 continue
-        if _is_redefined(hypervisor, row) or _leaves(hypervisor, row) or _has_newer_state(hypervisor, row):
+        if _is_redefined(hypervisor, row) or _is_leaving_or_has_left(hypervisor, row) or _has_newer_state(hypervisor, row):
             changed.add(tag)
         if instance is None:
             stopped |= changed & {tag}
@@ -35,14 +35,14 @@ def _is_redefined(hypervisor: Hypervisor, row: Placed) -> bool:
     return instance is not None and (not row.on or instance.vm.definition != row.vm.definition)
 
 
-def _leaves(hypervisor: Hypervisor, row: Placed) -> bool:
+def _is_leaving_or_has_left(hypervisor: Hypervisor, row: Placed) -> bool:
     if (instance := hypervisor.instances.get(row.vm.name)) is not None:
         return instance.emigrates
     last = hypervisor.migrated.get(row.vm.name)
     return row.on and last is not None and last.generation == row.generation
 
 
-def _created(hypervisor: Hypervisor, ledger: Ledger) -> set[int]:
+def _tags_of_new_vms(hypervisor: Hypervisor, ledger: Ledger) -> set[int]:
     running = (name for name, instance in hypervisor.instances.items() if instance.running and not instance.let_go)
     return {vm_name_tag(name) for name in running if name not in ledger.placements}
 

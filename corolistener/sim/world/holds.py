@@ -40,25 +40,25 @@ class Holds:
         self.listeners: list[Callable[[Ring, NodeId, bool], None]] = []
         self.keepers = {node: HoldingKeeper(self, machine) for node, machine in world.machines.items()}
 
-    def wake(self, node: NodeId) -> None:
+    def wake_keeper(self, node: NodeId) -> None:
         """Give a keeper a turn soon, because its permit or its ring has changed."""
         keeper = self.keepers[node]
-        if keeper.needed:
-            keeper.turn_at(self.world.heap.now + self.chance.vary(*LAG_MS))
+        if keeper.is_needed:
+            keeper.schedule_turn(self.world.heap.now + self.chance.draw_between(*LAG_MS))
 
-    def send(self, ring: Ring, sender: NodeId, beat: Beat) -> bool:
+    def send_beat(self, ring: Ring, sender: NodeId, beat: Beat) -> bool:
         """Pass a beat to the keepers in a ring. Return False if the ring carries nothing now."""
-        if ring.held or ring.lost is not None or not self.world.totem.lives(ring):
+        if ring.held or ring.lost is not None or not self.world.totem.is_ring_intact(ring):
             return False
         for listener in self.listeners:
             listener(ring, sender, beat.holds)
         for node in ring.nodes:
             if self.keepers[node].ring is ring:
-                self.keepers[node].inbox.append((sender, self._as_read(beat, sender, node)))
-                self.wake(node)
+                self.keepers[node].inbox.append((sender, self._beat_as_received(beat, sender, node)))
+                self.wake_keeper(node)
         return True
 
-    def _as_read(self, beat: Beat, sender: NodeId, reader: NodeId) -> Beat:
+    def _beat_as_received(self, beat: Beat, sender: NodeId, reader: NodeId) -> Beat:
         """A keeper of 0.5.0 neither sends nor reads a drift."""
         older = any(self.world.machines[node].keeper_lacks_drift for node in (sender, reader))
         return replace(beat, drift=None) if older and sender != reader else beat
@@ -80,62 +80,64 @@ class HoldingKeeper:
         self.feed_at = 0
 
     @property
-    def needed(self) -> bool:
+    def is_needed(self) -> bool:
         permit = self.machine.permit
         return self.hold is not None or (permit is not None and permit.beat_ms > 0)
 
-    def die(self) -> None:
+    def drop_process_state(self) -> None:
         self.hold = None
         self.corosync = None
         self.ring = None
         self.unsent = None
         self.inbox.clear()
 
-    def turn_at(self, when: int) -> None:
+    def schedule_turn(self, when: int) -> None:
         if self.wake_at is None or when < self.wake_at:
             self.wake_at = when
-            self.world.heap.at(when, partial(self._wake, when))
+            self.world.heap.at(when, partial(self._on_timer, when))
 
-    def _wake(self, when: int) -> None:
+    def _on_timer(self, when: int) -> None:
         if when != self.wake_at:
             return
         self.wake_at = None
-        if not self.needed:
+        if not self.is_needed:
             return
         if not self.machine.keeper:
-            self.die()
+            self.drop_process_state()
         elif not self.machine.frozen and HUNG not in self.machine.hung:
             self.hold = self.hold or Hold(self.machine.id, self.machine.hold)
-            self._turn(self.hold)
-        self.turn_at(when + POLL_MS)
+            self._take_turn(self.hold)
+        self.schedule_turn(when + POLL_MS)
 
-    def _turn(self, hold: Hold) -> None:
+    def _take_turn(self, hold: Hold) -> None:
         machine = self.machine
         now = self.world.clock(machine.id)
         hold.update_surroundings(
-            Surroundings(machine.permit, self._mixed(), bool(machine.deadline) and (machine.service or machine.primary))
+            Surroundings(
+                machine.permit, self._group_has_old_release(), bool(machine.deadline) and (machine.service or machine.primary)
+            )
         )
         before = hold.drift_to_survey(now)
         hold.on_survey_result(None if before is None else self.holds.survey(machine.id, before), now)
         for sender, beat in self.inbox:
             hold.on_beat_delivered(sender, beat, now)
         self.inbox.clear()
-        self._follow_corosync(hold)
+        self._track_corosync_and_ring(hold)
         self.unsent = self.unsent or hold.take_due_beat(now)
-        if self.ring is not None and self.unsent is not None and self.holds.send(self.ring, machine.id, self.unsent):
+        if self.ring is not None and self.unsent is not None and self.holds.send_beat(self.ring, machine.id, self.unsent):
             self.unsent = None
         machine.hold = hold.report
         if hold.may_feed_watchdog(now) and self.world.heap.now >= self.feed_at:
             self.feed_at = self.world.heap.now + POLL_MS
             self.holds.feed(machine.id)
         if (due := hold.next_beat_at()) is not None and due > now:
-            self.turn_at(self.world.time_of(machine.id, due))
+            self.schedule_turn(self.world.simulated_time_of(machine.id, due))
 
-    def _mixed(self) -> bool:
+    def _group_has_old_release(self) -> bool:
         corosync = self.world.totem.nodes.get(self.machine.id)
         return corosync is not None and any(not self.world.machines[node].knows_holds for node, _ in corosync.processes)
 
-    def _follow_corosync(self, hold: Hold) -> None:
+    def _track_corosync_and_ring(self, hold: Hold) -> None:
         corosync = self.world.totem.nodes.get(self.machine.id)
         if self.corosync is not None and self.corosync is not corosync:
             hold.on_corosync_lost()

@@ -3,7 +3,7 @@
 from corolistener.core.protocol.actions import EndIsolation, Isolate
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.engine.ports import Finish
-from corolistener.sim.machine.instances import image_of
+from corolistener.sim.machine.instances import original_name_of
 from corolistener.sim.world.options import STORAGE
 from corolistener.sim.world.storage import Path
 
@@ -19,42 +19,44 @@ class Isolator:
         self.path = path
         self.hypervisor = path.hypervisor
 
-    def start(self, action: Isolate | EndIsolation, finish: Finish) -> None:
+    def start_action(self, action: Isolate | EndIsolation, finish: Finish) -> None:
         """Carry out an action."""
         hypervisor = self.hypervisor
         heap = hypervisor.heap
         outcome = Outcome(Result.DONE)
         if isinstance(action, EndIsolation):
-            self.end()
+            self.end_isolation()
         elif "isolation" in hypervisor.faults or self.path.leaks:
             outcome = Outcome(Result.FAILED, "the rule has no effect")
         elif hypervisor.isolated is None:
-            self._begin(action)
+            self._begin_isolation(action)
         heap.after(max(CHECK_MS, hypervisor.drained_at - heap.now), lambda: finish(outcome))
 
-    def _begin(self, action: Isolate) -> None:
+    def _begin_isolation(self, action: Isolate) -> None:
         hypervisor = self.hypervisor
         now = hypervisor.heap.now
         hypervisor.isolated = action.vms
         hypervisor.isolated_at = now
-        hypervisor.drained_at = now + hypervisor.chance.vary(*DRAIN_MS)
-        self.path.block(STORAGE in action.vms.storages)
+        hypervisor.drained_at = now + hypervisor.chance.draw_between(*DRAIN_MS)
+        self.path.set_blocked(STORAGE in action.vms.storages)
         for name, instance in hypervisor.instances.items():
             if instance.running and hypervisor.is_isolated(name):
-                hypervisor.executions.end(image_of(instance.vm), hypervisor.node, now)
-            if instance.running and hypervisor.cut(instance.vm) == "hangs":
+                hypervisor.executions.end_interval(original_name_of(instance.vm), hypervisor.node, now)
+            if instance.running and hypervisor.storage_failure(instance.vm) == "hangs":
                 hypervisor.writing.add(name)
 
-    def end(self) -> None:
+    def end_isolation(self) -> None:
         """Thaw the VMs, and let their pending writes leave."""
         hypervisor = self.hypervisor
         if hypervisor.isolated is None:
             return
         for name, instance in hypervisor.instances.items():
             if instance.running and hypervisor.is_isolated(name):
-                hypervisor.executions.begin(image_of(instance.vm), hypervisor.node, hypervisor.heap.now, rogue=False)
+                hypervisor.executions.begin_interval(
+                    original_name_of(instance.vm), hypervisor.node, hypervisor.heap.now, rogue=False
+                )
         hypervisor.isolated = None
         hypervisor.drained_at = 0
         hypervisor.forgotten = False
-        self.path.block(False)
-        hypervisor.go_on()
+        self.path.set_blocked(False)
+        hypervisor.resume_queued_jobs()

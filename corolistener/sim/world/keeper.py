@@ -23,67 +23,67 @@ class Keeper:
         self.wake_at: int | None = None
         self.busy = False
 
-    def set(self, at: Instant) -> None:
+    def set_deadline(self, at: Instant) -> None:
         self.machine.deadline = at
         if at:
-            self._look_at(self.world.time_of(self.machine.id, at))
+            self._schedule_deadline_check(self.world.simulated_time_of(self.machine.id, at))
 
-    def report(self) -> None:
+    def report_to_daemon(self) -> None:
         """Tell the daemon whether the keeper runs."""
-        self.world.observe(self.machine.id, KeeperSeen("" if self.machine.keeper else "no keeper"))
+        self.world.post_event(self.machine.id, KeeperSeen("" if self.machine.keeper else "no keeper"))
 
-    def _look_at(self, when: int) -> None:
+    def _schedule_deadline_check(self, when: int) -> None:
         if self.wake_at is None or when < self.wake_at:
             self.wake_at = when
-            self.world.heap.at(when, partial(self._look, when))
+            self.world.heap.at(when, partial(self._enforce_deadline, when))
 
-    def _look(self, when: int) -> None:
+    def _enforce_deadline(self, when: int) -> None:
         if when != self.wake_at:
             return
         self.wake_at, world, machine = None, self.world, self.machine
         if not machine.deadline:
             return
         if machine.frozen or not machine.keeper or self.busy:
-            self._look_at(when + LOOK_MS)
+            self._schedule_deadline_check(when + LOOK_MS)
         elif world.clock(machine.id) < machine.deadline:
-            self._look_at(world.time_of(machine.id, machine.deadline))
+            self._schedule_deadline_check(world.simulated_time_of(machine.id, machine.deadline))
         else:
             world.tell(machine.id, "the keeper ends the service")
             self.busy = True
-            takes_ms = self._stop_ms() or world.chance.vary(*KILL_MS)
-            world.heap.after(takes_ms, partial(self._kill, machine.boot, machine.deadline))
+            takes_ms = self._unkillable_stop_ms() or world.chance.draw_between(*KILL_MS)
+            world.heap.after(takes_ms, partial(self._kill_service, machine.boot, machine.deadline))
 
-    def _stop_ms(self) -> int:
+    def _unkillable_stop_ms(self) -> int:
         """Return the time for the stop of a service that cannot be killed; 0 if the service is killed."""
         machine = self.machine
         return machine.unkillable_ms if machine.service and machine.unkillable_ms < machine.serves_ms else 0
 
-    def _kill(self, boot: int, deadline: Instant) -> None:
+    def _kill_service(self, boot: int, deadline: Instant) -> None:
         world, machine = self.world, self.machine
         if machine.boot != boot or not machine.powered:
             self.busy = False
-        elif machine.kill_fails(KILL):
-            world.heap.after(world.chance.vary(*KILL_MS), partial(self._kill, boot, deadline))
+        elif machine.consume_kill_failure(KILL):
+            world.heap.after(world.chance.draw_between(*KILL_MS), partial(self._kill_service, boot, deadline))
         else:
             machine.service = machine.primary = False
             machine.kills, machine.jobs_until = machine.kills + 1, 0
-            world.heap.after(world.chance.vary(*LET_GO_MS), partial(self._let_go, boot, deadline))
+            world.heap.after(world.chance.draw_between(*LET_GO_MS), partial(self._run_cleanup_program, boot, deadline))
             world.changed()
 
-    def _let_go(self, boot: int, deadline: Instant) -> None:
+    def _run_cleanup_program(self, boot: int, deadline: Instant) -> None:
         world, machine = self.world, self.machine
         if machine.frozen:
-            world.heap.after(LOOK_MS, partial(self._let_go, boot, deadline))
+            world.heap.after(LOOK_MS, partial(self._run_cleanup_program, boot, deadline))
             return
         self.busy = False
         if machine.boot != boot or not machine.powered:
             return
         if machine.deadline == deadline:  # otherwise the daemon is back
             address = machine.address
-            machine.let_go()
+            machine.release_duties()
             if address:
-                world.observe(machine.id, AddressGone())
-            serving.tell_others(world, machine.id)
+                world.post_event(machine.id, AddressGone())
+            serving.announce_duties_released(world, machine.id)
         if (daemon := world.daemons.get(machine.id)) is not None:
-            world.heap.after(world.chance.vary(*REPORT_MS), partial(daemon.take, KeeperActed()))
+            world.heap.after(world.chance.draw_between(*REPORT_MS), partial(daemon.take, KeeperActed()))
         world.changed()

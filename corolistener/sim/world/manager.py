@@ -10,26 +10,26 @@ from corolistener.ids import NodeId
 from corolistener.sim.world.nodes import Nodes
 
 
-def carry_out(world: Nodes, at: NodeId, action: TicketedAction) -> Outcome | None:
+def run_hook(world: Nodes, at: NodeId, action: TicketedAction) -> Outcome | None:
     """Carry out a call of the hook `relocate` or `placed`. Returns None for all other actions."""
     match action:
         case RelocateVms():
-            return _relocate(world, at, action)
+            return _relocate_vms(world, at, action)
         case TellPlacements():
-            return _record(world, at, action)
+            return _record_placements(world, at, action)
         case StartService() if not world.machines[at].service:
-            _starts(world, at)
+            _on_manager_start(world, at)
     return None
 
 
-def misinformed(world: Nodes, master: NodeId) -> str | None:
+def find_wrong_placement_record(world: Nodes, master: NodeId) -> str | None:
     """Return a text about a VM whose node the manager does not know, although it is told; otherwise None."""
     rows = world.daemons[master].pump.core.state.replica.ledger.placements if world.options.serving.told else {}
     wrong = next((row for name, row in rows.items() if world.manager.get(name) != row.node), None)
     return None if wrong is None else f"the manager does not know that {wrong.vm.name} is on node {wrong.node}"
 
 
-def _starts(world: Nodes, at: NodeId) -> None:
+def _on_manager_start(world: Nodes, at: NodeId) -> None:
     """Start from a database that knows nothing. Without the relocated lock, try to start some VMs on other nodes."""
     world.manager.clear()
     daemon = world.daemons.get(at)
@@ -39,10 +39,10 @@ def _starts(world: Nodes, at: NodeId) -> None:
         node = next((node for node in sorted(world.daemons) if node != row.node and world.chance.happens(0.3)), None)
         if node is not None:
             world.manager[name] = node  # also if the start is refused
-            world.heap.after(0, partial(_claim, world, node, row))
+            world.heap.after(0, partial(_request_start_as_hook, world, node, row))
 
 
-def _claim(world: Nodes, node: NodeId, row: Placed) -> None:
+def _request_start_as_hook(world: Nodes, node: NodeId, row: Placed) -> None:
     """Do what the daemon does when libvirt's hook asks whether a VM may start."""
     daemon = world.daemons.get(node)
     if daemon is not None and daemon.pump.core.is_start_a_placement_request(row.vm.name, row.vm.uuid):
@@ -50,7 +50,7 @@ def _claim(world: Nodes, node: NodeId, row: Placed) -> None:
         daemon.take(RequestMade(world.requests, StartRequest(row.vm.name, node), "manager"))
 
 
-def _record(world: Nodes, at: NodeId, action: TellPlacements) -> Outcome:
+def _record_placements(world: Nodes, at: NodeId, action: TellPlacements) -> Outcome:
     """Record the nodes. With the fault `placed-fails`, and sometimes at random, fail after half of the VMs."""
     fails = "placed-fails" in world.machines[at].hung or world.chance.happens(0.2)
     if world.machines[at].service:
@@ -58,18 +58,20 @@ def _record(world: Nodes, at: NodeId, action: TellPlacements) -> Outcome:
     return Outcome(Result.FAILED, "the manager does not answer") if fails else Outcome(Result.DONE)
 
 
-def _relocate(world: Nodes, at: NodeId, action: RelocateVms) -> Outcome:
+def _relocate_vms(world: Nodes, at: NodeId, action: RelocateVms) -> Outcome:
     """Request the start of each VM on all nodes at once, in reverse node order, and report success without waiting.
 
     With the fault `relocate-lies`, and sometimes at random, report success without requesting any start.
     """
     if "relocate-lies" not in world.machines[at].hung and not world.chance.happens(0.2):
         for place, row in enumerate(action.vms):
-            world.heap.after(20 * place + world.chance.vary(1, 1, 200), partial(_start, world, at, row, action))
+            world.heap.after(
+                20 * place + world.chance.draw_between(1, 1, 200), partial(_request_start_on_all_nodes, world, at, row, action)
+            )
     return Outcome(Result.DONE)
 
 
-def _start(world: Nodes, at: NodeId, row: Placed, action: RelocateVms) -> None:
+def _request_start_on_all_nodes(world: Nodes, at: NodeId, row: Placed, action: RelocateVms) -> None:
     daemon = world.daemons.get(at)
     if daemon is None or daemon.pump.core.state.replica.ledger.placements.get(row.vm.name) != row:
         return  # like the shipped hook, skip a VM that an operator has stopped in the meantime

@@ -72,7 +72,7 @@ class Mirrors:
         self.users = users
         self.paths = paths
         self.hypervisors = {node: each.hypervisor for node, each in paths.items() if node in options.mirrors}
-        self.hardware = Hardware(world.heap, world.chance, self._runs, self._wired, options.resync_ms)
+        self.hardware = Hardware(world.heap, world.chance, self._is_host_running, self._is_link_up, options.resync_ms)
         self.resources: dict[str, Resource] = {}
         self.cuts: Counter[NodeId] = Counter()
         self.idle: set[NodeId] = set()
@@ -84,14 +84,14 @@ class Mirrors:
         self.posted_at: dict[Daemon, int] = {}
         self.deletions: Counter[tuple[NodeId, str]] = Counter()
         if self.hypervisors:
-            world.heap.after(TICK_MS, self._tick)
-            world.heap.after(PROBE_MS, self._probe)
+            world.heap.after(TICK_MS, self._advance_one_tick)
+            world.heap.after(PROBE_MS, self._probe_backing_volumes)
 
-    def named(self, name: str) -> Resource | None:
+    def find_by_name(self, name: str) -> Resource | None:
         """Return the newest mirror of this name."""
         return next((each for each in reversed(self.resources.values()) if each.name == name), None)
 
-    def user_of(self, node: NodeId, mirror: str) -> str:
+    def vm_that_uses(self, node: NodeId, mirror: str) -> str:
         """Return a VM whose definition on this host names the mirror, or ''."""
         defined = self.hypervisors[node].defined
         return next((name for name, vm in self.users.vms.items() if name in defined and mirror in mirrors_of(vm)), "")
@@ -103,37 +103,37 @@ class Mirrors:
 
     def is_paired(self, name: str, node: NodeId) -> bool:
         """Return whether this host reaches a good copy of its peer, and has no permit to go on without it."""
-        resource = self.named(name)
+        resource = self.find_by_name(name)
         if resource is None:
             return False
         device = resource.devices[node]
-        peer = resource.reached(device)
+        peer = resource.reachable_peer(device)
         return peer is not None and peer.good and not device.permit
 
     def is_current(self, name: str, node: NodeId) -> bool:
         """Return whether this host's copy is UpToDate, and has all acknowledged writes."""
-        resource = self.named(name)
+        resource = self.find_by_name(name)
         if resource is None or node not in resource.devices:
             return False
         return resource.devices[node].good and not resource.acknowledged & ~resource.devices[node].backing.data
 
-    def _runs(self, node: NodeId) -> bool:
+    def _is_host_running(self, node: NodeId) -> bool:
         machine = self.world.machines[node]
         return machine.powered and not machine.frozen
 
-    def _wired(self, node: NodeId, other: NodeId) -> bool:
-        if self.cuts[node] > 0 or self.cuts[other] > 0 or not (self._runs(node) and self._runs(other)):
+    def _is_link_up(self, node: NodeId, other: NodeId) -> bool:
+        if self.cuts[node] > 0 or self.cuts[other] > 0 or not (self._is_host_running(node) and self._is_host_running(other)):
             return False
-        return self.options.mirror_link or self.world.totem.hears(node, other)
+        return self.options.mirror_link or self.world.totem.can_reach(node, other)
 
     def power_off(self, node: NodeId) -> None:
         if node in self.hypervisors:
             self.hardware.holding.discard(node)
             for resource in self.resources.values():
-                resource.remove(node).files.permit = ""
+                resource.unload_device(node).files.permit = ""
             self._offer(node)
 
-    def set_disk(self, node: NodeId, fault: str) -> None:
+    def set_disk_fault(self, node: NodeId, fault: str) -> None:
         """Let the host's disk work with '', or else break it."""
         if fault:
             self.hardware.disks[node] = fault
@@ -150,7 +150,7 @@ class Mirrors:
             for volume in filter(None, (device.volume, device.at_death)):
                 volume.bad = bad
 
-    def heal(self) -> None:
+    def clear_faults(self) -> None:
         self.cuts.clear()
         self.idle.clear()
         self.hardware.lossy.clear()
@@ -158,9 +158,9 @@ class Mirrors:
         self.hardware.full.clear()
         for node in self.hypervisors:
             self.set_bad_sectors(node, False)
-            self.set_disk(node, "")
+            self.set_disk_fault(node, "")
 
-    def override(self, resource: Resource, staying: NodeId) -> None:
+    def record_override(self, resource: Resource, staying: NodeId) -> None:
         """Record that the last request of an operator accepts the copy of this host."""
         volume = resource.devices[staying].volume
         if volume is not None:
@@ -170,17 +170,17 @@ class Mirrors:
         answers = (what for _, _, what in self.world.told if isinstance(what, Answer))
         return any(each.request == override.request and each.code == "refused" for each in answers)
 
-    def recover(self, without: tuple[NodeId, ...]) -> None:
+    def record_recovery_overrides(self, without: tuple[NodeId, ...]) -> None:
         for resource in self.resources.values():
             for node in sorted(resource.devices.keys() - set(without)):
-                self.override(resource, node)
+                self.record_override(resource, node)
 
-    def _tick(self) -> None:
-        self.world.heap.after(TICK_MS, self._tick)
+    def _advance_one_tick(self) -> None:
+        self.world.heap.after(TICK_MS, self._advance_one_tick)
         for resource in self.resources.values():
-            resource.tick()
-        for node, instance, resource in self.guests():
-            self._write(node, instance, resource)
+            resource.advance_one_tick()
+        for node, instance, resource in self.running_guests():
+            self._issue_guest_write_if_due(node, instance, resource)
         shown = dict(self.shown)
         for node in self.hypervisors:
             self._offer(node)
@@ -189,32 +189,32 @@ class Mirrors:
         if self.shown != shown:
             self.world.changed(pulse=True)
 
-    def _probe(self) -> None:
+    def _probe_backing_volumes(self) -> None:
         """Test the backing volumes. Only a hang counts, as in host/storage_probe."""
-        self.world.heap.after(PROBE_MS, self._probe)
+        self.world.heap.after(PROBE_MS, self._probe_backing_volumes)
         for node, path in self.paths.items():
             hangs = self.hardware.disks.get(node) == "hangs"
             found = (replace(FAILURES["hangs"], storage=DIRECTORY),) if hangs else ()
             if found != path.local:
                 path.local = found
-                path.tell(path.report())
+                path.tell(path.storages_changed_event())
 
     # Guests
 
-    def guests(self) -> Iterator[tuple[NodeId, Instance, Resource]]:
+    def running_guests(self) -> Iterator[tuple[NodeId, Instance, Resource]]:
         """Yield each guest that executes now, once for each of its mirrors."""
         for node, hypervisor in self.hypervisors.items():
             for name, instance in hypervisor.instances.items():
                 if instance.running and not hypervisor.frozen and not hypervisor.is_isolated(name):
-                    resources = filter(None, map(self.named, sorted(mirrors_of(instance.vm))))
+                    resources = filter(None, map(self.find_by_name, sorted(mirrors_of(instance.vm))))
                     yield from ((node, instance, each) for each in resources)
 
-    def _write(self, node: NodeId, instance: Instance, resource: Resource) -> None:
+    def _issue_guest_write_if_due(self, node: NodeId, instance: Instance, resource: Resource) -> None:
         writer = self.writers.setdefault((instance, resource), Writer())
         chance = self.world.chance
         if self.world.heap.now >= writer.next_at and not resource.devices[node].pending and node not in self.idle:
-            writer.wrote |= resource.write(node)
-            writer.next_at = self.world.heap.now + (IDLE_MS if chance.happens(IDLE_SHARE) else chance.vary(*WRITE_MS))
+            writer.wrote |= resource.begin_write(node)
+            writer.next_at = self.world.heap.now + (IDLE_MS if chance.happens(IDLE_SHARE) else chance.draw_between(*WRITE_MS))
 
     def _offer(self, node: NodeId) -> None:
         """Tell the hypervisor which mirrors it can open, and which hang."""
@@ -227,15 +227,18 @@ class Mirrors:
 
     def _post(self, daemon: Daemon, call: Callable[[], None]) -> None:
         """Deliver late, but in order."""
-        at = max(self.posted_at.get(daemon, 0), self.world.heap.now + self.world.chance.vary(*LISTING_MS))
+        at = max(self.posted_at.get(daemon, 0), self.world.heap.now + self.world.chance.draw_between(*LISTING_MS))
         self.posted_at[daemon] = at
         self.world.heap.at(at, call)
 
     def _list(self, daemon: Daemon) -> None:
+        """Send the daemon a listing of its host's copies, if that has changed."""
         node = daemon.machine.id
         devices = ((key, each.devices[node]) for key, each in self.resources.items())
-        copies = tuple(self._state(key, each) for key, each in devices if each.volume is not None or each.files.permit == key)
-        self._mark(node, copies)
+        copies = tuple(
+            self._copy_state_of(key, each) for key, each in devices if each.volume is not None or each.files.permit == key
+        )
+        self._update_paired_marks(node, copies)
         why = NO_GROUP if self.hardware.disks.get(node) == "fails" and daemon not in self.informed else ""
         if why:
             copies = tuple(each if each.disk in ATTACHED else replace(each, serial=0, volume_size=0) for each in copies)
@@ -248,13 +251,13 @@ class Mirrors:
             self.shown[daemon] = listing
             self._post(daemon, partial(daemon.take, listing))
 
-    def _mark(self, node: NodeId, copies: tuple[CopyState, ...]) -> None:
+    def _update_paired_marks(self, node: NodeId, copies: tuple[CopyState, ...]) -> None:
         for copy in copies:
             if copy.disk is not Disk.DOWN:
                 files = self.resources[copy.id].devices[node].files
                 files.paired = trust.may_rely_on_peer(copy, files.paired)
 
-    def _state(self, key: str, device: Device) -> CopyState:
+    def _copy_state_of(self, key: str, device: Device) -> CopyState:
         permit = device.files.permit == key
         if device.volume is None:
             return CopyState(key, permit=permit)
@@ -295,24 +298,24 @@ class Mirrors:
             self.deletions[copy] += 1
         deletions = self.deletions[copy]
 
-        def attempt() -> None:
+        def attempt_step() -> None:
             if not machine.powered or machine.boot != boot or self.world.daemons.get(machine.id, daemon) is not daemon:
                 return
             if self.deletions[copy] != deletions:
                 self._post(daemon, partial(finish, Outcome(Result.FAILED, "a deletion has ended the step")))
                 return
             hangs = machine.frozen or f"mirror-{action.step.value}" in machine.hung
-            outcome = None if hangs else self._carry_out(machine.id, action)
+            outcome = None if hangs else self._try_step(machine.id, action)
             if outcome is None and heap.now < until:
-                heap.after(TICK_MS, attempt)
+                heap.after(TICK_MS, attempt_step)
                 return
             self._offer(machine.id)
             self._list(daemon)
             self._post(daemon, partial(finish, outcome or Outcome(Result.FAILED, "the call does not return")))
 
-        heap.after(self.world.chance.vary(*_takes_ms(action.step)), attempt)
+        heap.after(self.world.chance.draw_between(*_duration_range_ms(action.step)), attempt_step)
 
-    def _carry_out(self, node: NodeId, action: ChangeMirror) -> Outcome | None:
+    def _try_step(self, node: NodeId, action: ChangeMirror) -> Outcome | None:
         row = action.mirror
         hypervisor = self.hypervisors[node]
         if row.id not in self.resources:
@@ -321,7 +324,7 @@ class Mirrors:
             self.hardware.files[node, row.name].failed_source = False
         opened = any(row.name in mirrors_of(each.vm) for each in hypervisor.instances.values())
         try:
-            Call(self.resources[row.id], node, row, opened, self.user_of(node, row.name)).carry_out(action.step)
+            Call(self.resources[row.id], node, row, opened, self.vm_that_uses(node, row.name)).execute_step(action.step)
         except Waits:
             return None
         except Refused as error:
@@ -329,7 +332,7 @@ class Mirrors:
         return Outcome(Result.DONE)
 
 
-def _takes_ms(step: MirrorStep) -> tuple[int, int, int]:
+def _duration_range_ms(step: MirrorStep) -> tuple[int, int, int]:
     if step in LONG_STEPS:
         return ZEROS_MS
     return PERMIT_MS if step.lane == "permit" else STEP_MS

@@ -37,12 +37,12 @@ from corolistener.engine.pump import Pump
 from corolistener.engine.transport import Heard
 from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.corosync.rings import decoded
+from corolistener.sim.corosync.rings import decode_cached
 from corolistener.sim.corosync.totem import Totem
 from corolistener.sim.corosync.votequorum import FileRead
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine.conffile import Disk
-from corolistener.sim.machine.conffile import read as file_read
+from corolistener.sim.machine.conffile import parse_for_corosync as file_read
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.options import Options
 from corolistener.wire import ring as wire
@@ -65,10 +65,10 @@ class Referee(Protocol):
     def look(self) -> None: ...
     def begins(self, machine: Machine, action: TicketedAction) -> None: ...
     def before(self, machine: Machine, action: TicketedAction) -> None: ...
-    def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> None: ...
-    def created(self, node: NodeId, action: StartVm) -> None: ...
-    def decided(self, node: NodeId, message: Message) -> None: ...
-    def said(self, node: NodeId, message: Message) -> None: ...
+    def on_conf_changed(self, machine: Machine, action: TicketedAction, before: ConfigId) -> None: ...
+    def on_vm_created(self, node: NodeId, action: StartVm) -> None: ...
+    def on_message_decided(self, node: NodeId, message: Message) -> None: ...
+    def on_message_sent(self, node: NodeId, message: Message) -> None: ...
     def loses_power(self, node: NodeId, how: str) -> None: ...
     def owes(self) -> bool: ...
 
@@ -93,7 +93,7 @@ class Watched(Pump):
 
     def _record_error(self, place: str, error: Exception) -> None:
         """End the run. A real daemon only logs an exception that occurs after its core has failed."""
-        self.daemon.world.heap.fail(error)
+        self.daemon.world.heap.abort_run(error)
 
     def _dispatch_action(self, action: Action, now: Instant) -> None:
         if self.daemon.world.witness is not None:
@@ -101,7 +101,7 @@ class Watched(Pump):
         super()._dispatch_action(action, now)
 
     def _queue_and_send(self, message: Message, now: Instant) -> None:
-        self.daemon.world.checker.decided(self.daemon.machine.id, message)
+        self.daemon.world.checker.on_message_decided(self.daemon.machine.id, message)
         super()._queue_and_send(message, now)
 
 
@@ -121,14 +121,14 @@ class Daemon:
         )
         serves = world.serving.get(machine.id, options.serving)
         self.config = replace(self.config, serving=serves, pid=int(incarnation[4:]), protocol=machine.protocol)
-        self.config = world.configured(self.config)
-        self.pump = Watched(self, world.ports(self))
+        self.config = world.complete_config(self.config)
+        self.pump = Watched(self, world.effects_for(self))
         self.pump.journal.most = JOURNAL_MOST
         if machine.protocol < REFUSES_SINCE:
             self.pump.speech.decode = wire.decode_unhidden
             world.totem.older.add(machine.id)
         else:
-            self.pump.speech.decode = decoded
+            self.pump.speech.decode = decode_cached
             world.totem.older.discard(machine.id)
         self.stepped: Callable[[], None] = lambda: None
         self.crash_after: int | None = None
@@ -145,13 +145,14 @@ class Daemon:
 
     def take(self, *events: Heard) -> None:
         """Post events to this daemon. The daemon handles the events at once, unless it is paused."""
-        self.do(partial(self._post, events))
+        self.run_in_daemon(partial(self._post_events, events))
 
-    def _post(self, events: tuple[Heard, ...]) -> None:
+    def _post_events(self, events: tuple[Heard, ...]) -> None:
         for event in events:
             self.pump.post_event(event)
 
-    def do(self, call: Callable[[], None]) -> None:
+    def run_in_daemon(self, call: Callable[[], None]) -> None:
+        """Run a call in the daemon, and then its pump. A paused daemon queues the call, and a dead one drops it."""
         if not self.alive:
             return
         if self.paused:
@@ -165,7 +166,7 @@ class Daemon:
         except Crash:
             self.world.daemon_ends(self.machine.id, Departure.PROCDOWN)
         if self.alive:
-            self._arm()
+            self._arm_timer()
             if self.pump.core.turns != turns:
                 self.stepped()
         # A heartbeat can commit. That must be judged at once, because the next event may change the votes or the disks.
@@ -175,32 +176,32 @@ class Daemon:
     def now(self) -> Instant:
         return self.world.clock(self.machine.id)
 
-    def _arm(self) -> None:
+    def _arm_timer(self) -> None:
         deadline = self.pump.next_deadline()
         if deadline == self.armed and self.wake_at is not None:
             return
         self.armed = deadline
-        when = None if deadline is None else self.world.time_of(self.machine.id, deadline)
+        when = None if deadline is None else self.world.simulated_time_of(self.machine.id, deadline)
         if when != self.wake_at:
             self.wake_at = when
             if when is not None:
-                self.world.heap.at(when, lambda: self._wake(when))
+                self.world.heap.at(when, lambda: self._on_timer(when))
 
-    def _wake(self, when: int) -> None:
+    def _on_timer(self, when: int) -> None:
         if self.wake_at == when and self.responsive:
             self.wake_at = None
-            self.do(lambda: self.pump.process_timeouts(self.now()))
+            self.run_in_daemon(lambda: self.pump.process_timeouts(self.now()))
 
     def resume(self) -> None:
         """Resume the paused daemon: run the queued calls first, then handle the expired timers."""
         self.paused, self.wake_at = False, None
         while self.queue:
-            self.do(self.queue.popleft())
-        self.do(lambda: self.pump.process_timeouts(self.now()))
+            self.run_in_daemon(self.queue.popleft())
+        self.run_in_daemon(lambda: self.pump.process_timeouts(self.now()))
 
     # Interfaces that the engine calls: sending messages, reporting, and executing actions
 
-    def count(self) -> None:
+    def count_down_to_crash(self) -> None:
         """Count down to a planned crash. Called before each action or message that the core emits, except heartbeats."""
         if self.crash_after is not None:
             self.crash_after -= 1
@@ -210,12 +211,12 @@ class Daemon:
 
     def send(self, data: bytes, message: Message | None) -> bool:
         if not isinstance(message, Heartbeat):
-            self.count()
+            self.count_down_to_crash()
         if not self.connected:
             return True
-        taken = self.world.totem.say(self.machine.id, data)
+        taken = self.world.totem.multicast_message(self.machine.id, data)
         if taken and message is not None:
-            self.world.checker.said(self.machine.id, message)
+            self.world.checker.on_message_sent(self.machine.id, message)
             self.world.sent[type(message)] = (self.world.heap.now, self.machine.id)
         return taken
 
@@ -228,7 +229,7 @@ class Daemon:
     def set_deadline(self, at: Instant) -> None:
         if (s := self.pump.core.state).lease.ends is not None:
             self.machine.serves_ms = s.role.serves_ms
-        self.world.set_deadline(self.machine.id, at)
+        self.world.set_keeper_deadline(self.machine.id, at)
 
     def set_permit(self, permit: Permit) -> None:
         self.machine.permit = permit
@@ -241,7 +242,7 @@ class Daemon:
         """Exit, and let systemd start the next daemon. If no fault explains the violation, the checkers end the run."""
         if self.poisoned and violation.name == "poison":
             self.world.tell(self.machine.id, "the daemon exits after an internal error")
-            self.world.heap.after(0, partial(self.world.let_go, self.machine.id))
+            self.world.heap.after(0, partial(self.world.run_cleanup_program, self.machine.id))
             self.world.heap.after(RESTART_MS, partial(self.world.start_daemon, self.machine.id))
             raise Crash
 
@@ -255,16 +256,16 @@ class Nodes(ABC):
     """The nodes and the operations on them. `told` records all log entries, answers and actions: (time, node, item)."""
 
     checker: Referee
-    """The checker of this run. `cluster.plug_in` sets it before the simulation starts."""
+    """The checker of this run. `cluster.add_vms_and_checkers` sets it before the simulation starts."""
 
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         self.options = options
         self.heap, self.chance = Heap(), Chance(seed)
-        self.totem = Totem(self.heap, self.chance, self._news, self._refused)
+        self.totem = Totem(self.heap, self.chance, self._deliver_corosync_events, self._on_config_version_refused)
         promotes = options.serving.promotes
         self.machines = {node: Machine(node, Disk(text), postgresql=promotes) for node, text in sorted(texts.items())}
         self.daemons: dict[NodeId, Daemon] = {}
-        self.drift = {node: self.chance.vary(0, -400, 400) for node in self.machines}
+        self.drift = {node: self.chance.draw_between(0, -400, 400) for node in self.machines}
         self.offset = {node: 1_000_000 * node for node in self.machines}
         self.told: list[tuple[int, NodeId, Note | Answer | TicketedAction | str]] = []
         self.looked, self.requests = -PULSE_MS, 0
@@ -286,7 +287,7 @@ class Nodes(ABC):
         """Return the node's own CLOCK_BOOTTIME in ms, which drifts by parts per million."""
         return Instant(self.offset[node] + self.heap.now + self.heap.now * self.drift[node] // 1_000_000)
 
-    def time_of(self, node: NodeId, instant: Instant) -> int:
+    def simulated_time_of(self, node: NodeId, instant: Instant) -> int:
         """Return the first simulated time, from now on, at which the node's clock has reached `instant`."""
         when = max(self.heap.now, (instant - self.offset[node]) * 1_000_000 // (1_000_000 + self.drift[node]) - 2)
         while self.offset[node] + when + when * self.drift[node] // 1_000_000 < instant:
@@ -294,9 +295,10 @@ class Nodes(ABC):
         return when
 
     def pass_time(self, ms: int) -> None:
-        self.heap.run(self.heap.now + ms)
+        self.heap.run_until(self.heap.now + ms)
 
     def tell(self, node: NodeId, what: Note | Answer | TicketedAction | str) -> None:
+        """Append a log entry, an answer, an action or a remark to `told`."""
         self.told.append((self.heap.now, node, what))
 
     def changed(self, pulse: bool = False) -> None:
@@ -313,32 +315,32 @@ class Nodes(ABC):
     # The external systems of a daemon
 
     @abstractmethod
-    def configured(self, config: Config) -> Config:
+    def complete_config(self, config: Config) -> Config:
         """Return the complete settings of a starting daemon."""
 
     @abstractmethod
-    def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
+    def effects_for(self, daemon: Daemon) -> dict[LaneKind, Effect]:
         """Return the effects that carry out the actions of this daemon."""
 
     @abstractmethod
-    def set_deadline(self, node: NodeId, at: Instant) -> None:
+    def set_keeper_deadline(self, node: NodeId, at: Instant) -> None:
         """Give the node's keeper a new deadline."""
 
     @abstractmethod
-    def let_go(self, node: NodeId) -> None:
+    def run_cleanup_program(self, node: NodeId) -> None:
         """Run the cleanup program, as systemd does after the exit of a broken daemon."""
 
     @abstractmethod
-    def _daemon_started(self, daemon: Daemon) -> None: ...
+    def _on_daemon_started(self, daemon: Daemon) -> None: ...
 
     @abstractmethod
-    def _daemon_ended(self, node: NodeId) -> None: ...
+    def _on_daemon_ended(self, node: NodeId) -> None: ...
 
     @abstractmethod
-    def _powered_off(self, node: NodeId) -> None: ...
+    def _on_powered_off(self, node: NodeId) -> None: ...
 
     @abstractmethod
-    def _froze(self, node: NodeId, frozen: bool) -> None: ...
+    def _on_frozen_changed(self, node: NodeId, frozen: bool) -> None: ...
 
     # Machines
 
@@ -358,16 +360,16 @@ class Nodes(ABC):
         machine = self.machines[node]
         if machine.powered:
             self.daemon_ends(node, None)
-            self.totem.stop(node, clean=False)
+            self.totem.stop_corosync(node, clean=False)
             machine.power_off()
-            self._powered_off(node)
+            self._on_powered_off(node)
             self.changed()
 
-    def freeze(self, node: NodeId, frozen: bool) -> None:
+    def set_machine_frozen(self, node: NodeId, frozen: bool) -> None:
         """Freeze or unfreeze the whole machine, as with a paused virtual machine or a stuck kernel."""
-        self.totem.freeze(node, frozen)
+        self.totem.set_frozen(node, frozen)
         self.machines[node].frozen = frozen
-        self._froze(node, frozen)
+        self._on_frozen_changed(node, frozen)
         self.pause(node) if frozen else self.go_on(node)
 
     # corosync
@@ -377,14 +379,14 @@ class Nodes(ABC):
         if not machine.powered or machine.frozen or node in self.totem.nodes or machine.out:
             return
         if pull:
-            self._pull(machine)
+            self._pull_newest_conf(machine)
         self.totem.strangers.discard(node)
-        self.totem.start(node, self.read(node))
-        self.connect_later(node)
+        self.totem.start_corosync(node, self.read_corosync_conf(node))
+        self.connect_daemon_later(node)
 
-    def _pull(self, machine: Machine) -> None:
+    def _pull_newest_conf(self, machine: Machine) -> None:
         """Simulate `corolistener config pull`: install the newest corosync.conf that any reachable daemon has."""
-        there = [n for n, daemon in self.daemons.items() if daemon.responsive and self.totem.hears(machine.id, n)]
+        there = [n for n, daemon in self.daemons.items() if daemon.responsive and self.totem.can_reach(machine.id, n)]
         for other in sorted(there):
             cluster, text = self.machines[other].disk.load()
             if cluster.id.version <= machine.disk.load()[0].id.version or machine.disk.full:
@@ -394,56 +396,56 @@ class Nodes(ABC):
             else:
                 machine.disk.install(cluster.id, text, machine.id)
 
-    def read(self, node: NodeId) -> FileRead:
+    def read_corosync_conf(self, node: NodeId) -> FileRead:
         """Return the values that corosync reads from a node's file."""
         return file_read(self.machines[node].disk.text)
 
-    def reload(self, node: NodeId) -> None:
+    def reload_corosync(self, node: NodeId) -> None:
         if node in self.totem.nodes:
-            self.totem.reload(node, self.read)
+            self.totem.reload_config(node, self.read_corosync_conf)
 
     def stop_corosync(self, node: NodeId, clean: bool = True) -> None:
-        self.totem.stop(node, clean)
-        self._disconnected(node)
+        self.totem.stop_corosync(node, clean)
+        self._report_corosync_lost(node)
 
-    def kill(self, node: NodeId, other: NodeId) -> None:
+    def kill_corosync(self, node: NodeId, other: NodeId) -> None:
         """Kill corosync on another member of the ring. systemd restarts that corosync some seconds later."""
         if node in self.totem.nodes and other in self.totem.nodes[node].ring.nodes and other in self.totem.nodes:
             self.tell(other, f"corosync exits: node {node} has ended it")
             self.stop_corosync(other, clean=False)
-            self.heap.after(self.chance.vary(*STARTED_AGAIN_MS), lambda: self.start_corosync(other))
+            self.heap.after(self.chance.draw_between(*STARTED_AGAIN_MS), lambda: self.start_corosync(other))
 
-    def _refused(self, node: NodeId) -> None:
+    def _on_config_version_refused(self, node: NodeId) -> None:
         self.tell(node, "corosync exits: its config_version is lower than the others'")
-        self._disconnected(node)
+        self._report_corosync_lost(node)
         self.heap.after(RESTART_MS, lambda: self.start_corosync(node))
 
-    def _disconnected(self, node: NodeId) -> None:
+    def _report_corosync_lost(self, node: NodeId) -> None:
         daemon = self.daemons.get(node)
         if daemon is not None and daemon.connected:
             daemon.connected = False
             daemon.take(CorosyncLost())
 
-    def connect_later(self, node: NodeId) -> None:
+    def connect_daemon_later(self, node: NodeId) -> None:
         daemon = self.daemons.get(node)
         if daemon is None or node not in self.totem.nodes:
             return
         corosync = self.totem.nodes[node]
 
-        def connect() -> None:
+        def try_to_connect() -> None:
             same = self.daemons.get(node) is daemon and self.totem.nodes.get(node) is corosync
             if same and not daemon.connected and daemon.pump.broken is None:  # a broken daemon never rejoins the group
                 if daemon.paused:
-                    self.heap.after(100, connect)
+                    self.heap.after(100, try_to_connect)
                     return
                 daemon.connected = True
-                self.configure(node)  # `config pull` may have fetched a file before corosync started
-                daemon.take(self.totem.runs(node))
-                self.totem.connect(node, daemon.config.pid)
+                self.reconfigure_daemon(node)  # `config pull` may have fetched a file before corosync started
+                daemon.take(self.totem.running_config_event(node))
+                self.totem.connect_daemon(node, daemon.config.pid)
 
-        self.heap.after(self.chance.vary(*CONNECT_MS), connect)
+        self.heap.after(self.chance.draw_between(*CONNECT_MS), try_to_connect)
 
-    def _news(self, node: NodeId, events: list[Heard]) -> None:
+    def _deliver_corosync_events(self, node: NodeId, events: list[Heard]) -> None:
         daemon = self.daemons.get(node)
         if daemon is not None and daemon.connected:
             daemon.take(*events)
@@ -456,11 +458,11 @@ class Nodes(ABC):
             return
         self._incarnations += 1
         daemon = self.daemons[node] = Daemon(self, machine, f"run-{self._incarnations}")
-        daemon.take(machine.recalled())
-        daemon.take(machine.found())
+        daemon.take(machine.ledger_recalled_event())
+        daemon.take(machine.holdings_found_event())
         if daemon.alive:
-            self._daemon_started(daemon)
-        self.connect_later(node)
+            self._on_daemon_started(daemon)
+        self.connect_daemon_later(node)
 
     def daemon_ends(self, node: NodeId, reason: Departure | None, only: Daemon | None = None) -> None:
         """Terminate the daemon process. `reason` is reported to the group; pass None if corosync exits too."""
@@ -471,18 +473,20 @@ class Nodes(ABC):
         if reason is Departure.LEAVE:
             self.machines[node].restarted_at = self.heap.now
         daemon.alive = False
-        self.totem.disk_votes.daemon_ended(node)
-        self._daemon_ended(node)
+        self.totem.disk_votes.on_daemon_ended(node)
+        self._on_daemon_ended(node)
         if reason is not None and daemon.connected:
-            self.totem.disconnect(node, reason)
+            self.totem.disconnect_daemon(node, reason)
         self.changed()
 
     def pause(self, node: NodeId) -> None:
+        """Pause the node's daemon, as SIGSTOP does."""
         if node in self.daemons:
             self.daemons[node].paused = True
             self.changed()
 
     def go_on(self, node: NodeId) -> None:
+        """Resume the node's paused daemon, unless the whole machine is frozen."""
         if node in self.daemons and self.daemons[node].paused and not self.machines[node].frozen:
             self.daemons[node].resume()
 
@@ -503,16 +507,16 @@ class Nodes(ABC):
             self.daemons[node].take(ChangeAsked(self.requests, change))
         return self.requests
 
-    def observe(self, node: NodeId, event: Event) -> None:
+    def post_event(self, node: NodeId, event: Event) -> None:
         if node in self.daemons:
             self.daemons[node].take(event)
 
-    def configure(self, node: NodeId, **changes: object) -> None:
+    def reconfigure_daemon(self, node: NodeId, **changes: object) -> None:
         """Make the daemon reload its settings and corosync.conf, as SIGHUP does."""
         daemon = self.daemons[node]
 
-        def read() -> None:
+        def post_new_config() -> None:
             daemon.config = replace(daemon.config, cluster=daemon.machine.disk.load()[0], **changes)  # type: ignore[arg-type]
             daemon.pump.post_event(Configured(daemon.config))
 
-        daemon.do(read)
+        daemon.run_in_daemon(post_new_config)

@@ -99,7 +99,7 @@ class VmOptions:
     resync_ms: int = 3000
     verify_days: int = 0
 
-    def applied(self, vms: VmConfig) -> VmConfig:
+    def apply_to_config(self, vms: VmConfig) -> VmConfig:
         """Return `vms` with the settings that are the same on all nodes."""
         unlocked = frozenset() if self.locks else self.storages
         return replace(
@@ -121,25 +121,25 @@ class VmOptions:
             refuses_overcommit=self.refuses_overcommit,
         )
 
-    def isolation_of(self, node: NodeId) -> IsolationConfig | None:
+    def isolation_config_of(self, node: NodeId) -> IsolationConfig | None:
         if not self.isolation_ms:
             return None
         unwatched = (STORAGE,) if self.disk_elsewhere else ()
         return IsolationConfig(self.isolation_ms, self.watchdog_ms, shares=((STORAGE, f"client {node}"),), unwatched=unwatched)
 
-    def memory_of(self, node: NodeId) -> int:
+    def memory_kib_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
 
     def storages_of(self, node: NodeId) -> frozenset[str]:
         return self.storages | {DIRECTORY} if node in self.mirrors else self.storages
 
     def capacity_of(self, node: NodeId) -> Capacity:
-        capacity = Capacity(node, self.memory_of(node), self.cpus, self.storages_of(node), vm_limit=self.vm_limit)
+        capacity = Capacity(node, self.memory_kib_of(node), self.cpus, self.storages_of(node), vm_limit=self.vm_limit)
         return replace(capacity, memory_overcommit_percent=self.memory_overcommit_percent)
 
-    def promised_by(self, node: NodeId) -> int:
+    def allowed_vm_memory_kib(self, node: NodeId) -> int:
         """Return the memory that the VMs of a node may have."""
-        return self.memory_of(node) * self.memory_overcommit_percent // 100
+        return self.memory_kib_of(node) * self.memory_overcommit_percent // 100
 
 
 @dataclass(slots=True)
@@ -164,7 +164,7 @@ class Options:
     """If set, one of this many skipped passes is repeated on a copy (sim/checkers/twins/passes)."""
 
 
-def read_options(words: Sequence[str]) -> VmOptions:
+def parse_vm_options(words: Sequence[str]) -> VmOptions:
     """Parse the options of the command `vms`. Raises ValueError.
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
@@ -173,15 +173,15 @@ def read_options(words: Sequence[str]) -> VmOptions:
     [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere] [hold=60s|off]
     [shutdown-timeout=60s] [mirrors[=n1,n2]] [mirror-link] [resync=3s] [verify-days=30] [no-latch]`
     """
-    vocabulary.check(words, vocabulary.VMS)
+    vocabulary.check_words(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
     usual = VmOptions()
-    memory = [gib_kib(text) for text in parse_list(named.get("memory", "64G"))]
+    memory = [parse_gib_as_kib(text) for text in parse_list(named.get("memory", "64G"))]
     return VmOptions(
-        watchdog_ms=(span_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
+        watchdog_ms=(parse_optional_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
         agents="agents" in named,
         proofs=tuple(map(ProofKind, parse_list(named["proofs"]))) if "proofs" in named else usual.proofs,
-        boots_after_ms=span_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
+        boots_after_ms=parse_optional_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
         memory_kib=memory[0],
         memories=tuple((NodeId(number), kib) for number, kib in enumerate(memory, 1)),
         vm_limit=int(named["limit"]) if "limit" in named else None,
@@ -189,15 +189,15 @@ def read_options(words: Sequence[str]) -> VmOptions:
         on_shutdown=OnShutdown(named.get("shutdown", usual.on_shutdown.value)),
         disallowed=EvictionPolicy(named.get("disallowed", usual.disallowed.value)),
         locks="locks" in named,
-        lock_ms=_lock_ms(named.get("locks", "")),
+        lock_ms=_parse_lock_ms(named.get("locks", "")),
         releases="release" in named,
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
         lvm="lvm" in named,
         state="state" in named,
-        isolation_ms=span_ms(named.get("isolation", "off")) or 0,
+        isolation_ms=parse_optional_ms(named.get("isolation", "off")) or 0,
         disk_elsewhere="disk-elsewhere" in named,
-        hold_ms=_hold_ms(named.get("hold")),
+        hold_ms=_parse_hold_ms(named.get("hold")),
         progress="progress" in named,
         latch="no-latch" not in named,
         tolerate=int(named.get("tolerate", 0)),
@@ -207,34 +207,34 @@ def read_options(words: Sequence[str]) -> VmOptions:
         ),
         memory_overcommit_percent=int(named.get("overcommit", 100)),
         shutdown_ms=parse_milliseconds(named.get("shutdown-timeout", f"{usual.shutdown_ms}ms")),
-        storage_ms=(span_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
+        storage_ms=(parse_optional_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
         disk_storage=STORAGE * ("disk-on-storage" in named),
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,
-        witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
-        mirrors=_mirror_hosts(named.get("mirrors")),
+        witness_hold_ms=parse_optional_ms(named.get("witness", "off")) or 0,
+        mirrors=_parse_mirror_hosts(named.get("mirrors")),
         mirror_link="mirror-link" in named,
         verify_days=int(named.get("verify-days", "0")),
         resync_ms=max(1, parse_milliseconds(named.get("resync", f"{usual.resync_ms}ms"))),
     )
 
 
-def _mirror_hosts(text: str | None) -> tuple[NodeId, ...]:
+def _parse_mirror_hosts(text: str | None) -> tuple[NodeId, ...]:
     if text is None:
         return ()
     return tuple(NodeId(int(each.removeprefix("n"))) for each in parse_list(text or "n1,n2"))
 
 
-def _hold_ms(text: str | None) -> int | None:
+def _parse_hold_ms(text: str | None) -> int | None:
     if text is None:
         return None
-    return span_ms(text) or 0
+    return parse_optional_ms(text) or 0
 
 
-def _lock_ms(text: str) -> int:
-    return (span_ms(text) or UNTIL_BOOT) if text else 0
+def _parse_lock_ms(text: str) -> int:
+    return (parse_optional_ms(text) or UNTIL_BOOT) if text else 0
 
 
-def read_vm(name: VmName, words: Sequence[str]) -> Vm:
+def parse_vm(name: VmName, words: Sequence[str]) -> Vm:
     """Parse the options of a VM. Raises ValueError.
 
     `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
@@ -242,35 +242,37 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
     """
     options = dict(word.split("=", 1) for word in words)
 
-    def names(key: str) -> frozenset[str]:
+    def names_in_option(key: str) -> frozenset[str]:
         return frozenset(parse_list(options.get(key, "")))
 
-    policy = read_policy(words)
-    needed = [each.replace(":", " ") for each in names("needs")] + [need_texts.mirror_need(each) for each in names("mirrors")]
+    policy = parse_policy(words)
+    needed = [each.replace(":", " ") for each in names_in_option("needs")] + [
+        need_texts.mirror_need(each) for each in names_in_option("mirrors")
+    ]
     needs = build_vm_later(needed) if needed or "needs" in options else NOTHING
     return Vm(
         name,
-        gib_kib(options.get("memory", "4G")),
+        parse_gib_as_kib(options.get("memory", "4G")),
         int(options.get("cpus", 1)),
         priority=int(options.get("priority", 0)),
         start_order=int(options.get("order", 0)),
-        storages=frozenset({options.get("storage", DIRECTORY if names("mirrors") else STORAGE)}),
-        together=names("together"),
-        apart=names("apart"),
+        storages=frozenset({options.get("storage", DIRECTORY if names_in_option("mirrors") else STORAGE)}),
+        together=names_in_option("together"),
+        apart=names_in_option("apart"),
         nodes=policy.nodes or None,
         uuid=uuid_of(options.get("uuid", name)),
         later=preferences.with_preferences(needs, policy.prefer or (), bool(policy.failback)),
     )
 
 
-def read_policy(words: Sequence[str]) -> Policy:
+def parse_policy(words: Sequence[str]) -> Policy:
     """Parse a change of a VM's policy. `none` clears a list. Raises ValueError.
 
     `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no] [manage=yes|no]`
     """
     given = {key: parse_list(text) for key, _, text in (word.partition("=") for word in words)}
     scores = (each.removeprefix("n").replace("=", ":").partition(":") for each in given.get("prefer", ()))
-    vocabulary.check(given.get("failback", ()), "yes no")
+    vocabulary.check_words(given.get("failback", ()), "yes no")
     values: dict[str, Any] = {
         "priority": int(",".join(given.get("priority", ())) or 0),
         "together": frozenset(given.get("together", ())),
@@ -283,14 +285,14 @@ def read_policy(words: Sequence[str]) -> Policy:
     return Policy(managed=managed, **{key: value for key, value in values.items() if key in given})
 
 
-def span_ms(text: str) -> int | None:
+def parse_optional_ms(text: str) -> int | None:
     """Parse a duration such as 300ms or 5s. Returns ms, or None for `none`, `off` and `never`. Raises ValueError."""
     if text in (NONE, "off", "never"):
         return None
     return parse_milliseconds(text, bare="s")
 
 
-def gib_kib(text: str) -> int:
+def parse_gib_as_kib(text: str) -> int:
     if not text.removesuffix("G").isdecimal():
         raise ValueError(f"expected gibibytes such as 4G, found {text!r}")
     return int(text.removesuffix("G")) * GIB

@@ -9,7 +9,7 @@ from corolistener.core.protocol.requests import MoveRequest
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.allowances import Allowance
 from corolistener.sim.machine.guests import OUTSIDE
-from corolistener.sim.machine.instances import REVISED, image_of
+from corolistener.sim.machine.instances import REVISED, original_name_of
 from corolistener.sim.world.vms import VmWorld
 
 HOOK_MS = 2000
@@ -20,7 +20,7 @@ FOREIGN_LABEL = 9
 STEPS = "begins fails rejected hands-over ends completes returns joins joins-booted"
 
 
-def migrate(vm_world: VmWorld, name: VmName, node: NodeId, step: str) -> None:
+def take_migration_step(vm_world: VmWorld, name: VmName, node: NodeId, step: str) -> None:
     """Take one of the STEPS. After `hands-over`, the target runs the VM, and the source misses its answer.
 
     `completes` is `ends`, unless the migration was aborted. `rejected` is a failure in the final pause.
@@ -32,7 +32,7 @@ def migrate(vm_world: VmWorld, name: VmName, node: NodeId, step: str) -> None:
         return
     if step == "returns":
         vm_world.request(node, MoveRequest(name, node, job=RETURN))
-        vm_world.world.heap.after(HOOK_MS, partial(_arrive, vm_world, name, node))
+        vm_world.world.heap.after(HOOK_MS, partial(_migrate_back_if_allowed, vm_world, name, node))
         return
     if step == "completes" and not is_sending(vm_world, name, node):
         return
@@ -42,14 +42,14 @@ def migrate(vm_world: VmWorld, name: VmName, node: NodeId, step: str) -> None:
         vm_world.users.wanted[name] = False
         vm_world.users.shut_down.add(name)
         vm_world.users.began.pop(name, None)
-        hypervisor.hand_out(name, confirmed=step != "hands-over")
+        hypervisor.migrate_out_of_cluster(name, confirmed=step != "hands-over")
     if step == "rejected":
         hypervisor.fail_in_final_pause(hypervisor.instances[name])
-    hypervisor.changed(name)
+    hypervisor.report_instance_change(name)
     vm_world.world.changed()
 
 
-def attempt(vm_world: VmWorld, name: VmName, node: NodeId, lasts: int, step: str) -> None:
+def attempt_migration(vm_world: VmWorld, name: VmName, node: NodeId, lasts: int, step: str) -> None:
     """Begin a migration if libvirt would, and end it with `step` unless it is aborted.
 
     It fails if it would fall into the known gap: its mark is not committed, and no daemon has had the time to abort it.
@@ -62,25 +62,25 @@ def attempt(vm_world: VmWorld, name: VmName, node: NodeId, lasts: int, step: str
         return
     heap = vm_world.world.heap
     ends_at = heap.now + lasts
-    migrate(vm_world, name, node, "begins")
+    take_migration_step(vm_world, name, node, "begins")
 
-    def look(daemon_before: object, watched_ms: int) -> None:
+    def poll_until_end(daemon_before: object, watched_ms: int) -> None:
         if hypervisor.instances.get(name) is not instance or not instance.emigrates:
             return
         daemon = vm_world.world.daemons.get(node)
         if daemon is None or daemon is not daemon_before or not daemon.responsive or hypervisor.listener is None:
             watched_ms = 0
         if heap.now < ends_at:
-            heap.after(LOOK_MS, partial(look, daemon, watched_ms + LOOK_MS))
+            heap.after(LOOK_MS, partial(poll_until_end, daemon, watched_ms + LOOK_MS))
             return
-        guarded = watched_ms >= ABORTED_MS or _is_recorded(vm_world, name)
+        guarded = watched_ms >= ABORTED_MS or _is_mark_committed(vm_world, name)
         fails = Allowance.LEAVES_UNNOTICED.covers(not guarded) or not instance.running or hypervisor.frozen
-        migrate(vm_world, name, node, "fails" if fails else step)
+        take_migration_step(vm_world, name, node, "fails" if fails else step)
 
-    look(None, 0)
+    poll_until_end(None, 0)
 
 
-def _is_recorded(vm_world: VmWorld, name: VmName) -> bool:
+def _is_mark_committed(vm_world: VmWorld, name: VmName) -> bool:
     """Return whether a daemon knows that the VM's mark is committed."""
     for daemon in vm_world.world.daemons.values():
         s = daemon.pump.core.state
@@ -104,7 +104,7 @@ def _run_on_new_host(vm_world: VmWorld, name: VmName, node: NodeId, labelled: bo
     users.redefined[name, vm.uuid] = now
     users.wanted[name] = True
     users.doubled.add(name)
-    vm_world.executions.end(image_of(vm), OUTSIDE, now)
+    vm_world.executions.end_interval(original_name_of(vm), OUTSIDE, now)
     hypervisor = vm_world.nodes[node].hypervisor
     if (write := vm_world.belongings.last.get(vm.uuid)) is not None:
         hypervisor.belongings.files[vm.uuid] = vm_world.nodes[write.node].hypervisor.belongings.files[vm.uuid]
@@ -112,9 +112,9 @@ def _run_on_new_host(vm_world: VmWorld, name: VmName, node: NodeId, labelled: bo
     hypervisor.instances[name].generation = int(labelled)
 
 
-def _arrive(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
+def _migrate_back_if_allowed(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
     world = vm_world.world
     if not world.daemons[node].pump.core.reason_not_to_start(name, world.clock(node), followed=True):
-        vm_world.executions.end(image_of(vm_world.users.vms[name]), OUTSIDE, world.heap.now)
-        vm_world.start(name, node)
+        vm_world.executions.end_interval(original_name_of(vm_world.users.vms[name]), OUTSIDE, world.heap.now)
+        vm_world.start_vm_by_hand(name, node)
         vm_world.nodes[node].hypervisor.instances[name].generation = FOREIGN_LABEL

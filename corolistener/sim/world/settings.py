@@ -8,7 +8,7 @@ Said = tuple[tuple[str, str], ...]
 USUAL: Said = (("version", "1"),)
 
 
-def vm_config_of(said: Said) -> dict[str, Any]:
+def vm_config_arguments(said: Said) -> dict[str, Any]:
     """Convert the fencing and shutdown settings into keyword arguments for the core's configuration class `VmConfig`."""
     given, vms = dict(said), dict[str, Any]()
     if "fencing.proofs" in given:

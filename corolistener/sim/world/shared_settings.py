@@ -31,38 +31,40 @@ class SharedSettings:
         self.values: dict[ConfigId, dict[str, int]] = {NO_SETTINGS: {}}
         self.installed: dict[int, ConfigId] = {}
 
-    def made(self, node: NodeId, version: int, values: dict[str, int]) -> ConfigId:
+    def create_version(self, node: NodeId, version: int, values: dict[str, int]) -> ConfigId:
         """Store a new version on this node. It has the values of the node's present version, and `values`."""
         config = ConfigId(version, f"text-{len(self.values)}")
         self.values[config] = self.values[self.files[node].installed] | values
         self.files[node].stored.add(config)
         return config
 
-    def ask(self, node: NodeId, values: dict[str, int]) -> None:
+    def request_change(self, node: NodeId, values: dict[str, int]) -> None:
         """Play `settings set` on this node."""
         base = self.files[node].installed
         self.world.requests += 1
-        self.world.observe(node, SettingsAsked(self.world.requests, self.made(node, base.version + 1, values), base))
+        self.world.post_event(
+            node, SettingsAsked(self.world.requests, self.create_version(node, base.version + 1, values), base)
+        )
 
-    def configured(self, config: Config) -> Config:
+    def apply_installed_version(self, config: Config) -> Config:
         """Return a daemon's settings with the version that its node has installed."""
         installed = self.files[config.me].installed
         return replace(config, shared=SharedUse(installed), timing=replace(config.timing, **self.values[installed]))
 
-    def begin(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
+    def begin_action(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         """Begin an action of the lane `settings`."""
         assert isinstance(action, StageSettings | InstallSettings)
-        daemon.count()
+        daemon.count_down_to_crash()
         self.world.tell(daemon.machine.id, action)
         slow = self.files[daemon.machine.id].fault == "slow"
-        takes_ms = 5000 if slow else self.world.chance.vary(*TAKES_MS)
-        self.world.heap.after(takes_ms, lambda: daemon.do(partial(self._end, daemon, action, finish)))
+        takes_ms = 5000 if slow else self.world.chance.draw_between(*TAKES_MS)
+        self.world.heap.after(takes_ms, lambda: daemon.run_in_daemon(partial(self._finish_action, daemon, action, finish)))
         return lambda: None
 
-    def _end(self, daemon: Daemon, action: StageSettings | InstallSettings, finish: Finish) -> None:
+    def _finish_action(self, daemon: Daemon, action: StageSettings | InstallSettings, finish: Finish) -> None:
         node, config = daemon.machine.id, action.config
         files = self.files[node]
-        if config not in files.stored and not any(self._serves(each, node, config) for each in action.sources):
+        if config not in files.stored and not any(self._can_serve_version(each, node, config) for each in action.sources):
             finish(Outcome(Result.FAILED, "it cannot be fetched"))
             return
         if files.fault == "rejects":
@@ -73,11 +75,13 @@ class SharedSettings:
             first = self.installed.setdefault(config.version, config)
             assert first == config or self.world.named, f"version {config.version} of the settings has two texts"
             files.installed = config
-            daemon.config = self.configured(replace(daemon.config, cluster=daemon.pump.core.config_file_states().own))
+            daemon.config = self.apply_installed_version(
+                replace(daemon.config, cluster=daemon.pump.core.config_file_states().own)
+            )
             daemon.pump.post_event(Configured(daemon.config))
         finish(Outcome(Result.DONE))
 
-    def _serves(self, source: NodeId, node: NodeId, config: ConfigId) -> bool:
+    def _can_serve_version(self, source: NodeId, node: NodeId, config: ConfigId) -> bool:
         daemon, files = self.world.daemons.get(source), self.files[source]
-        reached = daemon is not None and daemon.responsive and self.world.totem.hears(node, source)
+        reached = daemon is not None and daemon.responsive and self.world.totem.can_reach(node, source)
         return reached and config in files.stored and files.fault != "closed"

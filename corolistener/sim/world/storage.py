@@ -51,15 +51,15 @@ class Path:
         """True if no pending write can leave this machine, even when the wire works."""
         return self.blocked and not self.leaks and self.heap.now >= self.hypervisor.drained_at
 
-    def leak(self, leaks: bool) -> None:
+    def set_leaking(self, leaks: bool) -> None:
         self.leaks = leaks
-        self.set(self.wire, NOTICE_MS)
+        self.set_state(self.wire, NOTICE_MS)
 
-    def block(self, blocked: bool) -> None:
+    def set_blocked(self, blocked: bool) -> None:
         self.blocked = blocked
-        self.set(self.wire, NOTICE_MS if blocked else RECONNECT_MS)
+        self.set_state(self.wire, NOTICE_MS if blocked else RECONNECT_MS)
 
-    def set(self, state: str, late_ms: int) -> None:
+    def set_state(self, state: str, late_ms: int) -> None:
         """Change the state. The daemon notices that after `late_ms`."""
         self.wire = state
         if self.blocked and not self.leaks:
@@ -68,25 +68,25 @@ class Path:
             return
         self.state = state
         self.changes.append((self.heap.now, state))
-        self.hypervisor.set_path(STORAGE, state)
+        self.hypervisor.set_storage_state(STORAGE, state)
         turn = len(self.changes)
 
-        def notice() -> None:
+        def report_if_still_current() -> None:
             if turn == len(self.changes):
                 self.noticed = state
-                self.tell(self.report())
+                self.tell(self.storages_changed_event())
 
-        self.heap.after(late_ms, notice)
+        self.heap.after(late_ms, report_if_still_current)
 
-    def repeat(self) -> None:
+    def report_known_failure(self) -> None:
         """Tell a new daemon of a known failure."""
         if self.noticed or self.local:
-            self.tell(self.report())
+            self.tell(self.storages_changed_event())
 
-    def report(self) -> StoragesChanged:
+    def storages_changed_event(self) -> StoragesChanged:
         return StoragesChanged((FAILURES[self.noticed], *self.local) if self.noticed else self.local)
 
-    def worked(self, since: int, until: int) -> bool:
+    def worked_throughout(self, since: int, until: int) -> bool:
         """Return whether the path worked for all of this time."""
         before = [state for at, state in self.changes if at <= since][-1:]
         return not any(before) and not any(state for at, state in self.changes if since < at <= until)

@@ -58,21 +58,21 @@ class Users:
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)
 
-    def runs_again(self, name: VmName) -> None:
+    def forget_earlier_shutdowns(self, name: VmName) -> None:
         """Forget the VM's earlier shutdowns and duplicates, because the cluster has had time to notice that it runs again."""
         if self.wanted.get(name):
             for excused in (self.shut_down, self.ordered_down, self.doubled):
                 excused.discard(name)
 
-    def crashes(self, name: VmName, now: int) -> None:
+    def record_crash(self, name: VmName, now: int) -> None:
         self.crashed.setdefault(name, []).append(now)
 
-    def just_down(self, name: VmName, now: int) -> bool:
+    def may_seem_shut_down(self, name: VmName, now: int) -> bool:
         """Return whether the VM is shut down, or was restarted so recently that the master may not have noticed the restart."""
         restarted = name in self.began and now <= self.began[name][1] + TOLD_MS
         return name in self.shut_down and (restarted or not self.wanted.get(name))
 
-    def contradicts(self, name: VmName, holders: Collection[NodeId], now: int) -> str | None:
+    def check_recorded_shutdown(self, name: VmName, holders: Collection[NodeId], now: int) -> str | None:
         """Return a violation if the cluster has no valid reason to record this VM as shut down by its user; otherwise None.
 
         An operator's stop request always justifies the record, because the request may be executed late. A manual shutdown

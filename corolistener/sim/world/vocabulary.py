@@ -125,7 +125,7 @@ FAULTS = {
 """A fault that is not listed takes no words."""
 
 
-def check(words: Sequence[str], vocabulary: str) -> None:
+def check_words(words: Sequence[str], vocabulary: str) -> None:
     """Raise ValueError for the first word that the vocabulary lacks."""
     known = [each for each in vocabulary.split() if each != "_"]
     for word in words[vocabulary.split().count("_") :]:

@@ -23,34 +23,35 @@ class Volumes:
         self.locks = DeadLocks(world, lock_ms)
         self.all: set[str] = set()
 
-    def created(self, vm: Vm) -> Vm:
+    def create_volume_for(self, vm: Vm) -> Vm:
         """Return a new VM with its volume. A machine that is off will find the volume when it boots."""
         vm = needs.with_volumes(vm, [f"/dev/vg/{vm.name}"])
         self.all |= needs.volumes_of(vm)
         for node in (node for node, machine in self.world.machines.items() if not machine.powered):
-            self.power_off(node)
+            self.on_power_off(node)
         return vm
 
-    def power_off(self, node: NodeId) -> None:
+    def on_power_off(self, node: NodeId) -> None:
         self.hypervisor(node).volumes = set(self.all)
 
-    def start(self, node: NodeId, action: SetVolumes | FreeDisks, finish: Finish) -> Cancel:
+    def start_hook(self, node: NodeId, action: SetVolumes | FreeDisks, finish: Finish) -> Cancel:
         """Run the storage hook. With the fault `volumes`, it hangs."""
         if isinstance(action, FreeDisks):
-            return self.locks.release(node, action, finish)
+            return self.locks.run_release_hook(node, action, finish)
         machine, boot = self.world.machines[node], self.world.machines[node].boot
 
-        def end() -> None:
+        def finish_hook() -> None:
             if machine.powered and machine.boot == boot:
-                finish(_carry_out(self.hypervisor(node), action, machine.hung))
+                finish(_apply_set_volumes(self.hypervisor(node), action, machine.hung))
 
         if "volumes" not in machine.hung:
-            self.world.heap.after(VOLUMES_MS, end)
+            self.world.heap.after(VOLUMES_MS, finish_hook)
         return lambda: None
 
 
-def _carry_out(hypervisor: Hypervisor, action: SetVolumes, faults: Collection[str]) -> Outcome:
-    """Faults: `activate-fails`, `volumes-open` (another program uses all volumes), `status-fails`."""
+def _apply_set_volumes(hypervisor: Hypervisor, action: SetVolumes, faults: Collection[str]) -> Outcome:
+    """Deactivate and activate the volumes, and return the active ones with the errors. Faults: `activate-fails`, `volumes-open`
+    (another program uses all volumes), `status-fails`."""
     opened = {each for instance in hypervisor.instances.values() for each in needs.volumes_of(instance.vm)}
     errors = {each: "in use" for each in action.deactivate if each in opened or "volumes-open" in faults}
     errors |= {each: "device not found" for each in action.activate if "activate-fails" in faults}

@@ -35,7 +35,7 @@ class Moment:
 
 
 class World(Nodes):
-    """A simulated cluster. `cluster.plug_in` sets `vm_world` if the cluster has VMs."""
+    """A simulated cluster. `cluster.add_vms_and_checkers` sets `vm_world` if the cluster has VMs."""
 
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         super().__init__(texts, options, seed)
@@ -46,17 +46,17 @@ class World(Nodes):
         self.shared = SharedSettings(self)
         self.moments: list[Moment] = []
         self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
-        self.holds = Holds(self, seed, self._feed, self._survey)
-        self.totem.wake_keeper = self.holds.wake
+        self.holds = Holds(self, seed, self._feed_watchdog, self._compare_vms_with_ledger)
+        self.totem.wake_keeper = self.holds.wake_keeper
 
-    def _feed(self, node: NodeId) -> None:
+    def _feed_watchdog(self, node: NodeId) -> None:
         if self.vm_world is not None:
             self.vm_world.nodes[node].watchdog.feed()
 
-    def _survey(self, node: NodeId, before: Drift) -> Drift:
+    def _compare_vms_with_ledger(self, node: NodeId, before: Drift) -> Drift:
         if self.vm_world is None:
             return NO_DRIFT
-        return drift.survey(self.vm_world.nodes[node].hypervisor, self.vm_world.newest(), before)
+        return drift.compare_with_ledger(self.vm_world.nodes[node].hypervisor, self.vm_world.newest(), before)
 
     def changed(self, pulse: bool = False) -> None:
         """Run the checkers after an event, and call the callbacks whose condition now holds."""
@@ -66,65 +66,65 @@ class World(Nodes):
                 self.moments.remove(moment)
                 self.heap.after(0, partial(moment.call, node))
 
-    def wait(self, predicate: Predicate, call: Callable[[NodeId], None]) -> None:
+    def call_when(self, predicate: Predicate, call: Callable[[NodeId], None]) -> None:
         """Run the callback `call` once, when `predicate` first returns a node. Other events of that ms may be handled first."""
         self.moments.append(Moment(predicate, call))
 
-    def configured(self, config: Config) -> Config:
+    def complete_config(self, config: Config) -> Config:
         agents = self.vm_world is not None and self.vm_world.options.agents
         xapi = XapiConfig(not agents, patient=bool(self.options.xapi_timeout_ms)) if self.options.xapi else None
         config = replace(config, disk=self.options.disk, xapi=xapi)
-        config = self.shared.configured(config)
-        return config if self.vm_world is None else self.vm_world.configured(config)
+        config = self.shared.apply_installed_version(config)
+        return config if self.vm_world is None else self.vm_world.complete_config(config)
 
-    def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
-        hook = self.databases.carry_out if self.databases is not None else lambda machine, action: None
+    def effects_for(self, daemon: Daemon) -> dict[LaneKind, Effect]:
+        hook = self.databases.run_hook if self.databases is not None else lambda machine, action: None
         ports: dict[LaneKind, Effect] = {
-            kind: Port(partial(actions.begin, daemon, hook), self.heap) for kind in actions.LANE_KINDS
+            kind: Port(partial(actions.begin_action, daemon, hook), self.heap) for kind in actions.LANE_KINDS
         }
-        ports["settings"] = Port(partial(self.shared.begin, daemon), self.heap)
+        ports["settings"] = Port(partial(self.shared.begin_action, daemon), self.heap)
         if self.shared_disk is not None:
-            ports["disk"] = Port(partial(self.shared_disk.begin, daemon), self.heap)
+            ports["disk"] = Port(partial(self.shared_disk.begin_beat, daemon), self.heap)
         if self.xapi is not None:
-            ports["xapi"] = Port(partial(self.xapi.begin, daemon), self.heap)
-        return ports if self.vm_world is None else ports | self.vm_world.ports(daemon)
+            ports["xapi"] = Port(partial(self.xapi.begin_action, daemon), self.heap)
+        return ports if self.vm_world is None else ports | self.vm_world.effects_for(daemon)
 
-    def set_deadline(self, node: NodeId, at: Instant) -> None:
-        self.keepers[node].set(at)
+    def set_keeper_deadline(self, node: NodeId, at: Instant) -> None:
+        self.keepers[node].set_deadline(at)
 
-    def let_go(self, node: NodeId) -> None:
-        serving.release(self, node)
+    def run_cleanup_program(self, node: NodeId) -> None:
+        serving.release_duties(self, node)
 
-    def _daemon_started(self, daemon: Daemon) -> None:
+    def _on_daemon_started(self, daemon: Daemon) -> None:
         if not daemon.machine.knows_holds:
             daemon.machine.permit = None
         if not daemon.machine.keeper:
-            self.keepers[daemon.machine.id].report()
-        serving.probe_later(self, daemon.machine.id)
-        daemon.stepped = Checks(daemon).follow
-        daemon.take(daemon.machine.ailments.uplinks())
+            self.keepers[daemon.machine.id].report_to_daemon()
+        serving.schedule_probe(self, daemon.machine.id)
+        daemon.stepped = Checks(daemon).start_required_checks
+        daemon.take(daemon.machine.ailments.uplinks_event())
         if self.databases is not None:
-            self.databases.report(daemon.machine.id)
+            self.databases.report_to_daemon(daemon.machine.id)
         if daemon.machine.out:  # systemd starts corosync with the daemon
-            corosync_lane.start(self, daemon.machine.id)
+            corosync_lane.restart_stopped_corosync(self, daemon.machine.id)
         if self.xapi is not None:
-            self.xapi.daemon_started(daemon)
+            self.xapi.on_daemon_started(daemon)
         if self.vm_world is not None:
-            self.vm_world.daemon_started(daemon)
+            self.vm_world.on_daemon_started(daemon)
 
-    def _daemon_ended(self, node: NodeId) -> None:
+    def _on_daemon_ended(self, node: NodeId) -> None:
         if self.vm_world is not None:
-            self.vm_world.daemon_ended(node)
+            self.vm_world.on_daemon_ended(node)
 
-    def _powered_off(self, node: NodeId) -> None:
-        self.holds.keepers[node].die()
+    def _on_powered_off(self, node: NodeId) -> None:
+        self.holds.keepers[node].drop_process_state()
         if self.databases is not None:
-            self.databases.stopped(node)
+            self.databases.mark_server_stopped(node)
         if self.xapi is not None:
-            self.xapi.powered_off(node)
+            self.xapi.on_powered_off(node)
         if self.vm_world is not None:
-            self.vm_world.power_off(node)
+            self.vm_world.on_power_off(node)
 
-    def _froze(self, node: NodeId, frozen: bool) -> None:
+    def _on_frozen_changed(self, node: NodeId, frozen: bool) -> None:
         if self.vm_world is not None:
-            self.vm_world.freeze(node, frozen)
+            self.vm_world.set_machine_frozen(node, frozen)

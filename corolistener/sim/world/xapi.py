@@ -30,7 +30,7 @@ class Xapi:
         self.livesets: dict[NodeId, Liveset] = {}
         self.calls: dict[int, tuple[NodeId, XapiCall]] = {}
 
-    def initialize(self) -> None:
+    def initialize_pool(self) -> None:
         """Write a new xhad.conf, with xapi's timeouts and a short health check, and run `ha_set_pool_state init`."""
         generation = f"generation-{int(self.pool.generation.partition('-')[2] or 0) + 1}"
         hosts = tuple((node, f"host-{node}") for node in self.world.machines)
@@ -42,36 +42,36 @@ class Xapi:
         """Return the content of a host's xhad.conf."""
         return replace(self.pool, local=f"host-{node}")
 
-    def call(self, node: NodeId, call: XapiCall) -> None:
+    def make_call(self, node: NodeId, call: XapiCall) -> None:
         """Run a program of the stack on a host. The answer is in `world.told`."""
         if call is XapiCall.INVALIDATE:
             self.file = replace(self.file, state=PoolState.INVALID)
         elif call is XapiCall.EXCLUDE and node not in self.livesets:
-            self._write(replace(self.file.slot_of(node), excluded=True))
+            self._write_host_slot(replace(self.file.slot_of(node), excluded=True))
         self.world.requests += 1
         self.calls[self.world.requests] = node, call
-        self.world.observe(node, XapiAsked(self.world.requests, call, self.pool_of(node)))
+        self.world.post_event(node, XapiAsked(self.world.requests, call, self.pool_of(node)))
 
-    def daemon_started(self, daemon: Daemon) -> None:
+    def on_daemon_started(self, daemon: Daemon) -> None:
         daemon.take(XapiRecalled(self.checkpoints.get(daemon.machine.id, Checkpoint())))
 
-    def powered_off(self, node: NodeId) -> None:
+    def on_powered_off(self, node: NodeId) -> None:
         for kept in (self.checkpoints, self.livesets, self.sick):
             kept.pop(node, None)
 
-    def begin(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
+    def begin_action(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         """Begin an action of the lane kind `xapi`. It has no effect if its daemon ends first."""
-        daemon.count()
+        daemon.count_down_to_crash()
 
-        def end() -> None:
+        def finish_action() -> None:
             if daemon.alive:
-                outcome = self._carry_out(daemon.machine.id, action)
-                daemon.do(lambda: finish(outcome))
+                outcome = self._execute_action(daemon.machine.id, action)
+                daemon.run_in_daemon(lambda: finish(outcome))
 
-        self.world.heap.after(self.world.chance.vary(*TAKES_MS), end)
+        self.world.heap.after(self.world.chance.draw_between(*TAKES_MS), finish_action)
         return lambda: None
 
-    def _carry_out(self, node: NodeId, action: TicketedAction) -> Outcome:
+    def _execute_action(self, node: NodeId, action: TicketedAction) -> Outcome:
         match action:
             case StoreCheckpoint(_, checkpoint, liveset):
                 self.checkpoints[node] = checkpoint
@@ -83,7 +83,7 @@ class Xapi:
                 return Outcome(Result.FAILED, "Input/output error")
             case AccessStateFile(_, pool, slot):
                 if slot is not None and pool.generation == self.file.generation:
-                    self._write(slot)
+                    self._write_host_slot(slot)
                 return Outcome(Result.DONE, state_file=self.file)
             case CheckXapi(restart=True):
                 self.world.tell(node, "restarts xapi")
@@ -95,6 +95,6 @@ class Xapi:
                 pass
         return DONE
 
-    def _write(self, slot: HostSlot) -> None:
+    def _write_host_slot(self, slot: HostSlot) -> None:
         state = PoolState.ACTIVE if slot.formed and self.file.state is PoolState.INIT else self.file.state
         self.file = replace(self.file, state=state, slots=(*(each for each in self.file.slots if each.node != slot.node), slot))

@@ -30,7 +30,7 @@ from corolistener.core.model.vm import Network
 from corolistener.core.protocol.events import RequestMade, SelfChecked, StoragesChanged
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 
 OBJECTS = {name: json_page.entries(kind) for name, kind in outputs.OBJECTS.items()}
 ELSEWHERE = ("disk", "drill", "xapi choose", "settings", "fence agent")
@@ -121,7 +121,7 @@ def of_networks(typed: Type, root: Path) -> set[tuple[str, str]]:
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "vm create a on n1 needs=network:default", "settle") as scene:
         vms = scene.teller.w.daemons[NodeId(1)].config.vms
         capacity = replace(vms.capacity, networks=(Network("network default", local="nat"),))
-        scene.call(lambda: scene.teller.w.configure(NodeId(1), vms=replace(vms, capacity=capacity)))
+        scene.call(lambda: scene.teller.w.reconfigure_daemon(NodeId(1), vms=replace(vms, capacity=capacity)))
         scene.play("advance 1s")
         return asked(typed, ("vm show a", "plan --lose n1", "plan --any 1"))
 
@@ -139,7 +139,7 @@ def of_absent_nodes(typed: Type, root: Path) -> set[tuple[str, str]]:
 @pytest.fixture
 def journal(root: Path) -> Path:
     """Create a journal in which one recorded decision differs from what the current code decides."""
-    w = world([50, 40])
+    w = build_world([50, 40])
     for node in w.machines:
         w.power_on(node)
     w.pass_time(3000)
@@ -178,9 +178,9 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     failures = "fault storage-hangs n3 notice=1", "memory n2 reserve", "advance 3s"
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", *failures) as scene:
         device = StorageFailure("disk vda of a", "it fails", vm=VmName("a"))
-        scene.call(scene.teller.w.observe, NodeId(1), StoragesChanged((device,), slow=("shared",)))
-        scene.call(scene.teller.w.observe, NodeId(1), SelfChecked((NodeFinding("check-failed", "key", "it is missing"),)))
-        scene.call(scene.teller.w.observe, NodeId(1), RequestMade(999, DrillRequest(NodeId(2), "locks")))
+        scene.call(scene.teller.w.post_event, NodeId(1), StoragesChanged((device,), slow=("shared",)))
+        scene.call(scene.teller.w.post_event, NodeId(1), SelfChecked((NodeFinding("check-failed", "key", "it is missing"),)))
+        scene.call(scene.teller.w.post_event, NodeId(1), RequestMade(999, DrillRequest(NodeId(2), "locks")))
         scene.play("advance 1s")
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *COUNTDOWN, "disarm n1 cables", "advance 3s"):

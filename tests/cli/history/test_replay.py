@@ -8,12 +8,12 @@ import pytest
 
 from corolistener.cli import main
 from corolistener.ids import NodeId
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 
 
 @pytest.fixture
 def journal(tmp_path: Path) -> Path:
-    w = world([50, 40, 30])
+    w = build_world([50, 40, 30])
     for node in w.machines:
         w.power_on(node)
     w.pass_time(3000)

@@ -54,12 +54,12 @@ def pair(root: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., 
 def fail(scene: Scene, host: int, step: str, why: str) -> None:
     """Let a simulated host fail at one step."""
     world = scene.teller.vm_world.mirrors
-    able = world._carry_out
+    able = world._try_step
 
     def carry_out(node, action):
         return Outcome(Result.FAILED, why) if (node, action.step.value) == (host, step) else able(node, action)
 
-    world._carry_out = carry_out
+    world._try_step = carry_out
 
 
 @pytest.fixture

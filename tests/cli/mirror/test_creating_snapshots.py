@@ -83,7 +83,7 @@ def test_bad_words_need_no_daemon(said, words):
 def test_each_host_that_publishes_an_image_knows_it(pair, said, image):
     scene = pair()
     world = scene.teller.vm_world.mirrors
-    carry_out = world._carry_out
+    carry_out = world._try_step
     promotions = set()
 
     def recorded(node, action):
@@ -91,7 +91,7 @@ def test_each_host_that_publishes_an_image_knows_it(pair, said, image):
             promotions.add((node, action.qcow2))
         return carry_out(node, action)
 
-    world._carry_out = recorded
+    world._try_step = recorded
     said(CREATE)
     scene.play("vm create a on n1 mirrors=web", "advance 3s", "order n1 move a n2", "advance 15s")
     assert promotions == {(1, True), (2, True)}

@@ -77,8 +77,10 @@ def test_members_that_do_not_follow_are_named(typed: Type, scene: Scene) -> None
 
 def test_an_absent_node_and_a_watchdog_that_cannot_stop_are_named(typed: Type, scene: Scene) -> None:
     dog = scene.teller.vm_world.nodes[NodeId(1)].watchdog
-    perform = dog.perform
-    dog.perform = lambda action: Outcome(Result.DONE, "nowayout") if isinstance(action, SwitchWatchdog) else perform(action)
+    perform = dog.perform_action
+    dog.perform_action = lambda action: (
+        Outcome(Result.DONE, "nowayout") if isinstance(action, SwitchWatchdog) else perform(action)
+    )
     scene.play("kill n2", "advance 5s")
     lines = typed("disarm", "--reason", "cables").out.splitlines()
     assert [line[:52] for line in lines[:2]] == [

@@ -50,13 +50,13 @@ def test_the_wait_is_shown_and_gets_shorter() -> None:
 
 def test_a_link_begins_the_wait_anew_and_not_for_ever() -> None:
     teller = started()
-    teller.w.observe(N1, Linked((N3,)))
+    teller.w.post_event(N1, Linked((N3,)))
     teller.play(["advance 60s"])
     assert fences(teller) == 0
-    teller.w.observe(N1, Linked(()))
+    teller.w.post_event(N1, Linked(()))
     teller.play(["advance 15s"])
     assert fences(teller) == 0, "the wait runs from the last sign of life"
-    teller.w.observe(N1, Linked((N3,)))
+    teller.w.post_event(N1, Linked((N3,)))
     teller.play(["advance 30s"])
     assert fences(teller) == 1, "the wait is limited to five grace periods"
 

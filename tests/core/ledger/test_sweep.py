@@ -39,7 +39,7 @@ def test_a_definition_that_returns_after_its_deletion_is_stored_again(monkeypatc
     for vm, wait in ((replace(first, definition="other"), "125s"), (first, "1s")):
         assert stored(teller) == [1, 1, 1]
         hypervisor.instances["a"].vm = vm
-        hypervisor.changed("a")
+        hypervisor.report_instance_change("a")
         teller.play([f"advance {wait}"])
     assert stored(teller) == [2, 2, 2]
 
@@ -47,7 +47,7 @@ def test_a_definition_that_returns_after_its_deletion_is_stored_again(monkeypatc
 def test_the_definition_of_a_deleted_vm_goes():
     teller = cluster()
     teller.play(["vm stop a", "settle"])
-    teller.vm_world.nodes[2].hypervisor.define("a", "")
+    teller.vm_world.nodes[2].hypervisor.set_definition("a", "")
     teller.play(["advance 125s"])
     assert stored(teller) == [0, 0, 0]
 

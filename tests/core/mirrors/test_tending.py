@@ -121,7 +121,7 @@ def test_a_vm_that_shares_its_mirror_is_not_migrated():
     pair = Pair(*VM, "vm create b on n1 mirrors=web")
     simulated = pair.teller.vm_world.mirrors
     for instance in simulated.hypervisors[1].instances.values():  # they only read: the checker allows no second writer
-        simulated.writers.setdefault((instance, simulated.named("web")), Writer()).next_at = 1 << 40
+        simulated.writers.setdefault((instance, simulated.find_by_name("web")), Writer()).next_at = 1 << 40
     refused = "\n".join(pair.teller.play(["advance 2s", "order n1 move a n2 live", "advance 15s"]))
     assert "it shares a mirror with b" in refused
     assert "MigrateVm" not in refused

@@ -160,7 +160,7 @@ def test_degraded_finishes_a_creation_whose_row_already_names_this_host():
     cluster = Cluster("mirror n1 create web with=n2", nodes="3")
     world = cluster.teller.vm_world
     for _ in range(5000):
-        web = world.mirrors.named("web")
+        web = world.mirrors.find_by_name("web")
         if web is not None and web.devices[1].connected:
             break
         cluster.teller.w.pass_time(1)
@@ -176,7 +176,7 @@ def test_a_growth_does_not_wait_for_the_reading_of_a_source():
     cluster = Cluster(*VM, "fault mirror-disk-fails n2", "advance 5s", "fault-ends mirror-disk-fails n2", nodes="3")
     cluster.teller.w.machines[1].hung.add("mirror-read")
     cluster.play("mirror n1 repair web", "advance 3s", "mirror n1 grow web size=2G", "advance 5s")
-    devices = cluster.teller.vm_world.mirrors.named("web").devices
+    devices = cluster.teller.vm_world.mirrors.find_by_name("web").devices
     assert devices[1].volume.device_size == 2 << 30
     assert devices[2].volume.serial == 1
 
@@ -185,7 +185,7 @@ def test_a_lost_growth_goes_with_the_discarded_copy():
     cluster = Cluster(*VM, "kill n2", "advance 100s", "mirror n1 grow web size=2G", "advance 5s", "kill n1", "power n2")
     cluster.play("advance 70s", "recover n2 without n1", "advance 20s", "power n1", "advance 15s")
     world = cluster.teller.vm_world
-    devices = world.mirrors.named("web").devices
+    devices = world.mirrors.find_by_name("web").devices
     assert devices[1].volume.device_size == 2 << 30
     assert cluster.refusal("discard", node=1) == ""
     cluster.play("advance 15s")

@@ -25,7 +25,7 @@ def report(teller: Teller, *networks: Network) -> None:
     """Give the first network to n1, the second to n2, and so on."""
     for node, network in enumerate(networks, 1):
         vms = teller.w.daemons[NodeId(node)].config.vms
-        teller.w.configure(NodeId(node), vms=replace(vms, capacity=replace(vms.capacity, networks=(network,))))
+        teller.w.reconfigure_daemon(NodeId(node), vms=replace(vms, capacity=replace(vms.capacity, networks=(network,))))
     teller.play(["advance 1s"])
 
 

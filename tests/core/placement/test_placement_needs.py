@@ -136,7 +136,7 @@ def test_a_vm_that_was_given_up_starts_as_soon_as_its_node_has_the_pool():
 
     def lack(node, *lacks):
         vms = teller.w.daemons[node].config.vms
-        teller.w.configure(node, vms=replace(vms, capacity=replace(vms.capacity, lacks=frozenset(lacks))))
+        teller.w.reconfigure_daemon(node, vms=replace(vms, capacity=replace(vms.capacity, lacks=frozenset(lacks))))
 
     for node in (N1, N2, N3):
         lack(node, "pool vms")

@@ -19,7 +19,7 @@ def refusing(*nodes):
     for node in nodes:
         vms = teller.w.daemons[node].config.vms
         capacity = replace(vms.capacity, refused=needs.group_refusals_by_reason({WEB: WHY}))
-        teller.w.configure(node, vms=replace(vms, capacity=capacity))
+        teller.w.reconfigure_daemon(node, vms=replace(vms, capacity=capacity))
     teller.play(["advance 2s"])
     return teller
 
@@ -58,7 +58,7 @@ def test_a_drain_does_not_kill_a_vm_for_a_node_that_refuses():
 def test_a_trial_that_never_ends_delays_no_failover():
     teller = refusing()
     vms = teller.w.daemons[N1].config.vms
-    teller.w.configure(N1, vms=replace(vms, tried=needs.checksum_of_definitions(())))
+    teller.w.reconfigure_daemon(N1, vms=replace(vms, tried=needs.checksum_of_definitions(())))
     teller.play(["advance 1s"])
     assert build_forecast(state(teller), frozenset({N3}), False)["gaps"] == [{"why": "not-known-yet", "nodes": [N1]}]
     assert after(teller, "kill n3") == (N1, "running")

@@ -12,7 +12,7 @@ from corolistener.core.status.failover import Lack
 from corolistener.core.status.vms import Selection
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
-from corolistener.sim.world.options import read_vm
+from corolistener.sim.world.options import parse_vm
 from corolistener.text import render, tolerance, vm_text
 from corolistener.wire.control.layout import layout_frame
 
@@ -117,7 +117,7 @@ def test_without_a_quorum_a_vm_that_has_no_instance_is_down() -> None:
 
 def examine(teller: Teller, node: int, *wanted: str) -> None:
     vms = teller.w.daemons[NodeId(node)].config.vms
-    teller.w.configure(NodeId(node), vms=replace(vms, examined=needs.checksum_of(frozenset(wanted))))
+    teller.w.reconfigure_daemon(NodeId(node), vms=replace(vms, examined=needs.checksum_of(frozenset(wanted))))
     teller.play(["advance 1s"])
 
 
@@ -143,7 +143,7 @@ def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover(
 def test_the_plan_names_what_a_vm_loses() -> None:
     teller = cluster("2 device=1", DOG)
     later = needs.build_vm_later((), loses=Losses(media=frozenset({"/var/lib/seed.iso"}), consoles=frozenset({"192.0.2.7"})))
-    teller.w.vm_world.create(replace(read_vm("b", ()), later=later), NodeId(1))
+    teller.w.vm_world.create_vm_by_hand(replace(parse_vm("b", ()), later=later), NodeId(1))
     teller.play(["settle"])
     planned = core(teller, 1).forecast_placements(frozenset([1]), False)
     assert list(vm_text.forecast_placements(planned, {1: "n1", 2: "n2"}, "if n1 were lost"))[3:] == [

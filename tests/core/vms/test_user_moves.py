@@ -116,7 +116,7 @@ def test_no_consent_is_given_to_a_job_that_has_ended():
     teller.play([*BEGIN, "fault user-migrates n3 a"])
     hypervisor = teller.w.vm_world.nodes[2].hypervisor
     teller.play(["advance 1ms"])
-    hypervisor.migration("a").users = "a job that the source has not seen"
+    hypervisor.outgoing_migration_job("a").users = "a job that the source has not seen"
     teller.play(["advance 500ms"])
     assert not teller.w.daemons[2].pump.core.state.instances.vms["a"].move.consent
 

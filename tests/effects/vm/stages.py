@@ -177,7 +177,7 @@ class Simulated(Stage):
 
     async def open(self) -> None:
         self.virtual.connect(self.told.observe)
-        self.heap.run(self.heap.now + 1000)
+        self.heap.run_until(self.heap.now + 1000)
         assert self.told.known
 
     async def close(self) -> None:
@@ -185,25 +185,25 @@ class Simulated(Stage):
 
     async def do(self, action: Any) -> Outcome:
         ends: list[Outcome] = []
-        self.virtual.ask(action, ends.append)
-        self.heap.run(self.heap.now + 5000)
+        self.virtual.submit_action(action, ends.append)
+        self.heap.run_until(self.heap.now + 5000)
         return ends[0]
 
     def start_by_hand(self, vm: Vm) -> None:
         self.virtual.start_by_hand(vm, rogue=False)
-        self.heap.run(self.heap.now + 1000)
+        self.heap.run_until(self.heap.now + 1000)
 
     def suspend_by_hand(self, vm: Vm) -> None:
         self.virtual.suspend_by_hand(vm.name)
-        self.heap.run(self.heap.now + 1000)
+        self.heap.run_until(self.heap.now + 1000)
 
     def end_by_hand(self, vm: Vm) -> None:
         self.virtual.end_by_hand(vm.name)
-        self.heap.run(self.heap.now + 1000)
+        self.heap.run_until(self.heap.now + 1000)
 
     def crash(self, vm: Vm) -> None:
         self.virtual.end_by_hand(vm.name, by_user=False)
-        self.heap.run(self.heap.now + 1000)
+        self.heap.run_until(self.heap.now + 1000)
 
 
 class Libvirt(Stage):

@@ -71,7 +71,7 @@ class Both:
     def carry_out(self, action: TicketedAction) -> Outcome:
         """Return the outcome of both disks. Fails if they differ."""
         real = asyncio.run(self.real.perform(cast(ConfigAction, action)))
-        virtual = conffile.carry_out(self.disk, N1, action)
+        virtual = conffile.execute_action(self.disk, N1, action)
         assert virtual.why == real.why.replace(str(self.path), str(conffile.PATH))
         assert (virtual.result, virtual.cluster, virtual.text) == (real.result, real.cluster, real.text)
         assert self.disk.text == self.path.read_bytes()

@@ -12,7 +12,7 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine.executions import Executions
 from corolistener.sim.machine.hypervisor import Hypervisor
-from corolistener.sim.machine.instances import definition
+from corolistener.sim.machine.instances import definition_text
 from corolistener.sim.machine.vm_jobs import VmAction
 
 N1, N2 = NodeId(1), NodeId(2)
@@ -37,14 +37,14 @@ class Scene:
 
     def connect(self) -> None:
         self.hypervisor.connect(self.news.append)
-        self.heap.run(self.heap.now + 1000)
+        self.heap.run_until(self.heap.now + 1000)
 
     def ask(self, *actions: VmAction, wait: int = 10_000) -> list[Result]:
         """Return the results of the actions, in the order in which they ended."""
         self.answers.clear()
         for action in actions:
-            self.hypervisor.ask(action, self.answers.append)
-        self.heap.run(self.heap.now + wait)
+            self.hypervisor.submit_action(action, self.answers.append)
+        self.heap.run_until(self.heap.now + wait)
         return [outcome.result for outcome in self.answers]
 
 
@@ -54,7 +54,7 @@ def test_a_copy_is_created_suspended_and_runs_when_it_is_resumed() -> None:
     assert not s.hypervisor.instances[A].running
     assert s.hypervisor.instances[A].generation == 3
     assert s.ask(RESUME) == [Result.DONE]
-    assert [each.node for each in s.executions.on(N1)] == [N1]
+    assert [each.node for each in s.executions.running_on(N1)] == [N1]
 
 
 def test_what_is_done_already_is_done() -> None:
@@ -94,8 +94,8 @@ def test_what_hangs_is_done_when_it_works_again_and_what_waits_behind_it() -> No
     s.faults.add("vm-resume")
     assert s.ask(RESUME, SUSPEND) == []
     s.faults.clear()
-    s.hypervisor.go_on()
-    s.heap.run(s.heap.now + 1000)
+    s.hypervisor.resume_queued_jobs()
+    s.heap.run_until(s.heap.now + 1000)
     assert [outcome.result for outcome in s.answers] == [Result.DONE, Result.DONE]
     assert not s.hypervisor.instances[A].running
     assert len(s.executions.past) == 1
@@ -103,16 +103,16 @@ def test_what_hangs_is_done_when_it_works_again_and_what_waits_behind_it() -> No
 
 def test_what_a_dead_daemon_had_begun_is_still_done_even_if_it_hung() -> None:
     s = Scene()
-    s.hypervisor.ask(START, s.answers.append)
+    s.hypervisor.submit_action(START, s.answers.append)
     s.hypervisor.disconnect()
-    s.heap.run(5000)
+    s.heap.run_until(5000)
     assert A in s.hypervisor.instances
     s.faults.add("vm-resume")
-    s.hypervisor.ask(RESUME, s.answers.append)
+    s.hypervisor.submit_action(RESUME, s.answers.append)
     s.hypervisor.disconnect()
     s.faults.clear()
-    s.hypervisor.go_on()
-    s.heap.run(20_000)
+    s.hypervisor.resume_queued_jobs()
+    s.heap.run_until(20_000)
     assert s.hypervisor.instances[A].running
 
 
@@ -126,7 +126,7 @@ def test_a_daemon_is_told_everything_once_and_then_what_changes() -> None:
     ]
     s.ask(SUSPEND)
     s.hypervisor.end_by_hand(A)
-    s.heap.run(s.heap.now + 1000)
+    s.heap.run_until(s.heap.now + 1000)
     changed = [event for event in s.news if isinstance(event, InstanceChanged)]
     assert [(event.instance.state if event.instance else None, event.by_user) for event in changed] == [
         (VmState.SUSPENDED, False),
@@ -138,36 +138,36 @@ def test_libvirtd_dies_and_its_vms_do_not() -> None:
     s = Scene()
     s.connect()
     s.hypervisor.start_by_hand(VM, rogue=False)
-    s.hypervisor.stop()
+    s.hypervisor.crash_libvirtd()
     assert s.ask(SUSPEND) == [Result.FAILED]
     assert isinstance(s.news[-1], HypervisorLost)
-    assert s.executions.on(N1)
-    s.hypervisor.start(s.news.append)
-    s.heap.run(s.heap.now + 1000)
+    assert s.executions.running_on(N1)
+    s.hypervisor.start_libvirtd(s.news.append)
+    s.heap.run_until(s.heap.now + 1000)
     assert isinstance(s.news[-1], Listed)
 
 
 def test_a_machine_without_power_executes_nothing() -> None:
     s = Scene()
     s.hypervisor.start_by_hand(VM, rogue=False)
-    s.heap.run(100)
-    s.hypervisor.ask(SUSPEND, s.answers.append)
+    s.heap.run_until(100)
+    s.hypervisor.submit_action(SUSPEND, s.answers.append)
     s.hypervisor.power_off()
-    s.heap.run(5000)
-    assert not s.executions.on(N1)
+    s.heap.run_until(5000)
+    assert not s.executions.running_on(N1)
     assert not s.answers
     assert [(each.since, each.to) for each in s.executions.past] == [(0, 100)]
 
 
 def test_twice_is_noticed_at_the_instant() -> None:
     executions = Executions()
-    executions.begin(A, N1, 5, rogue=False)
-    executions.end(A, N1, 7)
-    executions.begin(A, N2, 7, rogue=False)
+    executions.begin_interval(A, N1, 5, rogue=False)
+    executions.end_interval(A, N1, 7)
+    executions.begin_interval(A, N2, 7, rogue=False)
     assert not executions.twice
-    executions.begin(A, N1, 8, rogue=False)
+    executions.begin_interval(A, N1, 8, rogue=False)
     assert executions.twice == {A}
-    executions.end(A, N2, 9)
+    executions.end_interval(A, N2, 9)
     assert not executions.twice
 
 
@@ -175,4 +175,4 @@ def test_equal_vms_have_one_definition() -> None:
     """Otherwise the same seed would be another run in another process, because the order of sets differs."""
     one, same = frozenset((NodeId(1), NodeId(9))), frozenset((NodeId(9), NodeId(1)))
     assert repr(one) != repr(same), "Python keeps these two in the order in which they came"
-    assert definition(replace(VM, nodes=one)) == definition(replace(VM, nodes=same)) != definition(VM)
+    assert definition_text(replace(VM, nodes=one)) == definition_text(replace(VM, nodes=same)) != definition_text(VM)

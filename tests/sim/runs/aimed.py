@@ -16,8 +16,8 @@ from corolistener.sim.faults.disk import DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs.seeds import Plan, with_settings_of_seed
-from corolistener.sim.runs.seeds_vms import hold_words
-from corolistener.sim.world.options import Options, read_options
+from corolistener.sim.runs.seeds_vms import draw_hold_words
+from corolistener.sim.world.options import Options, parse_vm_options
 from corolistener.sim.world.storage import NOTICE_MS
 from sim.runs import aimed_disarm, aimed_halves, aimed_mirror, aimed_placement, aimed_site
 
@@ -492,7 +492,7 @@ def _options(name: str, dice: Random, kind: Kind, words: Sequence[str]) -> Optio
     database = name in WITH_DATABASE and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
-    options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
+    options = Options(database=database, vms=parse_vm_options(words), serving=Serving(promotes=database), commits=commits)
     options.two_node = kind.votes == "two_node"
     options.quorum = QuorumOptions(device=int(kind.votes in ("device", "arbiter")), arbiter=kind.votes == "arbiter")
     if kind.votes == "arbiter":
@@ -525,7 +525,7 @@ def draw(name: str, seed: int) -> Plan:
     if isolates:
         words += ("watchdog=30s", "isolation=10s", "locks=90s")
     if name != "hold":
-        words += hold_words(seed)
+        words += draw_hold_words(seed)
     options = _options(name, dice, kind, words)
     aim = Aim(dice, nodes, victim, kind.votes == "device")
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](aim)]

@@ -102,7 +102,7 @@ def play(plan: Plan, renames: Mapping[str, str], notes: bool = True, tell: Calla
 
     world.witness = witness
     with suppress(Violated):
-        played.play()
+        played.play_to_end()
     add(f"{world.heap.now} ends")
     violation = " ".join(NAMES.sub("", played.violation or "").split())
     return Decided(sum_of_all.hexdigest()[:16], violation[:VIOLATION_MOST].rstrip())

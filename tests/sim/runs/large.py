@@ -6,7 +6,7 @@ from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Record
 from corolistener.ids import NodeId, Ticket, VmName
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 from corolistener.sim.world.world import World
 
 WITHIN_MS = 120_000
@@ -30,7 +30,7 @@ def many(vms: int, nodes: Sequence[NodeId]) -> tuple[Placed, ...]:
 
 def started(vms: int, behind: int = 1) -> World:
     """Start three nodes with a ledger of `vms` VMs. The last node's replica is missing `behind` rows."""
-    made = world((50, 20, 10), seed=1)
+    made = build_world((50, 20, 10), seed=1)
     rows = many(vms, tuple(made.machines))
     for node, machine in made.machines.items():
         there = rows[: len(rows) - behind] if node == max(made.machines) else rows

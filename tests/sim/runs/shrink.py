@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from corolistener.sim.runs.seeds import Plan, play
+from corolistener.sim.runs.seeds import Plan, play_plan
 
 T = TypeVar("T")
 
@@ -35,7 +35,7 @@ def shrink(plan: Plan, most: int = 400) -> tuple[Plan, str]:
 
     At most `most` runs are played; then the shortest plan so far is returned. Raises ValueError if the plan does not fail.
     """
-    first = play(plan).violation
+    first = play_plan(plan).violation
     if first is None:
         raise ValueError(f"seed {plan.seed} does not fail")
     kept, said, runs = plan, first, 0
@@ -43,7 +43,7 @@ def shrink(plan: Plan, most: int = 400) -> tuple[Plan, str]:
     def fails(candidate: Plan) -> bool:
         nonlocal kept, said, runs
         runs += 1
-        violation = play(candidate).violation if runs <= most else None
+        violation = play_plan(candidate).violation if runs <= most else None
         if violation is None or rule_of(violation) != rule_of(first):
             return False
         kept, said = candidate, violation

@@ -11,12 +11,12 @@ def checked_vms(world: World) -> list[object]:
 
 
 def test_vms_from_the_options_are_checked() -> None:
-    world = cluster.world([2, 1], Options(vms=VmOptions()))
+    world = cluster.build_world([2, 1], Options(vms=VmOptions()))
     assert checked_vms(world) == [world.vm_world]
 
 
 def test_vms_that_are_plugged_in_later_are_checked() -> None:
-    world = cluster.world([2, 1])
+    world = cluster.build_world([2, 1])
     assert checked_vms(world) == []
-    cluster.plug_in(world, VmOptions())
+    cluster.add_vms_and_checkers(world, VmOptions())
     assert checked_vms(world) == [world.vm_world]

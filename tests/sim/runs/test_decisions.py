@@ -8,7 +8,7 @@ from pathlib import Path
 from corolistener.core.protocol.actions import StopService
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Ticket
-from corolistener.sim.runs.seeds import draw
+from corolistener.sim.runs.seeds import draw_plan
 from sim.runs.decisions import play, text, values
 
 SCRIPT = Path(__file__).resolve().parents[3] / "scripts" / "decisions"
@@ -38,7 +38,7 @@ def test_the_order_of_a_set_leaves_no_trace() -> None:
 
 
 def test_another_timing_is_another_hash() -> None:
-    plan = draw(1, (2, 2), 5000)
+    plan = draw_plan(1, (2, 2), 5000)
     assert play(plan, {}) == play(plan, {})
     assert play(replace(plan, ends=plan.ends + 1), {}).hash != play(plan, {}).hash
 

@@ -8,7 +8,7 @@ from corolistener.sim.faults import registry
 from corolistener.sim.runs import seeds
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world import vocabulary
-from corolistener.sim.world.options import read_options, read_vm
+from corolistener.sim.world.options import parse_vm, parse_vm_options
 from sim.runs import aimed
 
 
@@ -34,15 +34,15 @@ def test_an_unknown_word_is_refused(command: str) -> None:
 
 
 def test_lists_durations_and_none() -> None:
-    vm = read_vm("a", ["together=none", "apart=x,y", "nodes=none", "prefer=none"])
+    vm = parse_vm("a", ["together=none", "apart=x,y", "nodes=none", "prefer=none"])
     assert (vm.together, vm.apart, vm.nodes, vm.later) == (frozenset(), {"x", "y"}, None, NOTHING)
-    options = read_options(["hold-off=500ms", "watchdog=none", "boots=2min"])
+    options = parse_vm_options(["hold-off=500ms", "watchdog=none", "boots=2min"])
     assert (options.voluntary.hold_off_ms, options.watchdog_ms, options.boots_after_ms) == (500, 0, 120_000)
-    assert str(registry.entry("at 1.5s cut n1 n2 for 1min")) == "at 1500ms cut n1 n2 for 60000ms"
+    assert str(registry.parse_fault_entry("at 1.5s cut n1 n2 for 1min")) == "at 1500ms cut n1 n2 for 60000ms"
 
 
 def test_every_drawn_plan_can_be_read_as_a_story() -> None:
     assert vocabulary.FAULTS.keys() <= registry.ALL_FAULTS.keys()
     plans = [aimed.draw(name, seed) for name in aimed.AIMS for seed in range(10)]
-    for plan in plans + [seeds.draw(seed, vms=6) for seed in range(20)]:
-        assert [registry.entry(str(each)) for each in plan.entries] == list(plan.entries)
+    for plan in plans + [seeds.draw_plan(seed, vms=6) for seed in range(20)]:
+        assert [registry.parse_fault_entry(str(each)) for each in plan.entries] == list(plan.entries)

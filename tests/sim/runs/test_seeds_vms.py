@@ -4,17 +4,17 @@ import pytest
 from gate import few
 
 from corolistener.ids import NodeId
-from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, entry
+from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, parse_fault_entry
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
 from corolistener.sim.runs import script
-from corolistener.sim.runs.seeds import FAULTS_MS, Plan, Played, draw, play
+from corolistener.sim.runs.seeds import FAULTS_MS, Plan, Played, draw_plan, play_plan
 from sim.runs import aimed
 
 SEEDS = range(4)
 
 
 def _drawn(seed: int) -> Plan:
-    return draw(seed, (2, 5) if seed else (3, 3), FAULTS_MS, 8)
+    return draw_plan(seed, (2, 5) if seed else (3, 3), FAULTS_MS, 8)
 
 
 def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
@@ -23,7 +23,7 @@ def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
 
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
-    first, second = play(_drawn(seed)), play(_drawn(seed))
+    first, second = play_plan(_drawn(seed)), play_plan(_drawn(seed))
     assert _heard(first) == _heard(second)
     assert first.world.vm_world is not None
     assert second.world.vm_world is not None
@@ -33,8 +33,8 @@ def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     plan = _drawn(seed)
-    played, teller = play(plan), script.Teller()
-    for block in script.parse(plan.story(f"seed {seed}")).blocks:
+    played, teller = play_plan(plan), script.Teller()
+    for block in script.parse(plan.format_as_story(f"seed {seed}")).blocks:
         teller.play(block.commands, block.line)
     assert _heard(played) == [(now, node, repr(what)) for now, node, what in teller.w.told]
 
@@ -56,7 +56,7 @@ def test_all_faults_and_conditions_are_drawn() -> None:
     }
     assert {each.fault for each in drawn} == ALL_FAULTS.keys() - for_stories
     assert {each.when for each in drawn} == {None, *ALL_CONDITIONS}
-    assert all(entry(str(each)) == each for each in drawn)
+    assert all(parse_fault_entry(str(each)) == each for each in drawn)
     assert {bool(_drawn(seed).absent) for seed in range(80)} == {True, False}
 
 
@@ -67,14 +67,14 @@ def test_all_conditions_about_vms_come_true_in_some_run() -> None:
         played = Played(_drawn(seed))
         for name, condition in VM_CONDITIONS.items():
             if name not in seen:
-                played.world.wait(condition, lambda node, name=name: seen.add(name))  # type: ignore[misc]
-        played.play()
+                played.world.call_when(condition, lambda node, name=name: seen.add(name))  # type: ignore[misc]
+        played.play_to_end()
         if seen == set(VM_CONDITIONS):
             return
     assert seen == set(VM_CONDITIONS)
 
 
 def test_without_vms_nothing_of_them_is_drawn() -> None:
-    plan = draw(3)
+    plan = draw_plan(3)
     assert plan.options.vms is None
     assert Played(plan).world.vm_world is None

@@ -10,7 +10,7 @@ from corolistener.sim.checkers.vms import capacity
 from corolistener.sim.faults.votes import VOTES_FAULTS
 from corolistener.sim.runs import cluster
 from corolistener.sim.world import accounts
-from corolistener.sim.world.options import STORAGE, Options, read_options, read_vm
+from corolistener.sim.world.options import STORAGE, Options, parse_vm, parse_vm_options
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
 
@@ -19,8 +19,8 @@ N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
 
 def world_of(*words: str) -> World:
     options = Options(timing=Timing(), on_takeover=OnTakeover.SWAP)
-    options.vms = read_options(words)
-    return cluster.world((30, 20, 10), options, ("on",) * 3, 1)
+    options.vms = parse_vm_options(words)
+    return cluster.build_world((30, 20, 10), options, ("on",) * 3, 1)
 
 
 def vm_world_of(*words: str) -> VmWorld:
@@ -30,20 +30,20 @@ def vm_world_of(*words: str) -> VmWorld:
 
 
 def vm(name: str, *words: str) -> Vm:
-    return read_vm(VmName(name), words)
+    return parse_vm(VmName(name), words)
 
 
 def taker(vm_world: VmWorld, row: Placed, *others: Placed, ledger: Ledger | None = None) -> NodeId | None:
     """Node 3 is lost."""
     ledger = ledger or Ledger()
     ledger.apply_rows(Rows(placed=(row, *others)))
-    return capacity.taker(vm_world, {N1, N2}, ledger, row)
+    return capacity.find_member_with_room(vm_world, {N1, N2}, ledger, row)
 
 
 def test_a_majority_is_more_than_half_of_all_machines() -> None:
     world = world_of()
-    assert accounts.kept(world, world.machines)
-    assert not accounts.kept(world, [min(world.machines)])
+    assert accounts.have_majority(world, world.machines)
+    assert not accounts.have_majority(world, [min(world.machines)])
 
 
 def test_majorities_follow_changed_votes() -> None:
@@ -52,14 +52,14 @@ def test_majorities_follow_changed_votes() -> None:
     for node in world.machines:
         world.power_on(node)
     for words in (("n1", "+1"), ("n3", "-1")):
-        assert not accounts.kept(world, [N1])
+        assert not accounts.have_majority(world, [N1])
         VOTES_FAULTS["votes-changed"].strike(world, N2, words)
         world.pass_time(20_000)
-    assert [accounts.voters(world).votes([node]) for node in (N1, N2, N3)] == [2, 1, 0]
+    assert [accounts.current_voters(world).total_votes_of([node]) for node in (N1, N2, N3)] == [2, 1, 0]
     world.machines[N3].disk.text = initial  # two votes behind, so its majorities do not count
-    assert accounts.kept(world, [N1])
-    assert accounts.durable(world, [N1], N3)
-    assert not accounts.durable(world, [N2, N3], N3)
+    assert accounts.have_majority(world, [N1])
+    assert accounts.is_durable(world, [N1], N3)
+    assert not accounts.is_durable(world, [N2, N3], N3)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from corolistener.core.model.rows import EMPTY, Version
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import Departure
 from corolistener.ids import NodeId, Ticket
-from corolistener.sim.runs.cluster import world
+from corolistener.sim.runs.cluster import build_world
 from corolistener.sim.world import actions
 
 LATE = Record(Ticket(10**6), Version(10**6, 0, 0, "run-1"), EMPTY, whole=False)
@@ -15,11 +15,11 @@ ONE, SEEDS = NodeId(1), range(20)
 
 def written(seed: int, again: bool) -> bool:
     """Return whether the write of a killed daemon completes on the disk. `again`: the next daemon starts at once."""
-    w = world([50, 40, 30], seed=seed)
+    w = build_world([50, 40, 30], seed=seed)
     for node in w.machines:
         w.power_on(node)
     w.pass_time(3000)
-    actions.begin(w.daemons[ONE], lambda machine, action: None, LATE, lambda outcome: None)
+    actions.begin_action(w.daemons[ONE], lambda machine, action: None, LATE, lambda outcome: None)
     w.daemon_ends(ONE, Departure.PROCDOWN)
     if again:
         w.start_daemon(ONE)

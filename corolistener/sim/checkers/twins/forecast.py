@@ -19,7 +19,7 @@ from corolistener.core.placement import losses
 from corolistener.core.protocol.actions import Record
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Violated
-from corolistener.sim.machine.instances import image_of
+from corolistener.sim.machine.instances import original_name_of
 from corolistener.sim.world import serving
 from corolistener.sim.world.world import World
 
@@ -33,7 +33,7 @@ Promised = dict[VmName, NodeId | None]
 """The VMs that must run, each with its node; None if any node will do."""
 
 
-def lose(world: World, seed: int) -> bool:
+def check_tolerated_loss(world: World, seed: int) -> bool:
     """Wait for a quiet moment, and cut the power of nodes whose loss a member says is tolerated. Raises Violated.
 
     Returns False if the cluster did not become quiet, or promised nothing.
@@ -42,19 +42,19 @@ def lose(world: World, seed: int) -> bool:
     if world.vm_world is not None:
         world.vm_world.options = replace(world.vm_world.options, boots_after_ms=None)
     for node in world.machines:
-        serving.probe_later(world, node)  # a real daemon probes again and again
-    if not _becomes_quiet(world) or not (cores := _members(world)):
+        serving.schedule_probe(world, node)  # a real daemon probes again and again
+    if not _wait_until_quiet(world) or not (cores := _cores_that_can_plan(world)):
         return False
     dice = Random(seed)
     core = dice.choice(cores)
-    for lost in _losses(core, dice):
-        if (promised := _promised(core, lost)) is not None:
-            _suffer(world, lost, promised)
+    for lost in _draw_candidate_losses(core, dice):
+        if (promised := _promised_placements(core, lost)) is not None:
+            _inflict_loss_and_verify(world, lost, promised)
             return True
     return False
 
 
-def _becomes_quiet(world: World) -> bool:
+def _wait_until_quiet(world: World) -> bool:
     before, since = None, world.heap.now
     for _ in range(WAIT_MS // LOOK_MS):
         states = [daemon.pump.core.state for daemon in world.daemons.values()]
@@ -68,13 +68,13 @@ def _becomes_quiet(world: World) -> bool:
     return False
 
 
-def _members(world: World) -> list[Core]:
+def _cores_that_can_plan(world: World) -> list[Core]:
     """Return the cores that answer `plan`."""
     cores = (daemon.pump.core for _, daemon in sorted(world.daemons.items()) if daemon.responsive)
     return [core for core in cores if core.state.quorate and core.state.replica.open]
 
 
-def _losses(core: Core, dice: Random) -> Iterator[frozenset[NodeId]]:
+def _draw_candidate_losses(core: Core, dice: Random) -> Iterator[frozenset[NodeId]]:
     """Yield losses to ask about: sometimes two members, often the master, and then every member."""
     members, master = core.state.group.present, core.state.elected.master
     if len(members) > 2 and dice.random() < 0.25:
@@ -84,7 +84,7 @@ def _losses(core: Core, dice: Random) -> Iterator[frozenset[NodeId]]:
     yield from (frozenset({node}) for node in dice.sample(members, len(members)))
 
 
-def _promised(core: Core, lost: frozenset[NodeId]) -> Promised | None:
+def _promised_placements(core: Core, lost: frozenset[NodeId]) -> Promised | None:
     """Return what the three answers promise together; None if none of them says that the loss is tolerated."""
     rows, promised = core.version_and_placements()[1], None
     layout, bearable, _ = core.layout_snapshot()
@@ -95,46 +95,46 @@ def _promised(core: Core, lost: frozenset[NodeId]) -> Promised | None:
     )
     if fits and count <= bearable.losses:  # the verdicts of `status` and of `plan --any` (text/tolerance)
         covered = (name for name, row in rows.items() if row.on and row.node in lost and name not in pinned)
-        promised = Promised.fromkeys(image_of(rows[name].vm) for name in covered)
+        promised = Promised.fromkeys(original_name_of(rows[name].vm) for name in covered)
     plan = core.forecast_placements(lost, drained=False)
     if plan["quorate"] and not (plan["gaps"] or plan["owed"] or plan["frozen"]):
-        planned = {image_of(rows[VmName(each["vm"])].vm): NodeId(each["to"]) for each in plan["placements"]}
+        planned = {original_name_of(rows[VmName(each["vm"])].vm): NodeId(each["to"]) for each in plan["placements"]}
         promised = (promised or {}) | planned
     return promised
 
 
-def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
-    served = _is_served(world)
+def _inflict_loss_and_verify(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
+    served = _is_service_up(world)
     told_before = len(world.told)
     if _has_earlier_loss(world):
         promised = Promised.fromkeys(promised)
     for node in sorted(lost):
         world.struck.append((world.heap.now, f"power-off n{node}"))
         world.power_off(node)
-    late = _note_late_rings(world, lost)
+    late = _watch_for_late_rings(world, lost)
     for _ in range(KEPT_MS // LOOK_MS):
         world.pass_time(LOOK_MS)
-        if late or _proven_apart(world, lost, told_before):
+        if late or _were_proven_separately(world, lost, told_before):
             promised = Promised.fromkeys(promised)
         running = world.vm_world.executions.now if world.vm_world is not None else {}
         promised = {name: to for name, to in promised.items() if not any(to in (None, at) for at in running.get(name, ()))}
-        if not promised and (_is_served(world) or not served):
+        if not promised and (_is_service_up(world) or not served):
             return
     broken = (f"{name} runs on {sorted(running.get(name, ()))}, not on {to or 'any node'}" for name, to in promised.items())
     raise Violated(f"a promise is broken: {next(broken, 'the service is down')}; nodes {sorted(lost)} are lost")
 
 
-def _note_late_rings(world: World, lost: frozenset[NodeId]) -> set[NodeId]:
+def _watch_for_late_rings(world: World, lost: frozenset[NodeId]) -> set[NodeId]:
     """Return a set that gets the survivors which still lack the new ring when their lease may end."""
     late: set[NodeId] = set()
     timing = world.options.timing
 
-    def look() -> None:
+    def collect_late_nodes() -> None:
         for node, corosync in world.totem.nodes.items():
             if world.machines[node].powered and not lost.isdisjoint(corosync.ring.nodes):
                 late.add(node)
 
-    world.heap.after(timing.lease_ms - 2 * timing.heartbeat_ms, look)
+    world.heap.after(timing.lease_ms - 2 * timing.heartbeat_ms, collect_late_nodes)
     return late
 
 
@@ -147,7 +147,7 @@ def _has_earlier_loss(world: World) -> bool:
     return any(not world.machines[node].powered and ledger.proof_about(node) is None for node in hosts)
 
 
-def _proven_apart(world: World, lost: frozenset[NodeId], told_before: int) -> bool:
+def _were_proven_separately(world: World, lost: frozenset[NodeId], told_before: int) -> bool:
     """Return whether the first proofs about these nodes came in different versions, since this position in `World.told`."""
     first: dict[NodeId, Version] = {}
     for _, _, what in world.told[told_before:]:
@@ -157,6 +157,6 @@ def _proven_apart(world: World, lost: frozenset[NodeId], told_before: int) -> bo
     return len(set(first.values())) > 1
 
 
-def _is_served(world: World) -> bool:
+def _is_service_up(world: World) -> bool:
     addressed = world.options.cloud is not None
     return any(each.service and each.locks and each.address == addressed for each in world.machines.values())

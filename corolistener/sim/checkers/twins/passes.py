@@ -26,38 +26,38 @@ class PassChecker(Rule):
         self.seen: dict[NodeId, int] = {}
         self.skipped = 0
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         every = self.world.options.repeats
         for node, s in able.items() if every else ():
             before, self.seen[node] = self.seen.get(node), self.world.daemons[node].pump.steps
-            if before == self.seen[node] or _follows_a_write(s) or not pass_gate.may_skip_pass(s, s.pace.last_step):
+            if before == self.seen[node] or _has_write_in_flight(s) or not pass_gate.may_skip_pass(s, s.pace.last_step):
                 continue
             self.skipped += 1
-            if self.skipped % every == 0 and (work := _work(s)):
+            if self.skipped % every == 0 and (work := _actions_of_repeated_pass(s)):
                 return f"a skipped pass had work to do; node {node}: {work}"
         return None
 
 
-def _follows_a_write(s: State) -> bool:
+def _has_write_in_flight(s: State) -> bool:
     """Return whether the next write of the ledger could only queue behind a write in flight, whose end causes a pass."""
     return bool(s.replica.unshelved or (s.replica.texts_first and s.definitions.writing))
 
 
-def _work(s: State) -> list[Action]:
+def _actions_of_repeated_pass(s: State) -> list[Action]:
     core = Core(s.config)
     core.state = copy_state(s)
-    _empty_caches(core.state)
+    _clear_memos(core.state)
     core.state.pace.last_pass_was_idle = False
     return [each for each in core.step(TimePassed(), s.pace.last_step) if not _is_periodic(each)]
 
 
-def _empty_caches(value: object) -> None:
+def _clear_memos(value: object) -> None:
     """Clear the memos in a state. A memo whose key lacks an input would hide the same work from the repeated pass."""
     if type(value) is Memo:
         value.clear()
     elif is_dataclass(value):
         for each in fields(value):
-            _empty_caches(getattr(value, each.name))
+            _clear_memos(getattr(value, each.name))
 
 
 def _is_periodic(action: Action) -> bool:

@@ -21,13 +21,13 @@ class Copies:
         self.committed = defaultdict[str, Kept](Kept)
         self.version = Version()
 
-    def follow(self, vm_world: VmWorld, s: State) -> str | None:
+    def track_and_check_ledger(self, vm_world: VmWorld, s: State) -> str | None:
         """Return a violation in this node's ledger, or None."""
         ledger = s.replica.ledger
         for write in vm_world.belongings.last.values():
             if s.replica.open and Allowance.STATE_OF_LOST_NODE.covers(ledger.proof_about(write.node) is not None):
                 write.may_be_lost = True
-        _note_ended_sources(vm_world, s)
+        _excuse_writes_of_ended_sources(vm_world, s)
         if s.replica.version <= self.version or replication.committed_index(s) < s.replica.version.index:
             return None
         self.version = s.replica.version
@@ -35,12 +35,12 @@ class Copies:
             copy = copy_of(vm)
             assert copy is not None
             old = self.committed[vm.uuid]
-            new = self.committed[vm.uuid] = Kept.named(copy.sha256)
+            new = self.committed[vm.uuid] = Kept.from_checksum(copy.sha256)
             if new.tpm < old.tpm or old.snapshots - new.snapshots:
                 return f"the copy of {vm.name} goes back from {old} to {new}"
         return None
 
-    def outdated(self, vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
+    def check_start_has_newest_state(self, vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
         """Return a violation if the VM starts with older state than it could have."""
         if not isinstance(action, StartVm):
             return None
@@ -55,8 +55,9 @@ class Copies:
         return f"{vm.name} starts on node {node} with its state of {tpm} ms instead of {least} ms" if tpm < least else None
 
 
-def _note_ended_sources(vm_world: VmWorld, s: State) -> None:
-    """No daemon can tell whether such a VM has run on the target (limits.md#a-failed-move-may-cost-state)."""
+def _excuse_writes_of_ended_sources(vm_world: VmWorld, s: State) -> None:
+    """Allow the loss of a VM's last write if it has ended on the source of a user's migration. No daemon can tell whether such
+    a VM has run on the target (limits.md#a-failed-move-may-cost-state)."""
     for name in s.replica.ledger.moving:
         row = s.replica.ledger.placements[name]
         write = vm_world.belongings.last.get(row.vm.uuid)

@@ -13,33 +13,33 @@ CPU_OVERCOMMIT = 16
 """Virtual CPUs per real CPU, as in the default settings."""
 
 
-def taker(vm_world: VmWorld, members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
+def find_member_with_room(vm_world: VmWorld, members: Collection[NodeId], ledger: Ledger, row: Placed) -> NodeId | None:
     """Return a member with room for this lost VM and for all VMs that must run together with it; None if no member has room.
 
     If a VM should be running, it uses capacity on every node that may have an instance of that VM (see `holders`). Other lost
     VMs are not counted.
     """
     rows = [each for each in ledger.placements.values() if each.on]
-    unit = _unit(row, [each for each in rows if _lost(each, members)])
+    unit = _affinity_unit(row, [each for each in rows if _is_lost_vm(each, members)])
     names = {vm.name for vm in unit}
     there = [(each.vm, node) for each in rows if each.vm.name not in names for node in each.holders if node in members]
-    if _contradictory(unit):
+    if _has_conflicting_rules(unit):
         return None
     able = (node for node in sorted(members) if node not in ledger.maintenance)
-    return next((node for node in able if _takes(vm_world, node, unit, there)), None)
+    return next((node for node in able if _can_node_take(vm_world, node, unit, there)), None)
 
 
 def fits_on(vm_world: VmWorld, ledger: Ledger, row: Placed, node: NodeId) -> bool:
     """Return whether capacity and placement rules allow this VM on this node, given the placements of all other VMs."""
     others = [each for each in ledger.placements.values() if each.on and each is not row]
-    return _takes(vm_world, node, [row.vm], [(each.vm, holder) for each in others for holder in each.holders])
+    return _can_node_take(vm_world, node, [row.vm], [(each.vm, holder) for each in others for holder in each.holders])
 
 
-def _lost(row: Placed, members: Collection[NodeId]) -> bool:
+def _is_lost_vm(row: Placed, members: Collection[NodeId]) -> bool:
     return row.node not in members and not row.frozen and not row.to
 
 
-def _unit(row: Placed, lost: list[Placed]) -> list[Vm]:
+def _affinity_unit(row: Placed, lost: list[Placed]) -> list[Vm]:
     """Return the VM and all lost VMs that must run on the same node as this VM, directly or because of a third VM."""
     unit, rest = [row.vm], [each.vm for each in lost if each.vm.name != row.vm.name]
     for vm in unit:  # the list grows during the loop
@@ -49,13 +49,13 @@ def _unit(row: Placed, lost: list[Placed]) -> list[Vm]:
     return unit
 
 
-def _contradictory(unit: list[Vm]) -> bool:
+def _has_conflicting_rules(unit: list[Vm]) -> bool:
     """Return whether the placement rules conflict: these VMs must share a node, but two of them must be kept apart."""
     groups = [group for vm in unit for group in vm.apart]
     return len(set(groups)) < len(groups)
 
 
-def _takes(vm_world: VmWorld, node: NodeId, unit: list[Vm], there: list[tuple[Vm, NodeId]]) -> bool:
+def _can_node_take(vm_world: VmWorld, node: NodeId, unit: list[Vm], there: list[tuple[Vm, NodeId]]) -> bool:
     mine = [vm for vm, at in there if at == node]
     together = frozenset[str]().union(*(vm.together for vm in unit))
     mates = {at for vm, at in there if vm.together & together}
@@ -80,4 +80,4 @@ def _has_room(vm_world: VmWorld, node: NodeId, every: list[Vm]) -> bool:
     options = vm_world.options
     within_limit = options.vm_limit is None or len(every) <= options.vm_limit
     enough_cpus = sum(vm.cpus for vm in every) <= options.cpus * CPU_OVERCOMMIT
-    return within_limit and enough_cpus and sum(vm.memory_kib for vm in every) <= options.promised_by(node)
+    return within_limit and enough_cpus and sum(vm.memory_kib for vm in every) <= options.allowed_vm_memory_kib(node)

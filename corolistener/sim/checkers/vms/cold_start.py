@@ -26,7 +26,7 @@ class StartChecker(VmRule):
         self.seen: set[NodeId] = set()
         self.begun: int | None = None
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Record newly seen nodes and the time of the first lease. The call is cheap once all nodes have been seen."""
         machines, daemons = self.world.machines, self.world.daemons
         if not any(machine.powered for machine in machines.values()):
@@ -41,10 +41,10 @@ class StartChecker(VmRule):
                 self.begun = self.world.heap.now
         return None
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
-        return self._fenced(machine.id, action.node) if isinstance(action, Fence) else None
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
+        return self._check_fence_not_too_early(machine.id, action.node) if isinstance(action, Fence) else None
 
-    def _fenced(self, by: NodeId, node: NodeId) -> str | None:
+    def _check_fence_not_too_early(self, by: NodeId, node: NodeId) -> str | None:
         """Return a violation if it is too early for the node `by` to fence `node`; otherwise None."""
         machine, grace_ms = self.world.machines[node], self.world.options.timing.start_grace_ms
         if node in self.vm_world.to_fence:

@@ -3,18 +3,18 @@
 from corolistener.core.protocol.actions import ResumeVm, StartVm
 from corolistener.ids import NodeId
 from corolistener.sim.machine.executions import NEWS_MS
-from corolistener.sim.machine.vm_jobs import CAUSE_MS, name_of
+from corolistener.sim.machine.vm_jobs import CAUSE_MS, vm_name_of
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
 
 
-def started_again(world: World, vm_world: VmWorld, node: NodeId, action: StartVm | ResumeVm) -> str | None:
+def check_no_start_after_user_stop(world: World, vm_world: VmWorld, node: NodeId, action: StartVm | ResumeVm) -> str | None:
     """Return a violation if the daemon restarts a VM that its user has shut down and has not asked to start again.
 
     The rule applies only if the same daemon process was connected to the hypervisor at the shutdown. If the connection was lost
     before the shutdown event arrived, the daemon missed the event, so the start is allowed.
     """
-    name = name_of(action)
+    name = vm_name_of(action)
     down = vm_world.users.downs.get(name)
     if not isinstance(action, StartVm) or down is None or down.node != node or vm_world.users.wanted.get(name):
         return None

@@ -26,7 +26,7 @@ from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.checkers.vms.sides import SLACK_MS, Sides
 from corolistener.sim.corosync.rings import Ring
-from corolistener.sim.machine.instances import Instance, image_of
+from corolistener.sim.machine.instances import Instance, original_name_of
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.shared_disk import Path
 from corolistener.sim.world import accounts
@@ -47,7 +47,7 @@ class Move(NamedTuple):
     job: str = ""
 
 
-def _since(times: dict[NodeId, int], node: NodeId, at: int) -> bool:
+def _happened_since(times: dict[NodeId, int], node: NodeId, at: int) -> bool:
     """Return whether the node has a time, and it is not before `at`. Early in a run, `at` is negative."""
     return node in times and times[node] >= at
 
@@ -92,35 +92,36 @@ class HarmChecker(VmRule):
         self.unbeaten_at: dict[NodeId, int] = {}
         self.daemons = dict(self.world.daemons)
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         rings = [corosync.ring for corosync in self.world.totem.nodes.values()]
         if self.world.heap.now >= self.next_at or rings != self.rings:  # a ring may last only a moment
             self.rings = rings
-            self._record()
+            self._update_records()
         return None
 
-    def _record(self) -> None:
+    def _update_records(self) -> None:
         world, now = self.world, self.world.heap.now
         self.next_at = now + LOOK_MS
-        self.sides.look()
+        self.sides.update_records()
         self.daemons |= world.daemons
         self._record_fencers()
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
-        self.moving = {name: move for name, move in self.moving.items() if not self._arrived(name)}
-        self._record_promotions()
-        self.unbeaten_at |= {node: now for node in world.machines if not self._beats(node)}
+        self.moving = {name: move for name, move in self.moving.items() if not self._has_move_ended(name)}
+        self._record_moves_from_ledger()
+        self.unbeaten_at |= {node: now for node in world.machines if not self._can_write_heartbeat(node)}
         for node, machine in world.machines.items():
             if machine.service:
                 self.served = node
-            if self._replaceable(node):
+            if self._is_replaceable(node):
                 self.replaceable[node] = now
-            if node == self.served and not self.sides.includes(node) and self.sides.heirs(node):
+            if node == self.served and not self.sides.is_in_a_side(node) and self.sides.possible_successors(node):
                 self.succeeded[node] = now
             self._record_faults(machine, now)
 
-    def _record_promotions(self) -> None:
-        """The migration of a VM with mirrors begins with the wait for their promotion on the target.
+    def _record_moves_from_ledger(self) -> None:
+        """Record the moves that the ledger shows before, or without, an action `MigrateVm`. The migration of a VM with mirrors
+        begins with the wait for their promotion on the target.
 
         In a user's migration, no daemon of the target can say that the VM never ran there.
         """
@@ -134,38 +135,42 @@ class HarmChecker(VmRule):
 
     def _record_fencers(self) -> None:
         self.fenced |= {node for node, daemon in self.misled.items() if not daemon.alive}
-        self.misled = {node: self.daemons[master] for node, master in self.fencer.items() if self.sides.misled(master, node)}
+        self.misled = {
+            node: self.daemons[master] for node, master in self.fencer.items() if self.sides.is_master_misled(master, node)
+        }
 
     def _record_faults(self, machine: Machine, now: int) -> None:
         node = machine.id
-        if machine.powered and self._fails(machine):
+        if machine.powered and self._has_hypervisor_or_core_fault(machine):
             self.failed[node] = now
-        if machine.powered and (self._stalls(machine) or self._made_to_leave(node)):
+        if machine.powered and (self._is_node_stalled(machine) or self._was_forced_to_leave(node)):
             self.stalled[node] = now
-        if self._writes(node) and self._outlasts(node, endurance.survivable_full_outage_ms(self._means(node))):
+        if self._has_writes_or_no_storage(node) and self._outage_exceeds(
+            node, endurance.survivable_full_outage_ms(self._endurance_means_of(node))
+        ):
             self.unflushed[node] = now
 
-    def _writes(self, node: NodeId) -> bool:
+    def _has_writes_or_no_storage(self, node: NodeId) -> bool:
         hypervisor = self.vm_world.nodes[node].hypervisor
         return bool(hypervisor.writing or hypervisor.awaited_mirrors) or STORAGE not in hypervisor.storages
 
-    def _beats(self, node: NodeId) -> bool:
+    def _can_write_heartbeat(self, node: NodeId) -> bool:
         lane, daemon = self.world.shared_disk, self.world.daemons.get(node)
         return lane is not None and lane.paths[node] == Path() and daemon is not None and daemon.responsive
 
-    def _arrived(self, name: VmName) -> bool:
+    def _has_move_ended(self, name: VmName) -> bool:
         hypervisors = [at.hypervisor for at in self.vm_world.nodes.values()]
         running = [each.instances[name].running for each in hypervisors if name in each.instances]
         return running == [True] and name not in self.vm_world.newest().moving
 
-    def _replaceable(self, node: NodeId) -> bool:
+    def _is_replaceable(self, node: NodeId) -> bool:
         """Return whether the node has lost its quorum or its storage, and other nodes have both. Its own block is no loss."""
         nodes = self.vm_world.nodes
         lost = nodes[node].path.wire or self.vm_world.mirrors.has_lost_disk(node)
-        apart = len(self.sides.now) != 1 or not self.sides.includes(node)
+        apart = len(self.sides.now) != 1 or not self.sides.is_in_a_side(node)
         if not lost and not apart:
             return False
-        heirs = self.sides.heirs(node)
+        heirs = self.sides.possible_successors(node)
         if any(not nodes[other].path.state for other in heirs):
             return True
         return apart and any(self._has_other_storage_for(other, node) for other in heirs)
@@ -176,18 +181,18 @@ class HarmChecker(VmRule):
         needs_only_it = any(each.vm.storages == {OTHER_STORAGE} for each in nodes[node].hypervisor.instances.values())
         return needs_only_it and OTHER_STORAGE in nodes[heir].hypervisor.storages
 
-    def _fails(self, machine: Machine) -> bool:
+    def _has_hypervisor_or_core_fault(self, machine: Machine) -> bool:
         hypervisor, daemon = self.vm_world.nodes[machine.id].hypervisor, self.world.daemons.get(machine.id)
         unseen = not hypervisor.answers or machine.id in self.vm_world.blind
         unseen = unseen or (self.world.xapi is not None and machine.id in self.world.xapi.sick)
         return bool(unseen or hypervisor.full or bool(machine.hung) or (daemon is not None and daemon.poisoned))
 
-    def _stalls(self, machine: Machine) -> bool:
+    def _is_node_stalled(self, machine: Machine) -> bool:
         daemon = self.daemons.get(machine.id)
         if machine.frozen or machine.stop_ms or machine.unkillable_ms or machine.failing_kills:
             return True
         path = self.vm_world.nodes[machine.id].path
-        if path.leaks and (path.blocked or self._writes(machine.id)):
+        if path.leaks and (path.blocked or self._has_writes_or_no_storage(machine.id)):
             return True
         if daemon is None or machine.booting:
             return False
@@ -195,39 +200,43 @@ class HarmChecker(VmRule):
 
     # Instances
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         if isinstance(action, MigrateVm):
             self.moving[action.name] = Move(action.to, self.world.daemons.get(action.to), self.world.heap.now)
         elif isinstance(action, ResumeVm):
             self.resumed[machine.id, action.name] = self.world.heap.now
         elif isinstance(action, Fence):
-            self._record()
+            self._update_records()
             self.fenced.discard(action.node)
             self.fencer[action.node] = machine.id
-            if self._power_may_go(action.node) or Allowance.JUST_BACK.covers(self._just_back(action.node)):
+            if self._may_lose_power(action.node) or Allowance.JUST_BACK.covers(self._has_just_returned(action.node)):
                 self.fenced.add(action.node)
         elif isinstance(action, CancelFence) and self._may_fence(action.node):
             self.fenced.add(action.node)  # the agent may have sent its command
         elif isinstance(action, StopVm) and self.world.xapi is None:
-            return self._destroys(machine.id, action.name)
+            return self._check_destruction(machine.id, action.name)
         return None
 
-    def _destroys(self, node: NodeId, name: VmName) -> str | None:
+    def _check_destruction(self, node: NodeId, name: VmName) -> str | None:
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         if instance is None:
             return None
-        self._record()
-        if not self._memory_may_go(node, instance):
+        self._update_records()
+        if not self._may_lose_memory(node, instance):
             return f"node {node} destroys {name}, {NO_HEIR}"
         self.forfeit.add(instance)
         return None
 
-    def _memory_may_go(self, node: NodeId, instance: Instance) -> bool:
-        if instance in self.forfeit or not self._has_memory(node, instance) or self._own_cause(node, instance):
+    def _may_lose_memory(self, node: NodeId, instance: Instance) -> bool:
+        if (
+            instance in self.forfeit
+            or not self._has_newest_memory(node, instance)
+            or self._has_cause_outside_cluster(node, instance)
+        ):
             return True
         return (
-            self._taken_over(node, instance)
-            or Allowance.LOCK_TIMER.covers(self._timer_ended(node, instance))
+            self._can_be_taken_over(node, instance)
+            or Allowance.LOCK_TIMER.covers(self._has_lock_timer_ended(node, instance))
             or Allowance.SEEMS_STRANDED.covers(self._seems_stranded(node, instance))
         )
 
@@ -238,17 +247,17 @@ class HarmChecker(VmRule):
         row = self.vm_world.newest().row_of(instance.vm)
         if path.state or not path.noticed or row is None or STORAGE not in row.vm.storages:
             return False
-        return row.to in self.sides.heirs(node) and not nodes[row.to].path.state
+        return row.to in self.sides.possible_successors(node) and not nodes[row.to].path.state
 
-    def _has_memory(self, node: NodeId, instance: Instance) -> bool:
+    def _has_newest_memory(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the VM has run in this instance, and has run in no other since."""
-        executions, image = self.vm_world.executions, image_of(instance.vm)
+        executions, image = self.vm_world.executions, original_name_of(instance.vm)
         if running := executions.now.get(image):
             return instance.running and len(running) == 1
         last = next((each for each in reversed(executions.past) if each.vm == image), None)
         return last is not None and last.node == node and instance.ran
 
-    def _own_cause(self, node: NodeId, instance: Instance) -> bool:
+    def _has_cause_outside_cluster(self, node: NodeId, instance: Instance) -> bool:
         """Return whether a user, an operator or a failure of the guest or the node is the cause."""
         users, name = self.vm_world.users, instance.vm.name
         return (
@@ -256,8 +265,8 @@ class HarmChecker(VmRule):
             or Allowance.GUEST_FAILED.covers(instance.pause is Pause.PANICKED)
             or Allowance.GUEST_FAILED.covers(instance.ending and node not in self.sides.deserted)
             or Allowance.NAMED_MAY_HAVE_RUN.covers(self.world.named and not instance.running)
-            or Allowance.NODE_FAILED.covers(_since(self.failed, node, self._stopped_at(node, instance) - SLACK_MS))
-            or Allowance.MADE_TO_LEAVE.covers(self._made_to_leave(node))
+            or Allowance.NODE_FAILED.covers(_happened_since(self.failed, node, self._stopped_at(node, instance) - SLACK_MS))
+            or Allowance.MADE_TO_LEAVE.covers(self._was_forced_to_leave(node))
             or self._may_have_moved(node, instance)
         )
 
@@ -270,11 +279,13 @@ class HarmChecker(VmRule):
         if node != to and not instance.sent and self.vm_world.options.latch:
             return False
         at = move.at - SLACK_MS
-        disturbed = any(_since(each, to, at) for each in (self.failed, self.stalled, self.replaceable))
+        disturbed = any(_happened_since(each, to, at) for each in (self.failed, self.stalled, self.replaceable))
         if move.job and node == to:
             return Allowance.TARGET_DISTURBED.covers(disturbed)
         if move.job:  # the latch lets no source run that has sent its last page
-            return not instance.running and Allowance.TARGET_DISTURBED.covers(disturbed or _since(self.sides.lacked, to, at))
+            return not instance.running and Allowance.TARGET_DISTURBED.covers(
+                disturbed or _happened_since(self.sides.lacked, to, at)
+            )
         return Allowance.TARGET_DISTURBED.covers(disturbed) or self._own_move_is_in_doubt(node, instance.vm.name, move)
 
     def _own_move_is_in_doubt(self, node: NodeId, name: VmName, move: Move) -> bool:
@@ -293,7 +304,7 @@ class HarmChecker(VmRule):
             return instance.since
         return hypervisor.isolated_at if hypervisor.is_isolated(instance.vm.name) else self.world.heap.now
 
-    def _made_to_leave(self, node: NodeId) -> bool:
+    def _was_forced_to_leave(self, node: NodeId) -> bool:
         """Return whether an operator has stopped the daemon in a way that leaves no time, or no quorum, for its guests."""
         daemon = self.daemons.get(node)
         if daemon is None or not daemon.asked:
@@ -302,31 +313,31 @@ class HarmChecker(VmRule):
             return True
         return node not in self.sides.deserted and self.sides.lacked.get(node, -1) >= daemon.asked[0] - SLACK_MS
 
-    def _taken_over(self, node: NodeId, instance: Instance) -> bool:
+    def _can_be_taken_over(self, node: NodeId, instance: Instance) -> bool:
         """Return whether another side can run the VM, or has begun to take it over when it could."""
-        if Allowance.REPLACEABLE.covers(self._lately(self.replaceable, node)):
+        if Allowance.REPLACEABLE.covers(self._happened_just_now(self.replaceable, node)):
             return True
         ledger, timing = self.vm_world.newest(), self.world.options.timing
         row = ledger.row_of(instance.vm)
         moved = row is not None and (row.node != node or row.to or row.generation != instance.generation)
-        could = _since(self.replaceable, node, self._stopped_at(node, instance) - timing.lease_ms)
-        begun = moved or accounts.proof(ledger, node) is not None or self._poisoned(node)
+        could = _happened_since(self.replaceable, node, self._stopped_at(node, instance) - timing.lease_ms)
+        begun = moved or accounts.current_proof(ledger, node) is not None or self._has_poison_request(node)
         return Allowance.TAKEOVER_BEGUN.covers(begun and could)
 
-    def _poisoned(self, node: NodeId) -> bool:
+    def _has_poison_request(self, node: NodeId) -> bool:
         lane = self.world.shared_disk
         return lane is not None and node in lane.content.mail
 
-    def _timer_ended(self, node: NodeId, instance: Instance) -> bool:
+    def _has_lock_timer_ended(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the node frees an image lock for which other nodes may be waiting, and cannot tell it so."""
-        if self.vm_world.nodes[node].hypervisor.cut(instance.vm) and self.vm_world.nodes[node].path.noticed:
+        if self.vm_world.nodes[node].hypervisor.storage_failure(instance.vm) and self.vm_world.nodes[node].path.noticed:
             return False
-        return self._outlasts(node, endurance.survivable_ring_outage_ms(self._means(node)))
+        return self._outage_exceeds(node, endurance.survivable_ring_outage_ms(self._endurance_means_of(node)))
 
-    def _outlasts(self, node: NodeId, survived_ms: int | None) -> bool:
+    def _outage_exceeds(self, node: NodeId, survived_ms: int | None) -> bool:
         return survived_ms is not None and self.sides.outage_ms(node) > survived_ms
 
-    def _means(self, node: NodeId) -> Means:
+    def _endurance_means_of(self, node: NodeId) -> Means:
         """Return the facts from which `check` calculates its times. The heartbeat counts if this node has beaten lately."""
         world, options, vms = self.world, self.vm_world.options, self.vm_world.vm_config_of(node)
         timing = world.options.timing
@@ -349,17 +360,17 @@ class HarmChecker(VmRule):
 
     # Machines
 
-    def loses_power(self, node: NodeId, how: str) -> str | None:
-        self._record()
+    def check_power_loss(self, node: NodeId, how: str) -> str | None:
+        self._update_records()
         if self.world.xapi is not None:
-            return self._host_loses_power(self.world.xapi, node, how)
+            return self._check_xapi_power_loss(self.world.xapi, node, how)
         if "shut down" in how:
             if Allowance.UNATTENDED_STOP.covers(self._has_died(node)):
                 return None
             instances = self.vm_world.nodes[node].hypervisor.instances
-            lost = [name for name, each in sorted(instances.items()) if not self._memory_may_go(node, each)]
+            lost = [name for name, each in sorted(instances.items()) if not self._may_lose_memory(node, each)]
             return f"node {node} is shut down, and its guest {lost[0]} is not" if lost else None
-        if self._power_may_go(node) or (self._may_fence(node) if "agent" in how else self._must_bite(node)):
+        if self._may_lose_power(node) or (self._may_fence(node) if "agent" in how else self._is_watchdog_reset_justified(node)):
             return None
         return f"node {node} loses its power ({how}), {NO_HEIR}"
 
@@ -371,16 +382,20 @@ class HarmChecker(VmRule):
     def _may_fence(self, node: NodeId) -> bool:
         if Allowance.TAKEOVER_BEGUN.covers(node in self.fenced):
             return True
-        return Allowance.MISLED_MASTER.covers(node in self.fencer and self.sides.misled(self.fencer[node], node))
+        return Allowance.MISLED_MASTER.covers(node in self.fencer and self.sides.is_master_misled(self.fencer[node], node))
 
-    def _host_loses_power(self, xapi: Xapi, node: NodeId, how: str) -> str | None:
+    def _check_xapi_power_loss(self, xapi: Xapi, node: NodeId, how: str) -> str | None:
         """Judge in xapi mode, where only a reset ends the VMs of a host. So the watchdog's timeout limits every outage."""
-        justified = (node in self.fenced or self._power_may_go(node)) if "agent" in how else self._expires(xapi, node)
+        justified = (
+            (node in self.fenced or self._may_lose_power(node))
+            if "agent" in how
+            else self._may_xapi_watchdog_expire(xapi, node)
+        )
         if justified or "shut down" in how:
             return None
         return f"host {node} loses its power ({how}) after an outage of only {self._apart_ms(node)} ms"
 
-    def _expires(self, xapi: Xapi, node: NodeId) -> bool:
+    def _may_xapi_watchdog_expire(self, xapi: Xapi, node: NodeId) -> bool:
         """Return whether the host has failed or was given up, or its outage is too long for the timeout that it should have."""
         options, dog = self.world.options, self.vm_world.nodes[node].watchdog
         timeout_ms = min(options.xapi_timeout_ms, dog.most_ms) or self.vm_world.options.watchdog_ms
@@ -393,37 +408,43 @@ class HarmChecker(VmRule):
         return node in self.vm_world.to_fence or Allowance.XAPI_OUTAGE.covers(self._apart_ms(node) > survived_ms)
 
     def _was_faulty(self, node: NodeId, since: int) -> bool:
-        if Allowance.NODE_FAILED.covers(_since(self.failed, node, since)):
+        if Allowance.NODE_FAILED.covers(_happened_since(self.failed, node, since)):
             return True
-        return Allowance.NODE_STALLED.covers(_since(self.stalled, node, since))
+        return Allowance.NODE_STALLED.covers(_happened_since(self.stalled, node, since))
 
     def _apart_ms(self, node: NodeId) -> int:
         return self.world.heap.now - self.united.get(node, 0)
 
-    def _power_may_go(self, node: NodeId) -> bool:
+    def _may_lose_power(self, node: NodeId) -> bool:
         if Allowance.FENCE_ORDERED.covers(node in self.vm_world.to_fence):
             return True
         if self._apart_ms(node) < self.world.options.xapi_timeout_ms:
             return False
-        return Allowance.REPLACEABLE.covers(self._lately(self.replaceable, node) or self._lately(self.succeeded, node))
+        return Allowance.REPLACEABLE.covers(
+            self._happened_just_now(self.replaceable, node) or self._happened_just_now(self.succeeded, node)
+        )
 
-    def _just_back(self, node: NodeId) -> bool:
+    def _has_just_returned(self, node: NodeId) -> bool:
         """Return whether the node has only just returned to a side, whose master may still see it as lost."""
         if self._apart_ms(node) < self.world.options.xapi_timeout_ms:
             return False
-        return self._lately(self.sides.lacked, node) and self.sides.includes(node) and bool(self.sides.heirs(node))
+        return (
+            self._happened_just_now(self.sides.lacked, node)
+            and self.sides.is_in_a_side(node)
+            and bool(self.sides.possible_successors(node))
+        )
 
-    def _lately(self, times: dict[NodeId, int], node: NodeId) -> bool:
+    def _happened_just_now(self, times: dict[NodeId, int], node: NodeId) -> bool:
         """Return whether the node's time is so recent that a daemon may not know of a change since then."""
         return node in times and self.world.heap.now <= times[node] + SLACK_MS
 
-    def _must_bite(self, node: NodeId) -> bool:
+    def _is_watchdog_reset_justified(self, node: NodeId) -> bool:
         """Return whether a fault of the node has starved its watchdog, or a write that would land over another instance's."""
         options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
         starved_at = self.world.heap.now - options.watchdog_ms - SLACK_MS
         if self._was_faulty(node, starved_at):
             return True
-        if any(self._taken_over(node, each) for each in hypervisor.instances.values()):
+        if any(self._can_be_taken_over(node, each) for each in hypervisor.instances.values()):
             return True
-        unflushed = _since(self.unflushed, node, starved_at)  # the storage may have returned too late for a feed
+        unflushed = _happened_since(self.unflushed, node, starved_at)  # the storage may have returned too late for a feed
         return Allowance.LONG_OUTAGE.covers(unflushed)

@@ -11,16 +11,17 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.health import Health
 from corolistener.sim.machine.guests import OUTSIDE
-from corolistener.sim.machine.instances import Instance, image_of
+from corolistener.sim.machine.instances import Instance, original_name_of
 from corolistener.sim.world.vms import VmWorld
 
 STARTING_MS = 1000
 
 
-def image(ledger: Ledger, name: VmName) -> VmName:
-    """Return the identifier of the VM that has this name in the ledger. The identifier survives renames (see `image_of`)."""
+def original_name_in_ledger(ledger: Ledger, name: VmName) -> VmName:
+    """Return the identifier of the VM that has this name in the ledger. The identifier survives renames (see
+    `original_name_of`)."""
     row = ledger.placements.get(name)
-    return image_of(row.vm) if row is not None else name
+    return original_name_of(row.vm) if row is not None else name
 
 
 def instance_of(vm_world: VmWorld, node: NodeId, image: VmName) -> Instance | None:
@@ -28,10 +29,10 @@ def instance_of(vm_world: VmWorld, node: NodeId, image: VmName) -> Instance | No
     if node == OUTSIDE:
         return None
     instances = vm_world.nodes[node].hypervisor.instances.values()
-    return next((instance for instance in instances if image_of(instance.vm) == image), None)
+    return next((instance for instance in instances if original_name_of(instance.vm) == image), None)
 
 
-def strange(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
+def is_rightly_unmanaged(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
     """Return whether this instance is legitimately missing from the ledger.
 
     That is the case if the user or the settings exclude the VM from management, or if another VM has the same name.
@@ -46,7 +47,7 @@ def strange(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
     return instance.let_go or hidden or any(instance.vm.name in each.placements for each in (ledger, own))
 
 
-def missed_adoption(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
+def has_missed_adoption(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
     """Return whether the node must take an adopted VM for unmanaged, and no node can take a timeout as a proof about it.
 
     The VM is excluded from adoption now, and the node has neither a label nor a row. Every other copy of the row, in memory or
@@ -70,7 +71,7 @@ def _awaits_store(row: Placed, node: NodeId, heard: Version) -> bool:
     return (heard.seq, heard.term) != (mark.seq, mark.term) or heard.index <= mark.index
 
 
-def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
+def check_namesake_untouched(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
     """Return a violation if the action affects a VM that has the same name as a VM in the ledger, but another UUID.
 
     A node is exempt if it has no lease and its stale ledger on disk does not list the name. Such a node cannot tell whether the
@@ -92,22 +93,26 @@ def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | No
     )
 
 
-def destroys_a_users(vm_world: VmWorld, health: Health, node: NodeId, action: TicketedAction) -> str | None:
+def check_manual_start_survives(vm_world: VmWorld, health: Health, node: NodeId, action: TicketedAction) -> str | None:
     """Return a violation if a working node destroys a second instance that a user has just started, instead of
     suspending it."""
     world = vm_world.world
-    if not isinstance(action, StopVm) or not health.works(node) or health.steady_ms() < STARTING_MS:
+    if not isinstance(action, StopVm) or not health.is_in_working_majority(node) or health.steady_ms() < STARTING_MS:
         return None
     instance, row = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest().placements.get(action.name)
     if instance is None or instance.generation or row is None or row.to or row.node == node:
         return None
     where, at = vm_world.users.began.get(action.name, (NodeId(0), 0))
-    if where == node and world.heap.now < at + STARTING_MS and row.node in vm_world.executions.now.get(image_of(row.vm), ()):
+    if (
+        where == node
+        and world.heap.now < at + STARTING_MS
+        and row.node in vm_world.executions.now.get(original_name_of(row.vm), ())
+    ):
         return f"node {node} destroys {action.name}, which its user has started there {world.heap.now - at} ms ago"
     return None
 
 
-def adopts(vm_world: VmWorld, row: Placed, members: Collection[NodeId]) -> str | None:
+def check_adoption(vm_world: VmWorld, row: Placed, members: Collection[NodeId]) -> str | None:
     """Return a violation if a VM is adopted too early.
 
     Its node must not have stored another VM under that name, because the node would take the new VM for foreign. If several
@@ -116,20 +121,20 @@ def adopts(vm_world: VmWorld, row: Placed, members: Collection[NodeId]) -> str |
     stored = vm_world.world.machines[row.node].memory.ledger.placements.get(row.vm.name)
     if stored is not None and not stored.vm.matches_uuid(row.vm.uuid):
         return f"{row.vm.name} is adopted on node {row.node}, whose disk still has another VM of that name"
-    instances = {node: instance_of(vm_world, node, image_of(row.vm)) for node in members}
+    instances = {node: instance_of(vm_world, node, original_name_of(row.vm)) for node in members}
     halted = [node for node, each in instances.items() if each is not None and each.noted and not each.running]
     if len(halted) > 1 and row.node in halted:
         return f"{row.vm.name} is adopted on node {row.node}, although it is suspended on nodes {halted}"
     return None
 
 
-def _asked(vm_world: VmWorld, name: VmName) -> bool:
+def _is_forget_pending(vm_world: VmWorld, name: VmName) -> bool:
     """Return whether a request to forget this VM is still waiting for its final answer."""
     answered = {what.request for _, _, what in vm_world.world.told if isinstance(what, Answer) and what.done}
     return any(vm == name and request not in answered for request, vm in vm_world.users.to_forget.items())
 
 
-def forgets(vm_world: VmWorld, ledger: Ledger, rows: Rows) -> str | None:
+def check_forgotten_rows(vm_world: VmWorld, ledger: Ledger, rows: Rows) -> str | None:
     """Return a violation if a VM's ledger row is removed without a valid reason.
 
     The valid reasons are that the VM was made unmanaged, was shut down by its user, was renamed, or was removed with
@@ -140,7 +145,7 @@ def forgets(vm_world: VmWorld, ledger: Ledger, rows: Rows) -> str | None:
         row, users = ledger.placements.get(name), vm_world.users
         if row is None or row.vm.uuid in renamed | users.ended or name in users.let_go:
             continue
-        if not row.on or users.just_down(name, vm_world.world.heap.now) or _asked(vm_world, name):
+        if not row.on or users.may_seem_shut_down(name, vm_world.world.heap.now) or _is_forget_pending(vm_world, name):
             continue
-        return f"{name} is forgotten, and runs on {sorted(vm_world.executions.now.get(image_of(row.vm), {}))}"
+        return f"{name} is forgotten, and runs on {sorted(vm_world.executions.now.get(original_name_of(row.vm), {}))}"
     return None

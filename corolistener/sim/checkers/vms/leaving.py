@@ -12,28 +12,28 @@ STAYS_MS, TOLD_MS = 60_000, 1000
 """The least time for which a leaving node waits for the guests of other nodes, and the time in which it learns of them."""
 
 
-def vote_needed(world: World, node: NodeId) -> str | None:
+def check_farewell_keeps_quorum(world: World, node: NodeId) -> str | None:
     """Return a violation if this node's farewell takes the quorum from a leaving node whose guests are still shutting down."""
     vm_world, corosync, daemon = world.vm_world, world.totem.nodes.get(node), world.daemons[node]
     if vm_world is None or corosync is None or len(daemon.asked) != 1 or world.heap.now > daemon.asked[0] + STAYS_MS:
         return None
     s, others = daemon.pump.core.state, corosync.group - {node}
-    if not world.totem.quorate(node) or not s.lease.is_valid(daemon.now()) or s.replica.ledger.panic is not None:
+    if not world.totem.is_quorate(node) or not s.lease.is_valid(daemon.now()) or s.replica.ledger.panic is not None:
         return None
-    if accounts.two_node(world) or world.options.quorum.device or accounts.kept(world, others):
+    if accounts.uses_two_node(world) or world.options.quorum.device or accounts.have_majority(world, others):
         return None
     for other in sorted(others & s.replica.ledger.maintenance.keys() & world.daemons.keys()):
         leaves = any(at + TOLD_MS < world.heap.now for at in world.daemons[other].asked)
-        if leaves and _shuts_down(vm_world, other):
+        if leaves and _has_guests_shutting_down(vm_world, other):
             return f"node {node} says farewell, although node {other} needs its vote to shut its guests down"
     return None
 
 
-def _shuts_down(vm_world: VmWorld, node: NodeId) -> bool:
+def _has_guests_shutting_down(vm_world: VmWorld, node: NodeId) -> bool:
     return any(each.running and each.ending for each in vm_world.nodes[node].hypervisor.instances.values())
 
 
-def locked_at_farewell(world: World, node: NodeId) -> str | None:
+def check_farewell_leaves_no_lock(world: World, node: NodeId) -> str | None:
     """Return a violation if this node leaves gracefully but still locks the disk image of a VM that other nodes may start."""
     vm_world, corosync = world.vm_world, world.totem.nodes.get(node)
     if vm_world is None or corosync is None or len(corosync.group) < 2:

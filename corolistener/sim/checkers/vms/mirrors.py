@@ -26,13 +26,13 @@ class MirrorChecker(VmRule):
         super().__init__(records)
         self.found: dict[tuple[Instance, Resource], int] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
-        for node, instance, resource in self.vm_world.mirrors.guests():
-            if why := self._wrong_data(node, instance, resource):
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        for node, instance, resource in self.vm_world.mirrors.running_guests():
+            if why := self._check_data_seen_by_guest(node, instance, resource):
                 return why
-        return next(filter(None, map(self._wrong_copies, self.vm_world.mirrors.resources)), None)
+        return next(filter(None, map(self._check_copies, self.vm_world.mirrors.resources)), None)
 
-    def _missing(self, resource: Resource, data: int) -> int:
+    def _count_missing_writes(self, resource: Resource, data: int) -> int:
         """Return how many acknowledged writes this data lacks."""
         missing = resource.acknowledged & ~data
         for each in self.vm_world.mirrors.overrides:
@@ -41,11 +41,11 @@ class MirrorChecker(VmRule):
                 missing &= ~each.writes
         return missing.bit_count()
 
-    def _wrong_data(self, node: NodeId, instance: Instance, resource: Resource) -> str | None:
-        data = resource.read(node)
+    def _check_data_seen_by_guest(self, node: NodeId, instance: Instance, resource: Resource) -> str | None:
+        data = resource.readable_data(node)
         if data is None:
             return None
-        if missing := self._missing(resource, data):
+        if missing := self._count_missing_writes(resource, data):
             return f"{instance.vm.name} runs on node {node}, where {resource.name} lacks {missing} acknowledged writes"
         found = self.found.setdefault((instance, resource), data)
         wrote = self.vm_world.mirrors.writers.get((instance, resource), Writer()).wrote
@@ -53,21 +53,21 @@ class MirrorChecker(VmRule):
             return f"a write of another instance has landed on {resource.name}, under {instance.vm.name} on node {node}"
         return None
 
-    def _stored_row(self, key: str) -> Mirror | None:
+    def _newest_stored_row(self, key: str) -> Mirror | None:
         """Return the newest row of this mirror on any disk, unless an operator has removed the mirror."""
         stored = max((each.memory for each in self.world.machines.values()), key=lambda memory: memory.version)
         rows = mirrors.rows_of(stored.ledger).values()
         return next((row for row in rows if row.id == key and row.stage is not MirrorStage.REMOVING), None)
 
-    def _wrong_copies(self, key: str) -> str | None:
+    def _check_copies(self, key: str) -> str | None:
         resource = self.vm_world.mirrors.resources[key]
         if resource.split:
             return f"{resource.name} has a split brain"
         whole = [each for each in resource.devices.values() if each.volume is not None and each.volume.state in WHOLE]
-        stale = [each for each in whole if self._missing(resource, each.backing.data)]
-        if (whole and not stale) or not self._missing(resource, 0):
+        stale = [each for each in whole if self._count_missing_writes(resource, each.backing.data)]
+        if (whole and not stale) or not self._count_missing_writes(resource, 0):
             return None
-        row = self._stored_row(key)
+        row = self._newest_stored_row(key)
         if row is None:
             return None
         if stale == whole:
@@ -78,17 +78,17 @@ class MirrorChecker(VmRule):
         return None
 
 
-def unsettled(vm_world: VmWorld, members: Collection[NodeId]) -> str | None:
+def why_unsettled(vm_world: VmWorld, members: Collection[NodeId]) -> str | None:
     """Return why a mirror is not whole, although its hosts are members, and their disks and link work."""
     hardware = vm_world.mirrors.hardware
     for row in mirrors.rows_of(vm_world.newest()).values() if vm_world.options.mirrors else ():
         working = all(node in members and node not in hardware.disks for node in row.hosts) and hardware.wired(*row.hosts)
-        if working and not row.kept and (why := _not_whole(row, vm_world.mirrors.resources.get(row.id))):
+        if working and not row.kept and (why := _why_not_whole(row, vm_world.mirrors.resources.get(row.id))):
             return f"the mirror {row.name} {why}"
     return None
 
 
-def _not_whole(row: Mirror, resource: Resource | None) -> str:
+def _why_not_whole(row: Mirror, resource: Resource | None) -> str:
     if resource is None or row.stage not in (MirrorStage.READY, MirrorStage.FILLING):
         return f"is {row.stage.value}"
     devices = [resource.devices[node] for node in row.hosts]

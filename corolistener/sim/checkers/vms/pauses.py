@@ -12,7 +12,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.executions import NEWS_MS
 from corolistener.sim.machine.machines import Machine
-from corolistener.sim.machine.vm_jobs import name_of
+from corolistener.sim.machine.vm_jobs import vm_name_of
 
 WINDOW_MS, RESUMES_MOST = 20_000, 9
 """A VM may be resumed at most RESUMES_MOST times within WINDOW_MS. An exponential back-off from 250 ms results in 7 resumes.
@@ -28,10 +28,10 @@ class Pauses(VmRule):
         self.resumes: dict[tuple[NodeId, VmName, object], list[int]] = defaultdict(list)
         self.instance: dict[tuple[NodeId, VmName], object] = {}
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         if not isinstance(action, ResumeVm):
             return None
-        node, name, now = machine.id, name_of(action), self.world.heap.now
+        node, name, now = machine.id, vm_name_of(action), self.world.heap.now
         hypervisor, daemon = self.vm_world.nodes[node].hypervisor, self.world.daemons[node]
         instance, what = hypervisor.instances.get(name), f"ResumeVm({name}) on node {node}"
         if instance is None:
@@ -41,17 +41,23 @@ class Pauses(VmRule):
             return f"{what}, although a hypervisor job has kept the VM paused for {now - instance.since} ms"
         rest = self.vm_world.users.paused.get(name)
         known = rest is not None and rest.sure and (rest.daemon is daemon or instance.labelled)
-        if rest is not None and known and rest.instance is instance and not instance.running and not self._must_end(node, name):
+        if (
+            rest is not None
+            and known
+            and rest.instance is instance
+            and not instance.running
+            and not self._must_run_to_shut_down(node, name)
+        ):
             return f"{what}, although the user has suspended the VM"
-        return self._too_often(node, name, daemon, now)
+        return self._check_resume_rate(node, name, daemon, now)
 
-    def _must_end(self, node: NodeId, name: VmName) -> bool:
+    def _must_run_to_shut_down(self, node: NodeId, name: VmName) -> bool:
         """Return whether the guest must run in order to shut down: for a stop, a move that is not live, or its node's leave."""
         row = self.vm_world.newest().placements.get(name)
         relocates = row is not None and bool(row.to) and not row.live
         return relocates or name in self.vm_world.users.ordered_down or bool(self.world.daemons[node].asked)
 
-    def _too_often(self, node: NodeId, name: VmName, daemon: object, now: int) -> str | None:
+    def _check_resume_rate(self, node: NodeId, name: VmName, daemon: object, now: int) -> str | None:
         """Return a violation if too many resumes in a row were followed by an I/O error. The count is reset when the VM gets a
         new instance, for example after a crash."""
         times = self.resumes[node, name, daemon]

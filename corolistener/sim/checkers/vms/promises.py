@@ -10,7 +10,7 @@ from corolistener.core.protocol.messages import Message
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.machines import Machine
-from corolistener.sim.machine.vm_jobs import name_of
+from corolistener.sim.machine.vm_jobs import vm_name_of
 from corolistener.sim.world.nodes import Daemon
 
 
@@ -22,17 +22,17 @@ class Promises(VmRule):
         super().__init__(records)
         self.told: dict[NodeId, tuple[Daemon, Inventory]] = {}
 
-    def said(self, node: NodeId, message: Message) -> None:
+    def check_message_sent(self, node: NodeId, message: Message) -> None:
         if isinstance(message, Inventory):
             self.told[node] = self.world.daemons[node], message
         elif isinstance(message, InventoryChange):  # it has all troubles
             self.told[node] = self.world.daemons[node], message.inventory
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         if not isinstance(action, StartVm | ResumeVm):
             return None
         node = machine.id
-        name, what = name_of(action), f"{type(action).__name__}({name_of(action)}) on node {node}"
+        name, what = vm_name_of(action), f"{type(action).__name__}({vm_name_of(action)}) on node {node}"
         daemon, instance = self.world.daemons[node], self.vm_world.nodes[node].hypervisor.instances.get(name)
         if isinstance(action, ResumeVm) and instance is not None and instance.arriving:
             return f"{what}, although the VM's incoming migration is incomplete"

@@ -50,22 +50,24 @@ class Sides:
         self.paused_since: dict[NodeId, int] = {}
         self.trusted: dict[NodeId, int] = {}
 
-    def look(self) -> None:
+    def update_records(self) -> None:
         """Update all records."""
         world, now = self.world, self.world.heap.now
-        self._note_links(now)
-        self._forget_pauses(now)
-        self._note_daemons(now)
-        found = self._find()
+        self._record_dead_links(now)
+        self._forget_ended_pauses(now)
+        self._record_daemon_states(now)
+        found = self._find_sides()
         if found != self.now:
-            self._changed(found)
-        self.lacked |= {node: now for node in world.machines if not self.includes(node)}
-        if found or any(accounts.in_most(world, node, accounts.voters(world)) for node in world.totem.nodes):
+            self._on_sides_changed(found)
+        self.lacked |= {node: now for node in world.machines if not self.is_in_a_side(node)}
+        if found or any(
+            accounts.is_in_intact_majority_ring(world, node, accounts.current_voters(world)) for node in world.totem.nodes
+        ):
             self.quorate_at = now
         if now >= self.since + MET_MS:
             self.served |= {node: now for side in found for node in side}
 
-    def _note_links(self, now: int) -> None:
+    def _record_dead_links(self, now: int) -> None:
         """Record the dead public links. Forget those that have worked for a lease, once all nodes are together again."""
         world = self.world
         self.unplugged |= {node: now for node, machine in world.machines.items() if machine.ailments.unplugged}
@@ -73,7 +75,7 @@ class Sides:
             proven_at = now - world.options.timing.lease_ms + SLACK_MS
             self.unplugged = {node: at for node, at in self.unplugged.items() if at > proven_at}
 
-    def _forget_pauses(self, now: int) -> None:
+    def _forget_ended_pauses(self, now: int) -> None:
         for node in list(self.paused_since):
             daemon = self.world.daemons.get(node)
             if daemon is not None and daemon.paused:
@@ -82,57 +84,60 @@ class Sides:
                 del self.paused_since[node]
                 del self.woke_at[node]
 
-    def _note_daemons(self, now: int) -> None:
-        """Only a lease's end reveals a paused daemon. An intact ring reports a dead daemon at once."""
+    def _record_daemon_states(self, now: int) -> None:
+        """Record which daemons are paused or have a frozen corosync, and until when their rings may trust them. Only a lease's
+        end reveals a paused daemon. An intact ring reports a dead daemon at once."""
         world = self.world
         for node, corosync in world.totem.nodes.items():
             if corosync.frozen:
                 self.hung_at[node] = now
-            if self._runs(node):
+            if self._is_daemon_working(node):
                 self.trusted[node] = now + world.options.timing.lease_ms + SLACK_MS
             elif node in world.daemons and world.daemons[node].paused:
                 self.paused_at[node] = now
                 self.paused_since.setdefault(node, now)
-            elif world.totem.lives(corosync.ring):
+            elif world.totem.is_ring_intact(corosync.ring):
                 self.trusted[node] = min(self.trusted.get(node, 0), now + SLACK_MS)
 
-    def misled(self, master: NodeId, lost: NodeId) -> bool:
+    def is_master_misled(self, master: NodeId, lost: NodeId) -> bool:
         """Return whether the master would have a side without `lost`, but for a failed daemon that it cannot know of yet."""
         now = self.world.heap.now
-        if not self._runs(master) or self.includes(master) or now < self.awaited.get(lost, 0):
+        if not self._is_daemon_working(master) or self.is_in_a_side(master) or now < self.awaited.get(lost, 0):
             return False
         ring = self.world.totem.nodes[master].ring
         informed_at = self.paused_since.get(master, now)
         group = [node for node in ring.nodes if node != lost and informed_at <= self.trusted.get(node, 0)]
-        group.sort(key=self._runs, reverse=True)  # `_quorate` asks the first node's corosync, which must exist
-        return not all(map(self._runs, group)) and self._quorate(group)
+        group.sort(key=self._is_daemon_working, reverse=True)  # `_is_quorate` asks the first node's corosync, which must exist
+        return not all(map(self._is_daemon_working, group)) and self._is_quorate(group)
 
-    def _find(self) -> list[Side]:
+    def _find_sides(self) -> list[Side]:
         world = self.world
-        rings = filter(world.totem.lives, dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()))
-        groups = ({node: world.daemons[node] for node in ring.nodes if self._runs(node)} for ring in rings)
-        return [group for group in groups if self._quorate(group)]
+        rings = filter(world.totem.is_ring_intact, dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()))
+        groups = ({node: world.daemons[node] for node in ring.nodes if self._is_daemon_working(node)} for ring in rings)
+        return [group for group in groups if self._is_quorate(group)]
 
-    def _runs(self, node: NodeId) -> bool:
+    def _is_daemon_working(self, node: NodeId) -> bool:
         daemon = self.world.daemons.get(node)
         return daemon is not None and daemon.responsive and daemon.connected and node not in self.world.totem.strangers
 
-    def _quorate(self, group: Collection[NodeId]) -> bool:
+    def _is_quorate(self, group: Collection[NodeId]) -> bool:
         """Return whether these daemons have the votes, or are all the nodes in sync."""
         world, first = self.world, next(iter(group), None)
         if first is None:
             return False
-        if accounts.recovered(world, group, first):
+        if accounts.include_all_nodes_in_sync(world, group, first):
             return True
-        if accounts.outvoted(world, group):
+        if accounts.have_too_few_in_sync(world, group):
             return False
-        if any(world.machines[node].memory.abstains for node in group) and not accounts.kept(world, group):
+        if any(world.machines[node].memory.abstains for node in group) and not accounts.have_majority(world, group):
             return False  # the other half may have gone on alone (safety rule 44)
         device = world.totem.arbiter.votes_for(world.totem.nodes[first].ring)
-        votes = accounts.most(tuple(group), device, accounts.voters(world)) or accounts.durable(world, group, first)
-        return world.totem.quorate(first) and (votes or accounts.two_node(world))
+        votes = accounts.have_majority_with_device(tuple(group), device, accounts.current_voters(world)) or accounts.is_durable(
+            world, group, first
+        )
+        return world.totem.is_quorate(first) and (votes or accounts.uses_two_node(world))
 
-    def _changed(self, found: list[Side]) -> None:
+    def _on_sides_changed(self, found: list[Side]) -> None:
         world, now, timing = self.world, self.world.heap.now, self.world.options.timing
         members = {node for side in found for node in side}
         awake_at = min((self.paused_at.get(node, 0) for node in members), default=0)  # a paused daemon sees no outage
@@ -141,33 +146,33 @@ class Sides:
             self.awaited = dict.fromkeys(world.machines, now + timing.start_grace_ms - SLACK_MS)
         self.awaited = {node: until for node, until in self.awaited.items() if node not in members}
         for side in self.now:
-            self.deserted |= self._left_behind(side)
+            self.deserted |= self._nodes_left_behind(side)
         self.deserted -= members
-        self.unopposed = self._unopposed(members)
+        self.unopposed = self._unopposed_nodes(members)
         self.now, self.since = found, now
 
-    def _unopposed(self, members: set[NodeId]) -> set[NodeId]:
+    def _unopposed_nodes(self, members: set[NodeId]) -> set[NodeId]:
         machines = self.world.machines
         disk = self.world.options.disk
         if disk is None or not disk.arbiter or any(machines[node].powered for node in machines.keys() - members):
             return set()
         return {node for node in members if machines[node].ailments.unplugged}
 
-    def _left_behind(self, side: Side) -> set[NodeId]:
+    def _nodes_left_behind(self, side: Side) -> set[NodeId]:
         """Return the rest of a side if its only change is that daemons have left on request; otherwise no node."""
         left = {node for node, daemon in side.items() if daemon.asked and daemon.left}
         rest = side.keys() - left
-        intact = all(self._runs(node) and self.world.totem.hears(node, min(rest)) for node in rest)
+        intact = all(self._is_daemon_working(node) and self.world.totem.can_reach(node, min(rest)) for node in rest)
         return rest if left and intact else set()
 
-    def includes(self, node: NodeId) -> bool:
+    def is_in_a_side(self, node: NodeId) -> bool:
         return any(node in side for side in self.now)
 
     def outage_ms(self, node: NodeId) -> int:
         """Return how long the node has been without a quorum. A side that has lasted only a moment does not end the outage."""
         return self.world.heap.now - self.served.get(node, 0)
 
-    def heirs(self, node: NodeId) -> list[NodeId]:
+    def possible_successors(self, node: NodeId) -> list[NodeId]:
         """Return the other nodes that have a quorum and a network, and need not wait for this node any longer."""
         if self.world.heap.now < self.awaited.get(node, 0):
             return []
@@ -176,7 +181,7 @@ class Sides:
     def _has_network(self, side: Side) -> bool:
         """Return False for a half whose public links are all dead, or have come back within `start_grace_ms`."""
         world = self.world
-        if accounts.durable(world, side, next(iter(side))) or side.keys() <= self.unopposed:
+        if accounts.is_durable(world, side, next(iter(side))) or side.keys() <= self.unopposed:
             return True
         settled_at = world.heap.now - world.options.timing.start_grace_ms + SLACK_MS
         return any(self.unplugged.get(node, settled_at - 1) < min(settled_at, world.heap.now) for node in side)

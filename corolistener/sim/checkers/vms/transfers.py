@@ -50,18 +50,18 @@ class TransferChecker(VmRule):
         self.seen: dict[Job, Seen] = {}
         self.hung_at: dict[NodeId, int] = {}
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         for node, at in self.vm_world.nodes.items() if self.vm_world.options.progress else ():
             if at.hypervisor.frozen or "vm-steer" in at.hypervisor.faults:
                 self.hung_at[node] = self.world.heap.now
             for name in at.hypervisor.jobs:
-                if (job := at.hypervisor.migration(name)) is not None and (
-                    why := self._late(job, self._follow(node, name, job))
+                if (job := at.hypervisor.outgoing_migration_job(name)) is not None and (
+                    why := self._why_overdue(job, self._update_migration_record(node, name, job))
                 ):
                     return f"the migration of {name} from node {node} goes on, although {why}"
         return None
 
-    def _follow(self, node: NodeId, name: VmName, job: Job) -> Seen:
+    def _update_migration_record(self, node: NodeId, name: VmName, job: Job) -> Seen:
         now, daemon, hypervisor = self.world.heap.now, self.world.daemons.get(node), self.vm_world.nodes[node].hypervisor
         seen = self.seen.setdefault(job, Seen(daemon, now, now))
         seen.still_ms = max(seen.still_ms, now - seen.moved_at)
@@ -73,29 +73,29 @@ class TransferChecker(VmRule):
             seen.daemon, seen.since = daemon, now
         if row is not None and moves.cancellation_text(row) and seen.cancelled_at is None:
             seen.cancelled_at = now
-        seen.parted |= self._is_parted(node, name) or self._is_unattended(node, job)
+        seen.parted |= self._has_unpaired_mirror(node, name) or self._is_target_unattended(node, job)
         return seen
 
     def _abort_hangs(self, node: NodeId, name: VmName, job: Job) -> bool:
         """Return whether the job is aborted, and the hypervisor cannot end it. QEMU's last phase waits for the VM's disks."""
         hypervisor = self.vm_world.nodes[node].hypervisor
         instance = hypervisor.instances.get(name)
-        disk_hangs = instance is not None and hypervisor.hangs(instance.vm)
+        disk_hangs = instance is not None and hypervisor.is_storage_hung(instance.vm)
         return job.aborted and (disk_hangs or "vm-migrate" in hypervisor.faults)
 
-    def _is_unattended(self, node: NodeId, job: Job) -> bool:
+    def _is_target_unattended(self, node: NodeId, job: Job) -> bool:
         if not job.users or not isinstance(job.action, MigrateVm):
             return False
         daemon = self.world.daemons.get(job.action.to)
         totem = self.world.totem
-        in_touch = node in totem.nodes and job.action.to in totem.nodes and totem.hears(node, job.action.to)
+        in_touch = node in totem.nodes and job.action.to in totem.nodes and totem.can_reach(node, job.action.to)
         return daemon is None or not daemon.responsive or not in_touch
 
-    def _is_parted(self, node: NodeId, name: VmName) -> bool:
+    def _has_unpaired_mirror(self, node: NodeId, name: VmName) -> bool:
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         return instance is not None and not all(self.vm_world.mirrors.is_paired(each, node) for each in mirrors_of(instance.vm))
 
-    def _late(self, job: Job, seen: Seen) -> str:
+    def _why_overdue(self, job: Job, seen: Seen) -> str:
         now = self.world.heap.now
         if job.users and not job.arrives:
             seen.since = now  # no abort ends a job that waits for the target's hook
@@ -106,36 +106,36 @@ class TransferChecker(VmRule):
         still_ms = TIMEOUT_MS if job.copy is not None else START_TIMEOUTS * TIMEOUT_MS
         if now > max(seen.since, seen.moved_at) + still_ms + SLACK_MS:
             return f"it has stalled since {seen.moved_at} ms"
-        if job.copy is not None and now > seen.since + seen.still_ms + _bound_ms(job.copy):
+        if job.copy is not None and now > seen.since + seen.still_ms + _longest_transfer_ms(job.copy):
             return f"it is in round {job.copy.round}"
         return ""
 
-    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+    def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         if not isinstance(action, SteerMigration) or not action.abort:
             return None
-        job = self.vm_world.nodes[machine.id].hypervisor.migration(action.name)
+        job = self.vm_world.nodes[machine.id].hypervisor.outgoing_migration_job(action.name)
         if job is None or job.copy is None or job.aborted or (seen := self.seen.get(job)) is None:
             return None
         s = self.world.daemons[machine.id].pump.core.state
         if s.departure.emptying is not None and s.pace.last_step >= s.departure.emptying + EMPTYING_MS:
             return None  # the guest needs the remaining time to shut down
         failed = s.instances.vms[action.name].move.stuck or moves.cancellation_text(s.replica.ledger.placements[action.name])
-        if failed or self._is_excused(machine.id, job, seen) or not (job.users or _converges(job.copy)):
+        if failed or self._is_abort_excused(machine.id, job, seen) or not (job.users or _can_converge(job.copy)):
             return None
         return f"node {machine.id} gives up the migration of {action.name}, which would have succeeded"
 
-    def _is_excused(self, node: NodeId, job: Job, seen: Seen) -> bool:
+    def _is_abort_excused(self, node: NodeId, job: Job, seen: Seen) -> bool:
         blind = not job.users and (node in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS)
-        parted = seen.parted or self._is_unattended(node, job)  # the abort can come in the same step
+        parted = seen.parted or self._is_target_unattended(node, job)  # the abort can come in the same step
         return blind or parted or seen.cancelled_at is not None
 
 
-def _converges(copy: Copy) -> bool:
+def _can_converge(copy: Copy) -> bool:
     """Return whether the strongest throttle or the longest downtime would let the migration succeed."""
     return (
         copy.guest.dirties * (100 - THROTTLE_MOST) < LINK * 90 or copy.guest.hot * 1000 <= LINK * MigrationConfig().downtime_ms
     )
 
 
-def _bound_ms(copy: Copy) -> int:
+def _longest_transfer_ms(copy: Copy) -> int:
     return (copy.guest.used + ROUNDS * copy.guest.hot) * 1000 // LINK + TIMEOUT_MS + SLACK_MS

@@ -32,54 +32,54 @@ class VoluntaryChecker(VmRule):
         self.arrangements: list[Arrangement] = []
         self.attempts = Counter[tuple[VmName, NodeId]]()
 
-    def look(self, able: dict[NodeId, State]) -> str | None:
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         for node, s in able.items():
             view = self.world.daemons[node], s.group.present
             if node not in self.views or self.views[node][0] != view:
                 self.views[node] = view, self.world.heap.now
         return None
 
-    def decided(self, node: NodeId, message: Message) -> str | None:
+    def check_message_decided(self, node: NodeId, message: Message) -> str | None:
         if not isinstance(message, Append):
             return None
         s = self.world.daemons[node].pump.core.state
         ledger, rows = s.replica.ledger, message.rows
         known = [(ledger.placements[row.vm.name], row) for row in rows.placed if row.vm.name in ledger.placements]
         begun = [row for before, row in known if row.to and not before.to]
-        if why := next(filter(None, map(_forbidden, begun)), None):
+        if why := next(filter(None, map(_check_target_allowed, begun)), None):
             return why
         if not any((each.kind, each.key) == agenda.KEY for each in rows.extras):
             self.forced += bool(begun) or any(not before.to and before.node != row.node for before, row in known)
             return None
-        return self._voluntary(s, begun) if begun else None
+        return self._check_voluntary_moves(s, begun) if begun else None
 
-    def _voluntary(self, s: State, begun: list[Placed]) -> str | None:
+    def _check_voluntary_moves(self, s: State, begun: list[Placed]) -> str | None:
         ledger = s.replica.ledger
-        why = self._untimely(s) or _restarted(begun) or _against_groups(ledger, begun)
+        why = self._check_no_urgent_work(s) or _check_moves_are_live(begun) or _check_group_moves_together(ledger, begun)
         if why is None and not agenda.agenda_of(ledger).by:
-            why = self._early(s.me) or self._swings(ledger, begun)
+            why = self._check_hold_off_passed(s.me) or self._check_no_oscillation(ledger, begun)
         return why and f"{begun[0].vm.name} is moved to node {begun[0].to} voluntarily, {why}"
 
-    def _untimely(self, s: State) -> str | None:
+    def _check_no_urgent_work(self, s: State) -> str | None:
         ledger, members = s.replica.ledger, s.group.present
         if ledger.panic is not None or ledger.moving:
             return "during a panic or another move"
         lost = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and row.node not in members]
-        owed = [row for row in lost if accounts.proof(ledger, row.node) is None or self._fits(s, row)]
+        owed = [row for row in lost if accounts.current_proof(ledger, row.node) is None or self._can_master_place(s, row)]
         return f"while {owed[0].vm.name} is on a node that is not a member" if owed else None
 
-    def _fits(self, s: State, row: Placed) -> bool:
+    def _can_master_place(self, s: State, row: Placed) -> bool:
         """Return whether the master can place this lost VM. A manager that relocates VMs chooses by itself."""
         if self.world.options.serving.relocates:
             return False
-        return bool(capacity.taker(self.vm_world, s.group.present, s.replica.ledger, row))
+        return bool(capacity.find_member_with_room(self.vm_world, s.group.present, s.replica.ledger, row))
 
-    def _early(self, node: NodeId) -> str | None:
+    def _check_hold_off_passed(self, node: NodeId) -> str | None:
         calm_ms = self.world.heap.now - self.views[node][1]
-        early = calm_ms < self.vm_world.options.voluntary.hold_off_ms * 0.9  # clocks drift, and `look` may be late
+        early = calm_ms < self.vm_world.options.voluntary.hold_off_ms * 0.9  # clocks drift, and `check_cluster` may be late
         return f"only {calm_ms} ms after the members have changed" if early else None
 
-    def _swings(self, ledger: Ledger, begun: list[Placed]) -> str | None:
+    def _check_no_oscillation(self, ledger: Ledger, begun: list[Placed]) -> str | None:
         disturbed = len(self.world.struck), self.world.requests, self.forced
         if disturbed != self.disturbed:
             self.disturbed, self.arrangements, self.attempts = disturbed, [], Counter()
@@ -93,17 +93,18 @@ class VoluntaryChecker(VmRule):
         return f"after {ATTEMPTS_MOST} failures" if max(self.attempts.values()) > ATTEMPTS_MOST else None
 
 
-def _forbidden(row: Placed) -> str | None:
+def _check_target_allowed(row: Placed) -> str | None:
     allowed = row.vm.nodes is None or row.to in row.vm.nodes
     return None if allowed else f"{row.vm.name} is moved to node {row.to}, where it may not run"
 
 
-def _restarted(begun: list[Placed]) -> str | None:
+def _check_moves_are_live(begun: list[Placed]) -> str | None:
     return None if all(row.live for row in begun) else "by a restart"
 
 
-def _against_groups(ledger: Ledger, begun: list[Placed]) -> str | None:
-    """VmChecker checks `apart` and the capacity, for all moves."""
+def _check_group_moves_together(ledger: Ledger, begun: list[Placed]) -> str | None:
+    """Return a violation if a move leaves a VM of its `together` group behind. VmChecker checks `apart` and the capacity, for
+    all moves."""
     names, groups = {row.vm.name for row in begun}, frozenset[str]().union(*(row.vm.together for row in begun))
     others = (row for name, row in sorted(ledger.placements.items()) if row.on and name not in names)
     left = [row.vm.name for row in others if row.vm.together & groups and row.node != begun[0].to]

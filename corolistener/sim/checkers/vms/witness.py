@@ -8,7 +8,7 @@ FRESH_MS = 500
 """An answer that is younger than this belongs to the current round."""
 
 
-def fenced_early(vm_world: VmWorld, node: NodeId) -> str | None:
+def check_fence_held_back(vm_world: VmWorld, node: NodeId) -> str | None:
     """Return a violation if an agent runs although a member has just heard a VM of the node, and the hold is not over."""
     now, hold_ms = vm_world.world.heap.now, vm_world.options.witness_hold_ms
     heard = [at for at, lost in vm_world.pings.heard if lost == node]

@@ -69,7 +69,7 @@ class RealMirrors(Mirrors):
         self._changed = time.monotonic()
         super().power_off(node)
 
-    def set_disk(self, node, fault):
+    def set_disk_fault(self, node, fault):
         if fault:
             self.hardware.disks[node] = fault
         else:
@@ -79,37 +79,37 @@ class RealMirrors(Mirrors):
 
     def spoil(self, node, name, place):
         """Let one of the guests' blocks fail."""
-        offset = self._offsets.get((self.named(name), node))
+        offset = self._offsets.get((self.find_by_name(name), node))
         if offset is not None:
             self.bad_offsets[node].append(offset + OFFSETS[place])
-            self.set_disk(node, self.hardware.disks.get(node, ""))
+            self.set_disk_fault(node, self.hardware.disks.get(node, ""))
 
     def set_bad_sectors(self, node, bad):
         unused = [offset + UNUSED_OFFSET for (_, host), offset in self._offsets.items() if host == node]
         others = [each for each in self.bad_offsets[node] if each not in unused]
         self.bad_offsets[node] = others + unused if bad else others
-        self.set_disk(node, self.hardware.disks.get(node, ""))
+        self.set_disk_fault(node, self.hardware.disks.get(node, ""))
 
     def mend_sectors(self, node):
         self.bad_offsets[node].clear()
-        self.set_disk(node, self.hardware.disks.get(node, ""))
+        self.set_disk_fault(node, self.hardware.disks.get(node, ""))
 
-    def heal(self):
+    def clear_faults(self):
         for offsets in self.bad_offsets.values():
             offsets.clear()
-        super().heal()
+        super().clear_faults()
 
-    def override(self, resource, staying):
+    def record_override(self, resource, staying):
         """The commands promise that a current copy loses nothing."""
         row = mirrors.row_of(self.world.vm_world.newest(), resource.name)
         if row is None or row.kept or row.excludes_copy_on(staying) or not resource.devices[staying].good:
             self.read_disks()
-            super().override(resource, staying)
+            super().record_override(resource, staying)
 
     # -- time
 
-    def _tick(self):
-        self.world.heap.after(TICK_MS, self._tick)
+    def _advance_one_tick(self):
+        self.world.heap.after(TICK_MS, self._advance_one_tick)
         self._follow_world()
         self._pace()
         self._tend_guests()
@@ -129,7 +129,7 @@ class RealMirrors(Mirrors):
                 assert self._observers[node].open, kernel.computer.sh("cat /run/agent.log")
             self._effect_of(node)
             kernel.set_troubles(node in self.hardware.lossy, node in self.hardware.holding)
-        linked = self._wired(*self.pair.kernels)
+        linked = self._is_link_up(*self.pair.kernels)
         if linked != self.pair.linked:
             self.pair.link(linked)
             self._changed = time.monotonic()
@@ -180,7 +180,7 @@ class RealMirrors(Mirrors):
             self.resources[row.id] = Resource(row.name, self.hypervisors, self.hardware)
         if f"mirror-{action.step.value}" in daemon.machine.hung:
             self.world.heap.after(TICK_MS, partial(self.start, daemon, action, finish))
-        elif action.step is MirrorStep.CLOSE and (user := self.user_of(node, row.name)):
+        elif action.step is MirrorStep.CLOSE and (user := self.vm_that_uses(node, row.name)):
             self._post(daemon, partial(finish, Outcome(Result.FAILED, f"the VM {user} names it")))
         else:
             effect = self._effect_of(node)
@@ -213,7 +213,7 @@ class RealMirrors(Mirrors):
             if key in devices:
                 self._shadow(resource, resource.devices[node], *devices[key])
             elif resource.devices[node].disk is not Disk.DOWN:
-                resource.remove(node)
+                resource.unload_device(node)
         for resource in self.resources.values():
             one, other = resource.devices.values()
             one.peer = other if one.connected else None
@@ -238,7 +238,7 @@ class RealMirrors(Mirrors):
         kernel = self.pair.kernels[device.node]
 
         def resume():
-            if self._paused.pop(device, None) and self._runs(device.node):
+            if self._paused.pop(device, None) and self._is_host_running(device.node):
                 kernel.begin(f"drbdsetup resume-sync {minor}")
                 self._changed = time.monotonic()
 
@@ -262,7 +262,7 @@ class RealMirrors(Mirrors):
             (instance, resource): node
             for node, hypervisor in self.hypervisors.items()
             for instance in hypervisor.instances.values()
-            for resource in filter(None, map(self.named, mirrors_of(instance.vm)))
+            for resource in filter(None, map(self.find_by_name, mirrors_of(instance.vm)))
         }
         for key, guest in list(self.real_guests.items()):
             if key not in present and not (guest.waits and guest.line.open):
@@ -272,7 +272,7 @@ class RealMirrors(Mirrors):
                 acknowledged = partial(self._acknowledge, resource, node)
                 guest = Guest(self.pair.kernels[node], resource, acknowledged, partial(self._excused, resource))
                 self.real_guests[instance, resource] = guest
-        for node, instance, resource in self.guests():
+        for node, instance, resource in self.running_guests():
             self._run(self.real_guests[instance, resource], idle=node in self.idle)
         for resource in self.resources.values():
             for node, device in resource.devices.items():

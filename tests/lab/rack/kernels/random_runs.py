@@ -5,8 +5,8 @@ from random import Random
 from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import MirrorStage
 from corolistener.sim.checkers.rule import Violated
-from corolistener.sim.checkers.vms.mirrors import unsettled
-from corolistener.sim.faults.mirrors import repair
+from corolistener.sim.checkers.vms.mirrors import why_unsettled
+from corolistener.sim.faults.mirrors import repair_copies_as_operator
 from lab.rack.kernels.pair import OFFSETS
 
 PAIR = "nodes 2 device=1 lease_ms=7130 no-cloud keep"
@@ -197,12 +197,12 @@ class Run:
     def _provide(self):
         """Repair the mirrors until each is whole, and has a VM."""
         for _ in range(120):
-            why = unsettled(self.teller.vm_world, self.teller.pair.kernels)
+            why = why_unsettled(self.teller.vm_world, self.teller.pair.kernels)
             if not why and not self.unwanted and len(self.vms) == len(self.names):
                 self._wait(3)
                 return
             if not self.teller.vm_world.mirrors.is_busy():  # another repair would begin a blank copy again
-                repair(self.teller.w)
+                repair_copies_as_operator(self.teller.w)
             self._wait(2)
         raise Violated(why or f"only these mirrors have got a VM: {self.vms}")
 
@@ -239,5 +239,5 @@ class Run:
             self.say(f"order {at} forget {vm}")
         elif not any(vm in each.hypervisor.instances for each in vm_world.nodes.values()):
             for each in vm_world.nodes.values():
-                each.hypervisor.define(vm, "")
+                each.hypervisor.set_definition(vm, "")
             self.say(f"mirror {at} remove {row.name}")

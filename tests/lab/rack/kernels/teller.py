@@ -28,14 +28,14 @@ class RealTeller(Teller):
     def do_fault(self, fault, name, *words):
         super().do_fault(fault, name, *words)
         if fault == "mirror-wiped":
-            self.pair.kernels[self._node(name)].replace_disk()
+            self.pair.kernels[self._parse_node(name)].replace_disk()
 
     def do_mirrors(self):
         self.vm_world.mirrors.read_disks()
         super().do_mirrors()
 
     def do_bad_sector(self, name, mirror, place):
-        self.vm_world.mirrors.spoil(self._node(name), mirror, int(place))
+        self.vm_world.mirrors.spoil(self._parse_node(name), mirror, int(place))
 
     def do_sectors_work(self, name):
-        self.vm_world.mirrors.mend_sectors(self._node(name))
+        self.vm_world.mirrors.mend_sectors(self._parse_node(name))
