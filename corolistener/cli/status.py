@@ -41,7 +41,7 @@ def run(args: argparse.Namespace) -> int:
 def status_lines(status: Diagnosed) -> Iterator[str]:
     """Yield the human-readable status: the problems, labelled lines about this node, and a table of all nodes."""
     if status["panic"]:
-        yield from (render.panic(status["panic"]), "")
+        yield from (render.panic_warning(status["panic"]), "")
     for group in group_by_cause(status["problems"]):
         first, *rest = map(one_line, group.text_lines())
         yield colourize(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
@@ -50,42 +50,42 @@ def status_lines(status: Diagnosed) -> Iterator[str]:
         yield ""
     if not status["quorate"]:
         yield render.NO_QUORUM
-    yield from vm_text.lines(labelled_facts(status))
+    yield from vm_text.format_labelled_lines(labelled_facts(status))
     yield ""
     yield from node_table_lines(status)
 
 
 def labelled_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for each status line about this node."""
-    node, lease, names = status["node"], status["lease"], vm_text.names_of(status["nodes"])
+    node, lease, names = status["node"], status["lease"], vm_text.node_names(status["nodes"])
     yield "version", _describe_version(status)
     yield "node", f"{node['name'] or 'no name'}, id {node['id']}, {node['address']}"
     if reset := status.get("last_reset"):
-        yield "last reset", hold_text.reset(reset["at"], reset["why"])
+        yield "last reset", hold_text.describe_reset(reset["at"], reset["why"])
     yield "cluster", f"{status['cluster']}, " + ("quorate" if status["quorate"] else "NOT quorate")
     yield from _membership_facts(status)
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
     yield from _disk_facts(status)
     yield from _arbiter_facts(status, names)
     if "xapi" in status:
-        yield "xapi", render.word(render.XAPI, status["xapi"])
+        yield "xapi", render.describe(render.XAPI, status["xapi"])
     yield "role", _describe_role(status, names)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
     if "watchdog" in status:
-        yield "watchdog", watchdog_text.line(status["watchdog"])
+        yield "watchdog", watchdog_text.status_line(status["watchdog"])
     if "hold" in status:
-        yield "hold", render.word(hold_text.OWN, status["hold"])
-    if doing := render.word(render.PHASE, status["phase"]):
+        yield "hold", render.describe(hold_text.OWN, status["hold"])
+    if doing := render.describe(render.PHASE, status["phase"]):
         yield "doing", doing
     yield "cloud IP", _describe_cloud_ip(status["address"])
     yield "service", _describe_service(status)
     yield from (("health", f"{topic} {text}") for topic, text in healthy_duties(status))
-    yield from (("database", line) for line in database_text.lines(status, warnings=False))
+    yield from (("database", line) for line in database_text.status_lines(status, warnings=False))
     yield "config", _describe_config(status)
     yield "ledger", _describe_ledger(status["ledger"], names)
     yield from _vm_facts(status)
     if "mirrors" in status:
-        yield "mirrors", mirror_text.summary(status["mirrors"])
+        yield "mirrors", mirror_text.summarize_redundancy(status["mirrors"])
     yield from _drill_facts(status, names)
 
 
@@ -107,8 +107,10 @@ def _arbiter_facts(status: Status, names: dict[int, str]) -> Iterator[tuple[str,
     if "arbiter" not in status:
         return
     arbiter = status["arbiter"]
-    yield "arbiter", render.word(render.ARBITER, arbiter["state"])
-    holders, without = (", ".join(vm_text.called(names, n) for n in each) for each in (arbiter["holders"], arbiter["without"]))
+    yield "arbiter", render.describe(render.ARBITER, arbiter["state"])
+    holders, without = (
+        ", ".join(vm_text.node_name(names, n) for n in each) for each in (arbiter["holders"], arbiter["without"])
+    )
     if holders:
         yield "arbiter", f"held by {holders}, without {without}"
 
@@ -116,7 +118,7 @@ def _arbiter_facts(status: Status, names: dict[int, str]) -> Iterator[tuple[str,
 def _describe_cloud_ip(address: Address | None) -> str:
     if address is None:
         return "none is configured"
-    return f"{address['ip']}/{address['prefix']} on {address['device']}, {render.word(render.STATE, address['state'])}"
+    return f"{address['ip']}/{address['prefix']} on {address['device']}, {render.describe(render.STATE, address['state'])}"
 
 
 def _describe_service(status: Status) -> str:
@@ -136,7 +138,7 @@ def _membership_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
-    names, state = vm_text.names_of(status["nodes"]), render.word(render.MEMBERSHIP, info["state"])
+    names, state = vm_text.node_names(status["nodes"]), render.describe(render.MEMBERSHIP, info["state"])
     yield "membership", f"{state}; {info['members']} of {len(names)} nodes are members, generation {info['generation']}"
     blocked = "" if info["quorate"] else ", Activity blocked"
     votes = f"{info['votes']} of {info['expected']} expected, this node has {info['node_votes']}"
@@ -149,7 +151,7 @@ def _membership_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
 
 
 def _describe_role(status: Status, names: dict[int, str]) -> str:
-    master = "no master" if status["master"] is None else f"the master is {vm_text.called(names, status['master'])}"
+    master = "no master" if status["master"] is None else f"the master is {vm_text.node_name(names, status['master'])}"
     if status["role"] == "master":
         return "master" + ("" if status["acting"] else ", not acting yet")
     return f"{status['role']}, {master}" if status["role"] != "none" else master
@@ -157,18 +159,18 @@ def _describe_role(status: Status, names: dict[int, str]) -> str:
 
 def _describe_config(status: Status) -> str:
     config, file = status["config"], status["file"]
-    text = f"version {render.version(config)} is in force"
+    text = f"version {render.config_version(config)} is in force"
     if file["sha256"] != config["sha256"]:
-        text += f", this node's file is version {render.version(file)}"
-    rewriting = render.word(render.REWRITING, config["rewriting"])
+        text += f", this node's file is version {render.config_version(file)}"
+    rewriting = render.describe(render.REWRITING, config["rewriting"])
     return text + (f"; {rewriting}" if rewriting else "")
 
 
 def _describe_ledger(ledger: Ledger, names: dict[int, str]) -> str:
     """Show the ledger's version, the number of VMs in it, and whether a majority has stored it."""
-    text = f"version {ledger['version']}, {vm_text.count(ledger['placements'])} placed"
+    text = f"version {ledger['version']}, {vm_text.format_count(ledger['placements'])} placed"
     if ledger["without"]:
-        text += f"; recovered without {vm_text.enumerated([vm_text.called(names, node) for node in ledger['without']])}"
+        text += f"; recovered without {vm_text.join_words([vm_text.node_name(names, node) for node in ledger['without']])}"
     if not ledger["open"]:
         return f"{text}; not open"
     if ledger["stored"] != ledger["version"]:
@@ -181,7 +183,10 @@ def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     if "vms" in status and (states := status["vms"]["states"]):
         yield "VMs", ", ".join(f"{number} {state}" for state, number in sorted(states.items()))
     if "vms" in status and (count := status["vms"]["unprotected"]):
-        yield "not protected", f"{vm_text.count(count)}, running but unmanaged; `corolistener vm list` on its node says why"
+        yield (
+            "not protected",
+            f"{vm_text.format_count(count)}, running but unmanaged; `corolistener vm list` on its node says why",
+        )
     if (found := status.get("tolerance")) is not None:
         yield "tolerates", describe_tolerance(found)
         if found["load_percent"] is not None:
@@ -196,14 +201,14 @@ def describe_tolerance(found: Tolerance) -> str:
         return format_loss_of(found["any"])
     if not found["covered"]:
         return "no loss of a node with VMs: no VM can fail over"
-    return f"{format_loss_of(found['any'])}, except for {vm_text.count(len(found['pinned']))} that cannot fail over"
+    return f"{format_loss_of(found['any'])}, except for {vm_text.format_count(len(found['pinned']))} that cannot fail over"
 
 
 def node_table_lines(status: Status) -> Iterator[str]:
     """Yield a table of the nodes. The last column gives the reasons why a node cannot be master."""
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:
-        why = "; ".join(render.obstacle(node, code) for code in node["why"])
+        why = "; ".join(render.describe_master_obstacle(node, code) for code in node["why"])
         if "refused_protocol" in node:
             why = "its release is too old"
         elif node.get("held"):

@@ -20,22 +20,24 @@ def _daemon_broken(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("node-held", ERROR, local=True)
 def _node_held(answers: Answers, names: Names) -> Iterator[Fault]:
     """The keeper hears a held node, so this is current without a lease too."""
-    for node in hold_text.held(answers):
+    for node in hold_text.held_nodes(answers):
         state = hold_text.MAY_BE_HELD if answers.get("hold") in ("waits", "unconfirmed") else hold_text.HELD
-        yield Fault(f"{names(node)} {state}", hold_text.remedy(names.as_argument(node), answers["lease"]["valid"]), node)
+        yield Fault(
+            f"{names(node)} {state}", hold_text.held_node_advice(names.as_argument(node), answers["lease"]["valid"]), node
+        )
 
 
 @rule("on-hold", ERROR, local=True)
 def _on_hold(answers: Answers, names: Names) -> Iterator[Fault]:
     if _is_on_hold(answers):
         text = "this node has no lease, because too few daemons work: its VMs run on, but none is started or fails over"
-        yield Fault(text, f"on {names.join(hold_text.held(answers))}, {hold_text.REPAIR}", answers["node"]["id"])
+        yield Fault(text, f"on {names.join(hold_text.held_nodes(answers))}, {hold_text.REPAIR}", answers["node"]["id"])
 
 
 def _is_on_hold(answers: Answers) -> bool:
     """Return whether this node's VMs run on its hold while a node is held. A daemon that restarts uses its hold for a moment
     too."""
-    return answers.get("hold") == "holds" and bool(hold_text.held(answers))
+    return answers.get("hold") == "holds" and bool(hold_text.held_nodes(answers))
 
 
 @rule("hold-unconfirmed", WARNING, local=True)
@@ -48,14 +50,14 @@ def _hold_unconfirmed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("panic", ERROR)
 def _cluster_in_panic(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["panic"] and not render.disarmed(answers):
-        yield Fault(render.panic(answers["panic"]), "remove the cause, then run that command")
+    if answers["panic"] and not render.is_disarmed(answers):
+        yield Fault(render.panic_warning(answers["panic"]), "remove the cause, then run that command")
 
 
 @rule("disarmed", ERROR)
 def _cluster_disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["panic"] and render.disarmed(answers):
-        yield Fault(render.panic(answers["panic"]), "`corolistener arm --dry-run` shows what has changed meanwhile")
+    if answers["panic"] and render.is_disarmed(answers):
+        yield Fault(render.panic_warning(answers["panic"]), "`corolistener arm --dry-run` shows what has changed meanwhile")
 
 
 @rule("node-cut-off", ERROR, local=True)
@@ -99,15 +101,15 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     remedy = "bring the network back, or start the other nodes"
     if _verdict_reason(answers) in NOT_THE_NETWORK:
         remedy = answers["verdict"]["text"]
-    elif render.waits(answers) and _verdict_reason(answers) != "ballot":  # a ballot can be lost
+    elif render.is_waiting(answers) and _verdict_reason(answers) != "ballot":  # a ballot can be lost
         remedy = render.wait_advice(answers)
     yield Fault(text, remedy)
 
 
 @rule("cannot-go-on-alone", ERROR, local=True)
 def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
-    if not render.waits(answers) and not hold_text.held(answers):
-        for line in render.alone(answers):
+    if not render.is_waiting(answers) and not hold_text.held_nodes(answers):
+        for line in render.lone_node_lines(answers):
             yield Fault(line, "bring the other nodes back if you can")
 
 
@@ -125,7 +127,7 @@ def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("waits-to-go-on", WARNING, local=True)
 def _waits_to_go_on(answers: Answers, names: Names) -> Iterator[Fault]:
-    if render.waits(answers) and answers["alone"]:
+    if render.is_waiting(answers) and answers["alone"]:
         yield Fault(f"this node waits: {answers['alone']}", render.wait_advice(answers))
 
 
@@ -154,7 +156,7 @@ def _corosync_stopped(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("arbiter-refused", ERROR, local=True)
 def _arbiter_refused(answers: Answers, names: Names) -> Iterator[Fault]:
     if "arbiter" in answers and answers["arbiter"]["state"] == "refused":
-        yield Fault(health_text.arbiter(answers["arbiter"]), "`corolistener disk status` shows who has the vote")
+        yield Fault(health_text.describe_arbiter(answers["arbiter"]), "`corolistener disk status` shows who has the vote")
 
 
 @rule("no-master", ERROR)
@@ -165,7 +167,7 @@ def _no_master(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("ledger-closed", ERROR)
 def _ledger_closed(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["ledger"]["waits"] and not hold_text.held(answers):  # to force it open could run the held VMs twice
+    if answers["ledger"]["waits"] and not hold_text.held_nodes(answers):  # to force it open could run the held VMs twice
         remedy = "start the absent nodes; only if their disks are gone for good, `corolistener recover --ledger` forces it open"
         yield Fault(f"the ledger is not open: {answers['ledger']['waits']}", remedy)
 
@@ -205,14 +207,14 @@ def _no_lease(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("arming-incomplete", WARNING)
 def _arming_incomplete(answers: Answers, names: Names) -> Iterator[Fault]:
-    for line in arming_text.exceptions(answers):
-        yield Fault(line, f"repeat `corolistener {'disarm' if render.disarmed(answers) else 'arm'}` when they are members")
+    for line in arming_text.straggler_lines(answers):
+        yield Fault(line, f"repeat `corolistener {'disarm' if render.is_disarmed(answers) else 'arm'}` when they are members")
 
 
 @rule("arbiter-not-ready", WARNING)
 def _arbiter_not_ready(answers: Answers, names: Names) -> Iterator[Fault]:
     if "arbiter" in answers and answers["arbiter"]["state"] in ("off", "not-ready", "bidding"):
-        text = f"the arbiter is not ready: {health_text.arbiter(answers['arbiter'])}"
+        text = f"the arbiter is not ready: {health_text.describe_arbiter(answers['arbiter'])}"
         yield Fault(text, "if that lasts, see `corolistener disk status` on each node")
 
 
@@ -241,4 +243,4 @@ def _ledger_doubted(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("daemon-changing", NOTE, local=True)
 def _daemon_changing(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["mode"] not in ("running", "broken"):
-        yield Fault(f"this daemon is {render.word(render.MODE, answers['mode'])}", "wait for it", answers["node"]["id"])
+        yield Fault(f"this daemon is {render.describe(render.MODE, answers['mode'])}", "wait for it", answers["node"]["id"])

@@ -32,7 +32,8 @@ def _incident_headlines(job: Job, incidents: Findings, names: dict[int, str]) ->
         incident = incidents.find_incident(name)
         if incident is not None and incident.failures:
             yield (
-                f"incident {name}: {incident_text.summed_up(incident.describe_failures(), names, incident.quorum_kept)}; {end}"
+                f"incident {name}: "
+                f"{incident_text.summarize_failures(incident.describe_failures(), names, incident.quorum_kept)}; {end}"
             )
 
 
@@ -50,7 +51,7 @@ def subject_line(found: list[Problem], keys: Sequence[str]) -> str:
 
 def problem_key_lines(keys: Sequence[str], names: dict[int, str]) -> Iterator[str]:
     for key in sorted(map(Key.parse, keys)):
-        name = vm_text.called(names, key.node)
+        name = vm_text.node_name(names, key.node)
         if not key.node:
             yield f"- {key.code}"
         elif key.subject == name:

@@ -17,8 +17,8 @@ def _has_duty_failed(duty: Duty, answers: Answers) -> bool:
 
 
 def _duty_fault(duty: Duty, answers: Answers, names: Names, remedy: str) -> Fault:
-    subject = health_text.topic(duty)
-    return Fault(f"the {subject} {health_text.duty(duty, answers, names.by_id)}", remedy, answers["master"], subject)
+    subject = health_text.duty_name(duty)
+    return Fault(f"the {subject} {health_text.describe_duty(duty, answers, names.by_id)}", remedy, answers["master"], subject)
 
 
 @rule("state-disk-failed", ERROR)
@@ -33,7 +33,7 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     """If no member reaches a storage, the node with the most VMs on it stands for all."""
     failures = answers["health"]["storages"]
     for each in failures:
-        text = health_text.storage(each, names.by_id)
+        text = health_text.describe_failed_storage(each, names.by_id)
         if each["storage"] == mirrors.DIRECTORY and answers.get("mirrors"):
             yield Fault(text, "repair the disks of that node's [vms] mirror_group", each["node"], each["storage"], "mirrors")
         elif each["reached_by"]:
@@ -50,7 +50,7 @@ def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         if each["device"].startswith(f"{mirrors.DIRECTORY}/") and answers.get("mirrors"):
             continue  # a stale copy, which the rules about mirrors report once for all VMs
         remedy = f"`{commands.vm_command('show', each['vm'])}` says what the cluster does"
-        yield Fault(health_text.device(each, names.by_id), remedy, each["node"], each["vm"])
+        yield Fault(health_text.describe_failed_device(each, names.by_id), remedy, each["node"], each["vm"])
 
 
 def _describe_lost_uplink(uplink: LostUplink, names: Names) -> str:
@@ -61,7 +61,10 @@ def _describe_lost_uplink(uplink: LostUplink, names: Names) -> str:
 def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if each["count"]:
-            text = f"{_describe_lost_uplink(each, names)}; cut off: {vm_text.count(each['count'])} ({health_text.named(each)})"
+            text = (
+                f"{_describe_lost_uplink(each, names)}; cut off: "
+                f"{vm_text.format_count(each['count'])} ({health_text.list_affected_vms(each)})"
+            )
             move = f"`corolistener drain {names.as_argument(each['node'])}` or `corolistener vm migrate NAME` moves them"
             yield Fault(text, f"repair the uplink; if that takes long, {move}", each["node"], each["device"])
 
@@ -86,7 +89,7 @@ def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("duty-waits", ERROR)
 def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
     """Only the master knows for which nodes it waits, and an earlier release reports no duties."""
-    waiting = [health_text.topic(each) for each in answers["health"]["duties"] if each["state"] == "waiting"]
+    waiting = [health_text.duty_name(each) for each in answers["health"]["duties"] if each["state"] == "waiting"]
     former = names.join(answers["waits_for"])
     for topic in waiting or (["service"] if former else []):
         text = f"the {topic} waits: it may still run on {former or 'the former master'}"
@@ -149,5 +152,5 @@ def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
 def _heartbeat_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:
         if node["member"] and "disk_error" not in node and node.get("disk") in ("still", "no-path", "unreadable"):
-            text = f"{names(node['id'])} has no heartbeat on the disk: {render.word(render.ON_DISK, node['disk'])}"
+            text = f"{names(node['id'])} has no heartbeat on the disk: {render.describe(render.ON_DISK, node['disk'])}"
             yield Fault(text, "run `corolistener disk status` on that node", node["id"])

@@ -84,7 +84,7 @@ class Lasting:
         """Renew `due` and `explained`."""
         self.problems = status["problems"]
         self.looked_at = now
-        self._all_seen |= _absent_nodes(status) <= set(hold_text.held(status))
+        self._all_seen |= _absent_nodes(status) <= set(hold_text.held_nodes(status))
         if not self._can_judge_problems(status, now, delay_ms):
             self._watched = {key: each for key, each in self._watched.items() if each.due}
             self.due = {}

@@ -45,7 +45,7 @@ def _matching_by_host(
 
 
 def _join_mirror_names(found: list[Seen]) -> str:
-    return mirror_text.listed([each.mirror["name"] for each in found])
+    return mirror_text.join_names([each.mirror["name"] for each in found])
 
 
 def _copies_are_phrase(found: list[Seen], names: Names) -> str:
@@ -91,12 +91,12 @@ def _freeze_cause_and_remedy(answers: Answers, seen: Seen, names: Names) -> tupl
     if seen.copy["state"] != "current":
         remedy = _no_current_copy_advice(seen, names, back)
         return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
-    if seen.other["node"] in hold_text.held(answers):
+    if seen.other["node"] in hold_text.held_nodes(answers):
         return f"for the mirror's link, or for the daemon of {peer}", f"bring that link back; on {peer}, {hold_text.REPAIR}"
     if not answers["quorate"]:
         return f"for {peer}, or for a quorum", back
     if seen.other["node"] not in _member_ids(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
-        return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.waits(answers) else back
+        return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.is_waiting(answers) else back
     return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
 
 
@@ -110,7 +110,7 @@ def _no_current_copy_advice(seen: Seen, names: Names, back: str) -> str:
         return back
     if seen.copy["failing"]:
         return f"{back}; {_host_reset_advice(seen.copy, names)}"
-    return f"{back}; if the writes freeze again and again, {mirror_text.link_test(seen.mirror, names.by_id)}"
+    return f"{back}; if the writes freeze again and again, {mirror_text.link_test_advice(seen.mirror, names.by_id)}"
 
 
 def _disk_repair_advice(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
@@ -138,12 +138,12 @@ def _host_reset_advice(copy: MirrorCopy, names: Names) -> str:
 def _mirror_unusable(answers: Answers, names: Names) -> Iterator[Fault]:
     """The problem belongs to the host that has, or may have, the newest data. A host without a daemon may be using it."""
     daemonless = {each["id"] for each in answers["nodes"] if each["status"] == "joined" and not each["member"]}
-    daemonless.update(hold_text.held(answers))
+    daemonless.update(hold_text.held_nodes(answers))
     for node, found in _matching_by_host(answers, _is_the_missing_copy) if answers["quorate"] else ():
         if node in daemonless:
             continue
         first = found[0]
-        states = "; ".join(mirror_text.sentence(first.mirror, each, names.by_id) for each in (first.copy, first.other))
+        states = "; ".join(mirror_text.describe_copy(first.mirror, each, names.by_id) for each in (first.copy, first.other))
         yield Fault(
             f"no member has a current copy of {_join_mirror_names(found)}: {states}",
             _unusable_mirror_advice(answers, first, names),
@@ -223,8 +223,8 @@ def _mirror_unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
         first = found[0]
         name = first.mirror["name"]
         text = f"{names(node)}'s copy of {name} has unreadable sectors, so {names(first.other['node'])}'s is not rebuilt"
-        remedy = mirror_text.past_unreadable(name, names(node)) + _other_mirrors_hint(found)
-        yield Fault(f"{text}: {mirror_text.sectors(mirror_text.unreadable(first.copy))}", remedy, node)
+        remedy = mirror_text.unreadable_advice(name, names(node)) + _other_mirrors_hint(found)
+        yield Fault(f"{text}: {mirror_text.format_sectors(mirror_text.unreadable_runs(first.copy))}", remedy, node)
 
 
 @rule("mirror-disk-slow", WARNING)
@@ -254,7 +254,7 @@ def _mirror_differs(answers: Answers, names: Names) -> Iterator[Fault]:
     ):
         first = found[0]
         name = first.mirror["name"]
-        amount = mirror_text.amount(sum(each.mirror["scrub"]["differing"] for each in found))
+        amount = mirror_text.format_bytes(sum(each.mirror["scrub"]["differing"] for each in found))
         text = (
             f"a scrub has found that the copies of {_join_mirror_names(found)} differ: "
             f"in {amount}; `journalctl -k` has the sectors"
@@ -330,7 +330,7 @@ def _mirror_kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
         if first.copy["apart"] == "breaking":
             why = f"the resyncs keep breaking, and pause for {render.duration(1000 * first.copy['pause_s'])}"
             disk = f"if it does, see `journalctl -k` for a hanging disk on {names(node)}"
-            remedy = f"{mirror_text.link_test(first.mirror, names.by_id)}; {disk}; then {repair} ends the pause"
+            remedy = f"{mirror_text.link_test_advice(first.mirror, names.by_id)}; {disk}; then {repair} ends the pause"
         hosts = tuple(sorted({each.other["node"] for each in found}))
         yield Fault(
             f"{_copies_are_phrase(alike, names)} kept apart: {why}", remedy + _other_mirrors_hint(found), node, hosts=hosts
@@ -343,7 +343,7 @@ def _mirror_behind(answers: Answers, names: Names) -> Iterator[Fault]:
         text = f"{_copies_are_phrase(found, names)} behind"
         remedy = f"if no resync begins, see {LIST} and `journalctl -k`"
         sources = sorted({each.other["node"] for each in found})
-        if progress := mirror_text.joint_progress([each.copy for each in found]):
+        if progress := mirror_text.format_slowest_progress([each.copy for each in found]):
             text += f": {progress}"
             remedy = f"wait, and keep {names.join(sources)} running until the resync has ended"
         elif node not in _member_ids(answers):
@@ -371,7 +371,7 @@ def _mirror_missing(answers: Answers, names: Names) -> Iterator[Fault]:
             remedy = "run `corolistener check` there: it needs [vms] mirror_group, and LVM must answer"
         elif sources := [each.other for each in found if each.other["read_percent"] is not None]:
             furthest = max(sources, key=lambda each: each["read_percent"] or 0)
-            why = f"{names(furthest['node'])} first reads the source: {mirror_text.read_progress(furthest)}"
+            why = f"{names(furthest['node'])} first reads the source: {mirror_text.format_read_progress(furthest)}"
             remedy = f"wait, and keep {names(furthest['node'])} running until the resync has ended"
         yield Fault(f"{_copies_are_phrase(found, names)} missing: {why}", remedy, node)
 
@@ -392,7 +392,7 @@ def _mirror_kept(answers: Answers, names: Names) -> Iterator[Fault]:
 def _mirror_host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
     """A successor needs the other copy. Without it, `mirror-unusable` has the remedy."""
     if found := [each for each in _host_views(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
-        room = vm_text.memory(sum(each.mirror["size"] for each in found) >> 20)
+        room = vm_text.format_mib(sum(each.mirror["size"] for each in found) >> 20)
         text = f"there is no second copy of {_join_mirror_names(found)}: its host was removed, and no member can succeed it"
         needed = f"more than {room} free and the same sector size"
         yield Fault(text, f"join a host whose [vms] mirror_group has {needed}, and it gets the data by itself")
@@ -425,7 +425,7 @@ def _mirror_unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: it.copy["node"] == it.mirror["owner"], ("creating", "filling")):
         mirror = found[0].mirror
         text = f"the creation of {_join_mirror_names(found)} is not finished"
-        if progress := mirror_text.joint_progress([copy for each in found for copy in each.mirror["copies"]]):
+        if progress := mirror_text.format_slowest_progress([copy for each in found for copy in each.mirror["copies"]]):
             text += f": {progress}"
         words = ["corolistener", "mirror", "create", mirror["name"], f"{(mirror['size'] - mirror['snapshots']) >> 20}M"]
         if mirror["snapshots"]:

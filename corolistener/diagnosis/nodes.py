@@ -13,7 +13,7 @@ def _unproven_debts(answers: Answers) -> list[Debt]:
     """Return the lost nodes whose VMs wait for a proof. Without a quorum, it may be this node that is lost."""
     if not answers["quorate"]:
         return []
-    held = hold_text.held(answers)
+    held = hold_text.held_nodes(answers)
     return [debt for debt in answers["owed"] if debt["proof"] is None and debt["node"] not in held]
 
 
@@ -59,19 +59,19 @@ def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("proof-missing", ERROR)
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for debt in _unproven_debts(answers):
-        node, details = debt["node"], [f"{vm_text.count(debt['vms'])} waiting"]
+        node, details = debt["node"], [f"{vm_text.format_count(debt['vms'])} waiting"]
         if debt["agent_waits_ms"]:
-            grace = f"{render.at_most(debt['grace_ms'])} more" if "grace_ms" in debt else "time"
+            grace = f"{render.upper_limit(debt['grace_ms'])} more" if "grace_ms" in debt else "time"
             details.append(f"it gets {grace} to appear, after a start or an outage of the network")
         if "limit_ms" in debt:
-            details.append(f"a timeout proves it in {render.at_most(debt['limit_ms'])}")
+            details.append(f"a timeout proves it in {render.upper_limit(debt['limit_ms'])}")
         if "agent_said" in debt:
             details.append(f"its fence agent failed: {debt['agent_said']}")
-        details += (line for each in answers["nodes"] if each["id"] == node for line in why_text.on_disk(each))
+        details += (line for each in answers["nodes"] if each["id"] == node for line in why_text.disk_heartbeat_lines(each))
         if "witness" in debt:
-            details.append(f"its fence agent waits for {render.at_most(debt['witness_ms'])}: {debt['witness']}")
-        remedy = f"bring {names(node)} or its network back; only {why_text.confirm(node, names.by_id)}"
-        if render.waits(answers):
+            details.append(f"its fence agent waits for {render.upper_limit(debt['witness_ms'])}: {debt['witness']}")
+        remedy = f"bring {names(node)} or its network back; only {why_text.fence_confirm_advice(node, names.by_id)}"
+        if render.is_waiting(answers):
             remedy = render.wait_advice(answers)
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
@@ -102,10 +102,13 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
         starting = node["id"] == answers["node"]["id"] and node["status"] == "joined"
         if node["member"] or starting or node.get("held") or "refused_protocol" in node or node["id"] in unproven:
             continue
-        details = [f"it {why_text.missing(node).replace(': ', ', so ')}"]
-        if answers["quorate"] and (proof := node_text.proof(node, answers)):
-            details = [f"it runs nothing ({render.word(render.PROOF, proof)})"]
-        text = f"{names(node['id'])} is {node_text.state(node, answers)}: {'; '.join([*details, *why_text.on_disk(node)])}"
+        details = [f"it {why_text.explain_absence(node).replace(': ', ', so ')}"]
+        if answers["quorate"] and (proof := node_text.proof_kind(node, answers)):
+            details = [f"it runs nothing ({render.describe(render.PROOF, proof)})"]
+        text = (
+            f"{names(node['id'])} is {node_text.describe_state(node, answers)}: "
+            f"{'; '.join([*details, *why_text.disk_heartbeat_lines(node)])}"
+        )
         remedy = "start corolistener there" if node["status"] == "joined" else "bring it back"
         yield Fault(text, f"{remedy}; see `corolistener why node {names.as_argument(node['id'])}`", node["id"])
 
@@ -115,7 +118,7 @@ def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
     awaits = answers["info"]["awaits"] if "info" in answers else {}
     for node in answers["nodes"]:
         if "disallowed" in node["why"] and answers.get("hold") != "holds":
-            remedy = render.word(render.AWAITS, awaits.get(str(node["id"]), "verdict"))
+            remedy = render.describe(render.AWAITS, awaits.get(str(node["id"]), "verdict"))
             yield Fault(f"{names(node['id'])} is disallowed: {render.WHY['disallowed']}", remedy, node["id"])
 
 
@@ -126,7 +129,7 @@ def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
             remedy = "see `systemctl status libvirtd` there"
             if each["why"] == "disk-lost":
                 remedy = f"{health_text.RECONNECTS} repair its path to the disk"
-            text = f"{names(each['id'])} takes no VMs: {render.word(render.CLOSED, each['why'])}"
+            text = f"{names(each['id'])} takes no VMs: {render.describe(render.CLOSED, each['why'])}"
             yield Fault(text, remedy, each["id"], kind=each["why"])
 
 
@@ -150,5 +153,5 @@ def _node_in_maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
         elif maintenance["drained"]:
             how = "drained"
         by = f", by {maintenance['by']}" if maintenance["by"] else ""
-        text = f"{names(each['id'])} is in maintenance: {how}{by}; {vm_text.count(each['vms'])} there"
+        text = f"{names(each['id'])} is in maintenance: {how}{by}; {vm_text.format_count(each['vms'])} there"
         yield Fault(text, remedy, each["id"], kind=kind)

@@ -43,7 +43,7 @@ def fetch_diagnosis(request: Request) -> Diagnosed:
     if layout is not None:
         from corolistener.text import tolerance  # it imports the planner, which a cluster without VMs does not need
 
-        answers["tolerance"] = tolerance.summary(layout)
+        answers["tolerance"] = tolerance.compute_summary(layout)
     return with_problems(answers)
 
 
@@ -89,4 +89,4 @@ def node_problem_level(found: list[Problem], node: int) -> str:
 def healthy_duties(status: Diagnosed) -> list[tuple[str, str]]:
     """Return the topic and the state of each duty of the master that has no problem."""
     troubled = {each["subject"] for each in status["problems"] if each["code"].startswith("duty-")}
-    return [(topic, text) for topic, text in health_text.duties(status, Names(status).by_id) if topic not in troubled]
+    return [(topic, text) for topic, text in health_text.describe_duties(status, Names(status).by_id) if topic not in troubled]

@@ -15,14 +15,14 @@ class Names:
     """The names of the nodes. Calling it returns the name of one node."""
 
     def __init__(self, answers: Answers) -> None:
-        self.by_id = vm_text.names_of([*(answers["vms"]["nodes"] if "vms" in answers else ()), *answers["nodes"]])
+        self.by_id = vm_text.node_names([*(answers["vms"]["nodes"] if "vms" in answers else ()), *answers["nodes"]])
 
     def __call__(self, node: int | None) -> str:
-        return vm_text.called(self.by_id, node)
+        return vm_text.node_name(self.by_id, node)
 
     def join(self, nodes: Iterable[int]) -> str:
         """Return `n1, n2 and n3`."""
-        return vm_text.enumerated([self(node) for node in nodes])
+        return vm_text.join_words([self(node) for node in nodes])
 
     def as_argument(self, node: int) -> str:
         """Return the node as an argument of a command."""

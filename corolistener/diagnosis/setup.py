@@ -52,7 +52,7 @@ def _config_differs(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("config-rolled-back", WARNING)
 def _config_rolled_back(answers: Answers, names: Names) -> Iterator[Fault]:
     if told := answers["rolled_back"]:
-        how = render.rolled_back(told, {node: names(node) for node in told["lost"]})
+        how = render.describe_rollback(told, {node: names(node) for node in told["lost"]})
         text = f"corosync.conf was rolled back: version {told['version']} is {how}"
         yield Fault(text, "correct the change before you repeat it; this is shown for a day")
 
@@ -60,7 +60,7 @@ def _config_rolled_back(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("cloud-ip-appeared", WARNING, local=True)
 def _cloud_ip_appeared(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["address"]["appeared"] if answers["address"] else ():
-        text = f"the cloud IP has appeared on this node: {render.appeared(each)}"
+        text = f"the cloud IP has appeared on this node: {render.describe_stray_cloud_ip(each)}"
         yield Fault(text, "remove it from the network settings", answers["node"]["id"], each["device"])
 
 

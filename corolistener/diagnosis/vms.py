@@ -75,7 +75,7 @@ def names_with_problem(answers: Answers, code: str) -> frozenset[str] | None:
 def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
     """Describe a group by the VMs that it names. `otherwise`: the reason of a VM that has none of its own."""
     vms, count = group["vms"], group["count"]
-    reasons = {vm["name"]: "; ".join(vm_text.reasons(vm, names.by_id)) or otherwise for vm in vms}
+    reasons = {vm["name"]: "; ".join(vm_text.describe_problems(vm, names.by_id)) or otherwise for vm in vms}
     if len(set(reasons.values())) > 1:
         why = "; ".join(f"{name}: {reason}" for name, reason in reasons.items() if reason)
     else:
@@ -84,7 +84,7 @@ def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") 
         subject = vms[0]["name"]
         text, remedy = f"{subject} on {names(vms[0]['node'])} is {state}", f"see `{commands.vm_command('show', subject)}`"
     else:
-        subject, some = vm_text.count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
+        subject, some = vm_text.format_count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
         text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST
     if group["kind"] == "mirror":
         remedy = f"see {mirrors.LIST}"
@@ -147,8 +147,8 @@ def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("vms-misplaced", WARNING)
 def _vms_misplaced(answers: Answers, names: Names) -> Iterator[Fault]:
     if "vms" in answers and (count := answers["vms"]["misplaced"]):
-        text = f"{vm_text.count(count)} {'runs' if count == 1 else 'run'} against a placement rule"
-        yield Fault(text, f"{LIST} and `corolistener balance --dry-run`", subject=vm_text.count(count))
+        text = f"{vm_text.format_count(count)} {'runs' if count == 1 else 'run'} against a placement rule"
+        yield Fault(text, f"{LIST} and `corolistener balance --dry-run`", subject=vm_text.format_count(count))
 
 
 def _single_losses(answers: Answers) -> list[Loss]:
@@ -161,7 +161,7 @@ def _single_losses(answers: Answers) -> list[Loss]:
 
 @rule("failover-blocked", WARNING)
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
-    held = names.join(hold_text.held(answers))
+    held = names.join(hold_text.held_nodes(answers))
     for each in failover_obstacles(answers, names):
         remedy = f"repair the daemon on {held} first" if held else each.remedy
         yield Fault(f"a failover is not certain: {each.text}", remedy, kind=each.kind)
@@ -187,9 +187,9 @@ def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
     short = answers["tolerance"]["short"] if "tolerance" in answers and not mirrors.are_reports_awaited(answers) else []
     stale = {loss["lose"][0] for loss in _single_losses(answers) for gap in loss["gaps"] if gap["why"] == "mirror-behind"}
     short = [each for each in short if each["node"] not in stale]  # those VMs lack a copy, not room
-    losses = [f"if {names(each['node'])} were lost, {vm_text.unfitting(each['vms'])}" for each in short[:NODES_MOST]]
+    losses = [f"if {names(each['node'])} were lost, {vm_text.format_unfit_count(each['vms'])}" for each in short[:NODES_MOST]]
     if rest := [names(each["node"]) for each in short[NODES_MOST:]]:
-        losses.append(f"the VMs of {vm_text.enumerated(rest, NODES_MOST)} would not all fit either")
+        losses.append(f"the VMs of {vm_text.join_words(rest, NODES_MOST)} would not all fit either")
     if losses:
         yield Fault(f"not all VMs can fail over: {'; '.join(losses)}", "see `corolistener plan --any 1`")
 
@@ -212,5 +212,5 @@ def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("vms-pinned", NOTE)
 def _vms_pinned(answers: Answers, names: Names) -> Iterator[Fault]:
     if pinned := answers["tolerance"]["pinned"] if "tolerance" in answers else []:
-        text = f"{vm_text.enumerated(pinned, vm_text.NAMED_MOST)} cannot fail over"
-        yield Fault(text, "`corolistener plan --any 1` says why", subject=vm_text.count(len(pinned)))
+        text = f"{vm_text.join_words(pinned, vm_text.NAMED_MOST)} cannot fail over"
+        yield Fault(text, "`corolistener plan --any 1` says why", subject=vm_text.format_count(len(pinned)))

@@ -34,7 +34,7 @@ class Fleet:
     """The VMs of one `Snapshot.revision`, the most urgent first. Judging thousands of VMs is too slow for every request."""
 
     def __init__(self, snapshot: Snapshot) -> None:
-        names = vm_text.names_of(snapshot.carriers.values())
+        names = vm_text.node_names(snapshot.carriers.values())
         self.revision = snapshot.revision
         self.rows = sorted((vm_row(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
         self.troubled = [row for row in self.rows if level_of_vm(row.vm) or (row.reasons and row.vm["on"])]
@@ -47,8 +47,8 @@ class Fleet:
 
 def vm_row(vm: Vm, names: dict[int, str]) -> VmRow:
     """Return the row of a VM. It has the tone of its problem."""
-    state = vm_text.state(vm)
-    reasons = tuple(vm_text.reasons(vm, names))
+    state = vm_text.state_word(vm)
+    reasons = tuple(vm_text.describe_problems(vm, names))
     if not reasons and state == "in-doubt":
         reasons = (vm_text.IN_DOUBT,)
     level = level_of_vm(vm)
@@ -69,12 +69,12 @@ class NodeRow(NamedTuple):
 
 def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     """Return the rows of all nodes. A node has the tone of its most urgent problem."""
-    names, found = vm_text.names_of(status["nodes"]), []
+    names, found = vm_text.node_names(status["nodes"]), []
     for node in cluster_and_node_facts(status, list(snapshot.carriers.values()))[1]:
         level, carrier, used = node_problem_level(status["problems"], node["id"]), node["carrier"], None
         if carrier and node["member"] and (memory := carrier["memory_mib"]):
             used = max(0, 100 - 100 * (carrier["free_mib"] or 0) // memory)
-        state, master = node_text.state(node, status, level), node["id"] == status["master"]
+        state, master = node_text.describe_state(node, status, level), node["id"] == status["master"]
         found.append(NodeRow(node["id"], names[node["id"]], state, LEVELS[level], master, used, node))
     return found
 

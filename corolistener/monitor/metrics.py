@@ -137,7 +137,7 @@ class Metrics(Collector):
             yield from _build_gauges("", [("up", [""], False)])
             return
         cluster, names = status["cluster"], _unique_node_labels(snapshot, status)
-        me = vm_text.called(names, status["node"]["id"])
+        me = vm_text.node_name(names, status["node"]["id"])
         if not snapshot.reachable:
             yield from _build_gauges(cluster, [("up", [me], False)])
             return
@@ -204,7 +204,7 @@ def _has_quorum_and_lease(status: Status) -> bool:
 
 def _unique_node_labels(snapshot: Snapshot, status: Status) -> dict[int, str]:
     """Return the label of each node. Prometheus drops samples with equal labels, so equal names get their ids."""
-    names = vm_text.names_of([*snapshot.carriers.values(), *status["nodes"]])
+    names = vm_text.node_names([*snapshot.carriers.values(), *status["nodes"]])
     uses = Counter(names.values())
     return {node: name if uses[name] == 1 else f"{name} ({node})" for node, name in names.items()}
 
@@ -265,18 +265,18 @@ def _process_metrics(snapshot: Snapshot, status: Status, labels: Mapping[str, st
 
 
 def _cluster_samples(status: Status) -> Iterator[Sample]:
-    yield "panic", [], status["panic"] is not None and not render.disarmed(status)
-    yield "disarmed", [], render.disarmed(status)
+    yield "panic", [], status["panic"] is not None and not render.is_disarmed(status)
+    yield "disarmed", [], render.is_disarmed(status)
     yield "ledger_open", [], status["ledger"]["open"]
     yield "watching_paused", [], bool(status["health"]["paused_by"])
     for each in status["health"]["duties"]:
-        yield "duty_working", [each["duty"]], health_text.works(each)
+        yield "duty_working", [each["duty"]], health_text.is_duty_working(each)
         yield "duty_recent_failures", [each["duty"]], each["failures"]
 
 
 def _node_samples(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
     health, unproven = status["health"], {each["node"] for each in status["owed"] if each["proof"] is None}
-    unproven.difference_update(hold_text.held(status))
+    unproven.difference_update(hold_text.held_nodes(status))
     failures = {
         "node_ring_links_down": Counter(node for each in health["links"] for node in (each["node"], each["other"])),
         "node_uplinks_down": Counter(each["node"] for each in health["uplinks"]),
@@ -296,7 +296,7 @@ def _node_samples(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
 
 def _database_samples(status: Status, names: dict[int, str]) -> Iterator[Sample]:
     for each in status["database"]["replicas"] if status["database"] is not None else ():
-        label, state = [vm_text.called(names, each["node"])], each["state"]
+        label, state = [vm_text.node_name(names, each["node"])], each["state"]
         yield "database_primary", label, state == "primary"
         yield "database_replica_healthy", label, None if state == "unknown" else state in ("primary", "streaming")
         yield "database_replica_lag_bytes", label, each["lag_bytes"]
@@ -306,7 +306,7 @@ def _database_samples(status: Status, names: dict[int, str]) -> Iterator[Sample]
 def _mirror_samples(status: Status, names: dict[int, str]) -> Iterator[Sample]:
     copies = [copy for each in status.get("mirrors", ()) if each["stage"] == "ready" for copy in each["copies"]]
     for node in sorted({each["node"] for each in copies}):
-        label = vm_text.called(names, node)
+        label = vm_text.node_name(names, node)
         own = [each for each in copies if each["node"] == node]
         for state in mirror_text.STATES:
             yield "node_mirror_copies", [label, state], sum(each["state"] == state for each in own)
@@ -332,7 +332,7 @@ def _vm_samples(snapshot: Snapshot) -> Iterator[Sample]:
     waiting = defaultdict[str, list[int]](list, {reason: [] for reason in REASONS})
     for vm in filter(is_waiting_to_run, snapshot.vms.values()):
         if vm["state"] != "held":
-            waiting[vm["why"] or vm_text.state(vm)].append(ages.get(vm["name"], 0))
+            waiting[vm["why"] or vm_text.state_word(vm)].append(ages.get(vm["name"], 0))
     for reason, waited_ms in waiting.items():
         yield "vms_waiting", [reason], len(waited_ms)
         yield "vms_waiting_longest_seconds", [reason], max(waited_ms, default=0) / 1000

@@ -41,7 +41,7 @@ class View:
     def __init__(self, snapshot: Snapshot, status: Status, fleet: cluster.Fleet, questions: Questions, query: Query) -> None:
         self.snapshot, self.fleet, self._questions, self._query = snapshot, fleet, questions, query
         self.status = snapshot.diagnose(status)
-        self.names = vm_text.names_of(status["nodes"])
+        self.names = vm_text.node_names(status["nodes"])
         self.nodes = cluster.node_rows(self.status, snapshot)
 
     def query_parameter(self, name: str) -> str:
@@ -91,7 +91,7 @@ class View:
             "row": row,
             "problems": [each for each in group_by_cause(self.status["problems"]) if each.concerns_node(row.id)],
             "duties": healthy_duties(self.status) if row.master else [],
-            "replica": next((database_text.replica(each) for each in replicas if each["node"] == row.id), ""),
+            "replica": next((database_text.describe_replica(each) for each in replicas if each["node"] == row.id), ""),
             "paged": self._paginate(self.fleet.on.get(row.id, [])),
             "events": await self._fetch_events(node=row.id, most=40),
         }
@@ -133,15 +133,15 @@ class View:
     async def events(self) -> Data:
         answer, words = await self._fetch_events(), self.query_parameter("text").casefold().split()
         shown = {"all": lambda _: True, "problems": lambda each: each["severity"] != "INFO"}.get(
-            self.query_parameter("show"), event_text.told
+            self.query_parameter("show"), event_text.is_noteworthy
         )
         events = [each for each in filter(shown, (answer.value or {}).get("events", ())) if self._mentions_all(each, words)]
         return {"events": answer, "shown": events}
 
     def _mentions_all(self, event: Event, words: list[str]) -> bool:
         text = (
-            f"{vm_text.called(self.names, event['node'])} {event['code']} {event_text.sentence(event, self.names)}".casefold()
-        )
+            f"{vm_text.node_name(self.names, event['node'])} {event['code']} {event_text.describe_event(event, self.names)}"
+        ).casefold()
         return all(word in text for word in words)
 
     async def plan(self) -> Data:
@@ -209,11 +209,11 @@ class Pages:
         self._templates.filters |= {
             "said": _mark_up_commands,
             "ago": _format_age,
-            "memory": vm_text.memory,
+            "memory": vm_text.format_mib,
             "duration": render.duration,
         }
         self._templates.filters["clock"] = _format_time_or_date
-        self._templates.tests["told"] = event_text.told
+        self._templates.tests["told"] = event_text.is_noteworthy
         self._templates.filters["quoted"] = lambda text: urlencode({"": text}, errors="replace")[1:]
         for name in self._templates.list_templates():
             self._templates.get_template(name)

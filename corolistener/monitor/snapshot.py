@@ -54,7 +54,7 @@ class Snapshot:
     - `taken`: when `status` arrived, by time.monotonic().
     - `error`: why the daemon is unreachable; '' if it answers.
     - `vms`, `carriers`: by name, sorted, and by node id. `listed` is False until they have arrived.
-    - `states`: the number of VMs by `vm_text.state`.
+    - `states`: the number of VMs by `vm_text.state_word`.
     - `revision`: grows whenever the VMs were fetched.
     - `tolerance`: None without a quorum or without VMs.
     - `summary`, `failover`: further input of the diagnosis; None before the first answer.
@@ -231,7 +231,7 @@ class Watcher:
             vms=dict(sorted(vms.items())),
             carriers={each["id"]: each for each in summary["nodes"]},
             unmanaged=summary["unmanaged"],
-            states=Counter(map(vm_text.state, vms.values())),
+            states=Counter(map(vm_text.state_word, vms.values())),
             revision=self.snapshot.revision + 1,
         )
 
@@ -247,7 +247,7 @@ class Watcher:
         except RequestRefused:  # no quorum, or the ledger is not open
             layout = None
         if self._record_basis("layout", layout):
-            self._update_snapshot(tolerance=layout and await run_in_thread(lambda: tolerance.summary(layout)))
+            self._update_snapshot(tolerance=layout and await run_in_thread(lambda: tolerance.compute_summary(layout)))
 
     async def _refresh_events(self, daemon: aio.Client) -> None:
         with contextlib.suppress(RequestRefused):  # `_refresh_incidents` reports why

@@ -81,11 +81,11 @@ class Picture:
             proofs = (each for each in report["timeline"] if each["code"] == "proven" and each["fields"]["node"] == str(node))
             if proof := next(proofs, None):
                 bar = self._make_bar(0, proof["ms"], render.duration(max(0, proof["ms"]) + 50))
-                lanes.append(Lane(vm_text.called(self._names, node), [bar], "until the proof", node=True))
+                lanes.append(Lane(vm_text.node_name(self._names, node), [bar], "until the proof", node=True))
             else:
                 held = any(each["code"] == "node-held" and each["fields"]["node"] == str(node) for each in report["timeline"])
                 bar = self._make_bar(0, None, "held" if held else "lost")
-                lanes.append(Lane(vm_text.called(self._names, node), [bar], node=True))
+                lanes.append(Lane(vm_text.node_name(self._names, node), [bar], node=True))
         return lanes
 
     def _manager_lanes(self, periods: list[Downtime]) -> list[Lane]:
@@ -105,18 +105,18 @@ class Picture:
             name = worst["vm"] if len(group) == 1 else ""
             bars = [self._make_bar(worst["down_ms"], worst["up_ms"], _downtime_label(worst))]
             then = self._describe_new_nodes(group) if worst["state"] == "running" or worst["up_ms"] is None else worst["state"]
-            lanes.append(Lane(name or vm_text.count(len(group)), bars, then, name))
+            lanes.append(Lane(name or vm_text.format_count(len(group)), bars, then, name))
         return lanes
 
     def _describe_new_nodes(self, periods: list[Outage] | list[Downtime]) -> str:
         nodes = {each["node"] for each in periods if each["up_ms"] is not None}
         if len(nodes) > 1:
             return f"then on {len(nodes)} nodes"
-        return f"then on {vm_text.called(self._names, nodes.pop())}" if nodes else ""
+        return f"then on {vm_text.node_name(self._names, nodes.pop())}" if nodes else ""
 
 
 def _downtime_label(period: Outage | Downtime) -> str:
-    return "down" if period["up_ms"] is None else incident_text.downtime(period).replace("at most", "≤")
+    return "down" if period["up_ms"] is None else incident_text.format_downtime(period).replace("at most", "≤")
 
 
 def _tick_label(ms: int) -> str:

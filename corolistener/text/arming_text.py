@@ -25,69 +25,72 @@ ABSENT = {
 """The text for each proof that an absent node has or needs."""
 
 
-def _called(nodes: Iterable[int], status: Status) -> str:
-    names = vm_text.names_of(status["nodes"])
-    return vm_text.enumerated([vm_text.called(names, node) for node in nodes])
+def _join_node_names(nodes: Iterable[int], status: Status) -> str:
+    names = vm_text.node_names(status["nodes"])
+    return vm_text.join_words([vm_text.node_name(names, node) for node in nodes])
 
 
-def disarmed(answer: Followed, before: Status, after: Status) -> Iterator[str]:
+def disarm_lines(answer: Followed, before: Status, after: Status) -> Iterator[str]:
     """Yield the output of `disarm`. The verdict is the last line."""
     if before["panic"] is not None:
-        yield "the cluster was disarmed already" if render.disarmed(before) else "the panic now ends with `corolistener arm`"
+        yield "the cluster was disarmed already" if render.is_disarmed(before) else "the panic now ends with `corolistener arm`"
     absent = [node["id"] for node in after["nodes"] if not node["member"] and node["id"] not in answer["late"]]
     if absent:
-        yield f"not a member: {_called(absent, after)}; a node stands down when it joins"
+        yield f"not a member: {_join_node_names(absent, after)}; a node stands down when it joins"
     if fed := [node["id"] for node in after["nodes"] if node.get("disarmed") == "fed"]:
-        yield f"warning: on {_called(fed, after)}, {render.DISARMED['fed']}"
-    if held := [node for node in hold_text.held(after) if node in answer["late"]]:
-        yield f"held: {_called(held, after)}; work on the network would reset a held host; {hold_text.REPAIR}"
+        yield f"warning: on {_join_node_names(fed, after)}, {render.DISARMED['fed']}"
+    if held := [node for node in hold_text.held_nodes(after) if node in answer["late"]]:
+        yield f"held: {_join_node_names(held, after)}; work on the network would reset a held host; {hold_text.REPAIR}"
         yield "the members stay disarmed until `corolistener arm`"
     if "mirrors" in after:
         yield "warning: writes to a mirror still freeze while its link is down and the hosts do not reach each other"
-    yield _verdict(answer, after)
+    yield _disarm_verdict(answer, after)
 
 
-def _verdict(answer: Followed, after: Status) -> str:
+def _disarm_verdict(answer: Followed, after: Status) -> str:
     again = "do not begin the work; repeat the command to wait again"
     if not answer["in_force"]:
         return f"NOT disarmed yet: a majority has not stored the request; {again}"
     if answer["late"]:
-        return f"NOT stood down yet: {_called(answer['late'], after)}; {again}"
+        return f"NOT stood down yet: {_join_node_names(answer['late'], after)}; {again}"
     return "disarmed: all members have stood down, and no VM is protected until `corolistener arm`"
 
 
-def exceptions(status: Status) -> Iterator[str]:
+def straggler_lines(status: Status) -> Iterator[str]:
     """Yield a line for the nodes that have not followed `disarm` or `arm`, or whose watchdog cannot be stopped."""
-    ordered = render.disarmed(status)
+    ordered = render.is_disarmed(status)
     steps = {node["id"]: node.get("disarmed", "") for node in status["nodes"]}
     for step in sorted(set(steps.values()) - {"down" if ordered else ""}):
-        nodes = _called((node for node in steps if steps[node] == step), status)
+        nodes = _join_node_names((node for node in steps if steps[node] == step), status)
         if ordered:
-            yield f"{nodes}: {render.word(render.DISARMED, step) if step in ('asked', 'fed') else 'it has not stood down'}"
+            yield f"{nodes}: {render.describe(render.DISARMED, step) if step in ('asked', 'fed') else 'it has not stood down'}"
         else:
             yield f"{nodes}: not armed since `corolistener arm`; only a fence agent or an operator can prove it off"
 
 
-def compared(answer: Armed, status: Status) -> Iterator[str]:
+def comparison_lines(answer: Armed, status: Status) -> Iterator[str]:
     """Yield what `arm` has found."""
-    rows = [(each["vm"], _called([each["node"]], status), render.word(FINDINGS, each["found"])) for each in answer["found"]]
+    rows = [
+        (each["vm"], _join_node_names([each["node"]], status), render.describe(FINDINGS, each["found"]))
+        for each in answer["found"]
+    ]
     if rows:
         yield from render.table([("vm", "node", "found"), *rows])
     if more := answer["differing"] - len(rows):
         yield f"and {more} more: see `corolistener vm list`"
     for each in answer["absent"]:
-        name = _called([each["node"]], status)
-        if each["node"] in hold_text.held(status):
+        name = _join_node_names([each["node"]], status)
+        if each["node"] in hold_text.held_nodes(status):
             yield f"{name} {hold_text.HELD}; {hold_text.REPAIR}"
         else:
-            yield f"{name} is absent: {render.word(ABSENT, each['proof'])}"
+            yield f"{name} is absent: {render.describe(ABSENT, each['proof'])}"
     yield f"VMs that are as the ledger says: {answer['agreeing']}; differences: {answer['differing']}"
 
 
-def armed(answer: Armed, before: Status) -> str:
+def arm_verdict(answer: Armed, before: Status) -> str:
     """Return the verdict of `arm`."""
     if not answer["in_force"]:
         return "NOT armed yet: a majority has not stored the request; see `corolistener status`"
     if answer["late"]:
-        return f"armed, but NOT yet on {_called(answer['late'], before)}: repeat the command to wait again"
+        return f"armed, but NOT yet on {_join_node_names(answer['late'], before)}: repeat the command to wait again"
     return "armed: all members protect their VMs again" if before["panic"] else "the cluster was armed already"

@@ -27,23 +27,23 @@ STATES = {
 """The state of a PostgreSQL server (core/status/database)."""
 
 
-def replica(each: Replica) -> str:
+def describe_replica(each: Replica) -> str:
     """Return the state of a server, its lag, and the reason if it is not well."""
     lag = ""
     if each["lag_bytes"] is not None:
         lag = f", lag {format_bytes(each['lag_bytes'])}" + (f" or {render.duration(each['lag_ms'])}" if each["lag_ms"] else "")
-    return render.word(STATES, each["state"]) + lag + (f": {each['why']}" if each["why"] else "")
+    return render.describe(STATES, each["state"]) + lag + (f": {each['why']}" if each["why"] else "")
 
 
-def lines(status: Status, warnings: bool = True) -> Iterator[str]:
+def status_lines(status: Status, warnings: bool = True) -> Iterator[str]:
     """Yield one line about the database, one for each server, and the warnings. Yields nothing without a database."""
     if (database := status["database"]) is None:
         return
-    names, count = vm_text.names_of(status["nodes"]), database["synchronous"]
+    names, count = vm_text.node_names(status["nodes"]), database["synchronous"]
     mode = f"synchronous replication to {count} of its standbys" if count else "asynchronous replication"
     yield ("no primary is known; " if database["primary"] is None else "") + mode
     for each in database["replicas"]:
         kept = f"; keeps replaced data ({each['kept']})" if each["kept"] else ""
-        yield f"{vm_text.called(names, each['node'])}: {replica(each)}{kept}"
+        yield f"{vm_text.node_name(names, each['node'])}: {describe_replica(each)}{kept}"
     for warning in database["warnings"] if warnings else ():
         yield f"warning: {warning}"

@@ -60,18 +60,18 @@ ROUTINE = frozenset(
 UNSAID = frozenset(("ring", "generation", "sha", "pid"))
 
 
-def told(event: Event) -> bool:
+def is_noteworthy(event: Event) -> bool:
     """Return whether an event belongs into a short list."""
     return event["code"] not in ROUTINE or event["severity"] != "INFO"
 
 
-def sentence(event: Event, names: dict[int, str]) -> str:
+def describe_event(event: Event, names: dict[int, str]) -> str:
     """Return what has happened, with the names of the nodes."""
     code = event["code"]
     fields = {key: value for key, value in incident_text.named_fields(event, names).items() if value}
     why = f": {fields.pop('why')}" if "why" in fields else ""
     if "proof" in fields:
-        fields["proof"] = render.word(render.PROOF, fields["proof"])
+        fields["proof"] = render.describe(render.PROOF, fields["proof"])
     if code in SENTENCES and all(key in fields for _, key, _, _ in Formatter().parse(SENTENCES[code]) if key):
         return SENTENCES[code].format_map(fields) + why
     meaning = CATALOGUE[code].meaning.partition(". ")[0].removesuffix(".") if code in CATALOGUE else code

@@ -30,19 +30,19 @@ REPAIR = "repair the daemon, do not reboot"
 DANGER = "a reboot of another host or of the switch, or a restart of corosync, can reset a held host"
 
 
-def held(status: Status) -> list[int]:
+def held_nodes(status: Status) -> list[int]:
     """Return the held nodes."""
     return [node["id"] for node in status["nodes"] if node.get("held")]
 
 
-def remedy(word: str, can_fence: bool = True) -> str:
+def held_node_advice(word: str, can_fence: bool = True) -> str:
     """Return the advice about a held node. `word`: the node as an argument of a command."""
     when = "" if can_fence else "and once enough daemons work, "
     give_up = f"`corolistener fence {word}` gives its VMs up, and restarts them elsewhere"
     return f"{REPAIR}: {DANGER}; only if you cannot repair it, {when}{give_up}"
 
 
-def reset(at: str, why: str) -> str:
+def describe_reset(at: str, why: str) -> str:
     """Describe the reset before this boot."""
     when = f"at {at}" if at else "before this boot"
     return f"the watchdog reset this host {when}: {RESETS.get(why, why)}"

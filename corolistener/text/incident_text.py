@@ -7,7 +7,7 @@ from corolistener.answers import history as answers
 from corolistener.history.incidents import DUTY, HANDOVER, NODES, POWER, STORAGE, UPLINK
 from corolistener.logs.line import format_code_and_fields, node_id_fields
 from corolistener.text import render, vm_text
-from corolistener.text.history_text import last_words, meaning, seconds, when
+from corolistener.text.history_text import explain_log_code, format_offset, format_time, last_words_lines
 
 SAME_MS = 100
 """Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
@@ -16,9 +16,13 @@ NAMED_MOST = 3
 NONE = "no incident is recorded"
 
 
-def failed(failure: answers.Failure, names: dict[int, str]) -> str:
+def describe_failure(failure: answers.Failure, names: dict[int, str]) -> str:
     """Return the description of a failure on a node that stayed a member."""
-    kind, what, (node, *others) = failure["kind"], failure["what"], (vm_text.called(names, each) for each in failure["nodes"])
+    kind, what, (node, *others) = (
+        failure["kind"],
+        failure["what"],
+        (vm_text.node_name(names, each) for each in failure["nodes"]),
+    )
     if kind == DUTY:
         return f"failure of the {'cloud IP' if what == 'address' else what} on {node}"
     if kind == STORAGE:
@@ -33,102 +37,108 @@ def failed(failure: answers.Failure, names: dict[int, str]) -> str:
     )
 
 
-def powerless(nodes: set[int], names: dict[int, str]) -> str:
+def name_crashed_nodes(nodes: set[int], names: dict[int, str]) -> str:
     """Name the nodes that went down while no daemon was left to see it."""
     if len(nodes) > 1 and nodes >= names.keys():
         return "all nodes"
-    return vm_text.enumerated([vm_text.called(names, node) for node in sorted(nodes)])
+    return vm_text.join_words([vm_text.node_name(names, node) for node in sorted(nodes)])
 
 
-def what(frame: answers.Incident, names: dict[int, str]) -> str:
-    return summed_up(frame["failures"], names, frame["quorum_kept"])
+def summarize(frame: answers.Incident, names: dict[int, str]) -> str:
+    return summarize_failures(frame["failures"], names, frame["quorum_kept"])
 
 
-def summed_up(failures: list[answers.Failure], names: dict[int, str], quorum_kept: bool = True) -> str:
+def summarize_failures(failures: list[answers.Failure], names: dict[int, str], quorum_kept: bool = True) -> str:
     """Return the failures of an incident in one phrase."""
     power = {node for each in failures if each["kind"] == POWER for node in each["nodes"]}
     nodes = sorted({node for each in failures if each["kind"] == NODES for node in each["nodes"]})
-    lost = [vm_text.called(names, node) for node in nodes] + ([] if quorum_kept or power else ["the quorum"])
+    lost = [vm_text.node_name(names, node) for node in nodes] + ([] if quorum_kept or power else ["the quorum"])
     losses = {
-        NODES: f"loss of {vm_text.enumerated(lost)}" if nodes else "loss of a lease",
-        POWER: f"power loss or crash of {powerless(power, names)}",
+        NODES: f"loss of {vm_text.join_words(lost)}" if nodes else "loss of a lease",
+        POWER: f"power loss or crash of {name_crashed_nodes(power, names)}",
     }
-    texts = list(dict.fromkeys(losses.get(each["kind"]) or failed(each, names) for each in failures))
+    texts = list(dict.fromkeys(losses.get(each["kind"]) or describe_failure(each, names) for each in failures))
     return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))
 
 
-def took(frame: answers.Incident) -> str:
+def format_length(frame: answers.Incident) -> str:
     """Return the length of an incident."""
     if frame["ms"] is None:
         return "no end is recorded" if frame.get("superseded") else "ongoing"  # an older daemon lacks the key
     return render.duration(frame["ms"])
 
 
-def table(frame: answers.Incidents, names: dict[int, str]) -> Iterator[str]:
-    rows = [(each["id"], when(each["began"]), took(each), what(each, names)) for each in frame["incidents"]]
+def table_lines(frame: answers.Incidents, names: dict[int, str]) -> Iterator[str]:
+    rows = [
+        (each["id"], format_time(each["began"]), format_length(each), summarize(each, names)) for each in frame["incidents"]
+    ]
     yield from render.table([("id", "began", "took", "what"), *rows]) if rows else [NONE]
     yield from frame["missing"]
 
 
 def headline(frame: answers.Incident, names: dict[int, str]) -> str:
     """Return the first line of a report."""
-    end = took(frame) if frame["ms"] is None else f"over after {took(frame)}"
-    return f"incident {frame['id']}: {what(frame, names)} at {when(frame['began'])}; {end}"
+    end = format_length(frame) if frame["ms"] is None else f"over after {format_length(frame)}"
+    return f"incident {frame['id']}: {summarize(frame, names)} at {format_time(frame['began'])}; {end}"
 
 
-def lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
+def report_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
     yield headline(frame, names)
-    words = (last_words(vm_text.called(names, each["node"]), each["fields"]) for each in frame["last_words"])
+    words = (last_words_lines(vm_text.node_name(names, each["node"]), each["fields"]) for each in frame["last_words"])
     parts = {
-        f"what happened, after {origin(frame)}": [f"{seconds(each['ms'])}  {each['text']}" for each in frame["summary"]],
-        "what it cost": [*costs(frame, names), *_outages(frame, names)],
+        f"what happened, after {describe_time_origin(frame)}": [
+            f"{format_offset(each['ms'])}  {each['text']}" for each in frame["summary"]
+        ],
+        "what it cost": [*cost_lines(frame, names), *_outage_lines(frame, names)],
         "last words": [line for lines in words for line in lines],
         "what is missing": frame["missing"],
-        "what each node saw": list(_timeline(frame["timeline"], names)),
+        "what each node saw": list(_timeline_lines(frame["timeline"], names)),
     }
     for title, lines in parts.items():
         yield from ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ()
 
 
-def origin(frame: answers.Incident) -> str:
+def describe_time_origin(frame: answers.Incident) -> str:
     """Return the moment from which the times of an incident count."""
     return "the last sign of life" if frame["failures"][0]["kind"] in (NODES, POWER) else "the failure was noticed"
 
 
-def costs(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
+def cost_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
     """Yield what the incident has cost the manager and its database."""
     for each in frame["manager"]:
         if each["node"] is None:
-            yield f"the manager stopped on {vm_text.called(names, each['was'])}, and is not known to serve again"
+            yield f"the manager stopped on {vm_text.node_name(names, each['was'])}, and is not known to serve again"
         else:
-            yield f"the manager was down for {downtime(each)}, and then served on {vm_text.called(names, each['node'])}"
+            yield (
+                f"the manager was down for {format_downtime(each)}, and then served on {vm_text.node_name(names, each['node'])}"
+            )
     if (count := frame["lost_transactions"]) is not None:
         yield f"the database lost {count or 'no'} transaction{'s' * (count != 1)}"
 
 
-def _outages(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
-    vms = [outage(each, names) for each in frame["vms"]]
+def _outage_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
+    vms = [outage_row(each, names) for each in frame["vms"]]
     yield from render.table([("vm", "was on", "downtime", "then"), *vms]) if vms else ["no VM is known to have stopped"]
     if frozen := {each["fields"]["mirror"] for each in frame["timeline"] if each["code"] == "mirror-frozen"}:
-        yield f"writes to these mirrors were frozen: {vm_text.enumerated(sorted(frozen))}"
+        yield f"writes to these mirrors were frozen: {vm_text.join_words(sorted(frozen))}"
 
 
-def downtime(period: answers.Outage | answers.Downtime) -> str:
+def format_downtime(period: answers.Outage | answers.Downtime) -> str:
     if period["up_ms"] is None:
         return "no end"
     ms = period["up_ms"] - period["down_ms"]
     return ("" if period["exact"] else "at most ") + (f"{ceil(ms / 100) / 10} s" if ms < 600_000 else render.duration(ms))
 
 
-def outage(vm: answers.Outage, names: dict[int, str]) -> tuple[str, ...]:
+def outage_row(vm: answers.Outage, names: dict[int, str]) -> tuple[str, ...]:
     if vm["up_ms"] is None:
         then = f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm NAME`"
     else:
-        then = f"runs on {vm_text.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
-    return vm["vm"], vm_text.called(names, vm["was"]), downtime(vm), then
+        then = f"runs on {vm_text.node_name(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
+    return vm["vm"], vm_text.node_name(names, vm["was"]), format_downtime(vm), then
 
 
-def _timeline(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iterator[str]:
+def _timeline_lines(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iterator[str]:
     """Yield one line for each log entry of the timeline.
 
     Identical entries from several nodes are merged into one line, unless merging would reorder a node's entries. The first
@@ -137,7 +147,7 @@ def _timeline(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iter
     lines: list[tuple[answers.TimelineEntry, list[int], str]] = []
     of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
     for step in steps:
-        text, node = logged(step, names), step["node"]
+        text, node = format_log_line(step, names), step["node"]
         at = of_text.get(text, -1)
         if at <= of_node.get(node, -1) or step["ms"] > lines[at][0]["ms"] + SAME_MS:
             at = of_text[text] = len(lines)
@@ -145,17 +155,17 @@ def _timeline(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iter
         lines[at][1].append(node)
         of_node[node] = at
     who = [
-        ",".join(vm_text.called(names, n) for n in sorted(nodes)) if len(nodes) < 6 else f"{len(nodes)} nodes"
+        ",".join(vm_text.node_name(names, n) for n in sorted(nodes)) if len(nodes) < 6 else f"{len(nodes)} nodes"
         for _, nodes, _ in lines
     ]
     width = max(map(len, who), default=0)
     for (step, _, text), nodes in zip(lines, who, strict=True):
         new = step["severity"] != "INFO" and step["code"] not in explained
         explained.add(step["code"])
-        yield f"{seconds(step['ms'])}  {nodes:{width}}  {text}{meaning(step['code']) if new else ''}"
+        yield f"{format_offset(step['ms'])}  {nodes:{width}}  {text}{explain_log_code(step['code']) if new else ''}"
 
 
-def logged(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> str:
+def format_log_line(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> str:
     """Return the log line of an event, with node ids replaced by node names."""
     return format_code_and_fields(step["code"], tuple(named_fields(step, names).items()))
 

@@ -7,10 +7,10 @@ OFF = {"farewell": "shut down", "agent": "off", "watchdog": "off", "operator": "
 """The state of an absent node, by its proof. After any other proof it may still have power."""
 
 
-def state(node: Node, answers: Answers, level: str = "") -> str:
+def describe_state(node: Node, answers: Answers, level: str = "") -> str:
     """Return whether the node is a member, or else what is known about it. `level`: that of its most urgent problem."""
     if not node["member"]:
-        return _absence(node, answers)
+        return _describe_absence(node, answers)
     if "disallowed" in node["why"]:
         return "disallowed"
     carriers = answers["vms"]["nodes"] if "vms" in answers else []
@@ -22,7 +22,7 @@ def state(node: Node, answers: Answers, level: str = "") -> str:
     return "draining" if maintenance["drained"] and carrier["vms"] else "in maintenance"
 
 
-def _absence(node: Node, answers: Answers) -> str:
+def _describe_absence(node: Node, answers: Answers) -> str:
     if "refused_protocol" in node:
         return "too old"
     if node.get("held"):
@@ -31,10 +31,10 @@ def _absence(node: Node, answers: Answers) -> str:
         return "without a daemon"
     if not answers["quorate"]:
         return "unreachable"
-    return OFF.get(proof(node, answers), "lost")
+    return OFF.get(proof_kind(node, answers), "lost")
 
 
-def proof(node: Node, answers: Answers) -> str:
+def proof_kind(node: Node, answers: Answers) -> str:
     """Return the kind of proof that an absent node runs nothing, or ''."""
     for each in answers["proven"]:
         if each["node"] == node["id"]:

@@ -231,18 +231,18 @@ AWAITS = {
 """The text for each reason why a quarantined ("disallowed") node has not been readmitted yet (core/status/roster)."""
 
 
-def word(words: dict[str, str], code: object) -> str:
+def describe(words: dict[str, str], code: object) -> str:
     """Return the description of a code. An unknown code, such as one from a newer daemon, is returned unchanged."""
     return words.get(str(code), str(code))
 
 
-def obstacle(node: Node, code: str) -> str:
+def describe_master_obstacle(node: Node, code: str) -> str:
     """Return the text for `code`, a reason why a node cannot be master. `node` is the node's entry in the daemon's status."""
     unable = node["unable"] if code == "cannot-serve" else None
-    return word(WHY, code) + (f": {unable}" if unable else "")
+    return describe(WHY, code) + (f": {unable}" if unable else "")
 
 
-def appeared(where: Appeared) -> str:
+def describe_stray_cloud_ip(where: Appeared) -> str:
     """Return a message saying that another program has added the cloud IP to a network device of this node."""
     times = "once" if where["times"] == 1 else f"{where['times']} times, last"
     return f"another program put it on {where['device']} {times} {duration(where['ms_ago'])} ago, and it was removed"
@@ -261,7 +261,7 @@ def duration(milliseconds: int) -> str:
     return " ".join(f"{amount} {unit}" for amount, unit in parts[first : first + 2])
 
 
-def panic(told: Panic) -> str:
+def panic_warning(told: Panic) -> str:
     """Return the warning line that is printed at the top of all output in panic mode, and while the cluster is disarmed."""
     if "disarmed_by" in told:
         until = "no VM is protected until `corolistener arm`"
@@ -271,7 +271,7 @@ def panic(told: Panic) -> str:
     return f"PANIC{since}: {told['reason']}{evidence}; no decisions are made about VMs until `corolistener recover`"
 
 
-def disarmed(status: Status) -> bool:
+def is_disarmed(status: Status) -> bool:
     """Return whether the cluster is disarmed."""
     return status["panic"] is not None and "disarmed_by" in status["panic"]
 
@@ -281,57 +281,61 @@ NO_QUORUM = "this node has no quorum: what follows is what it last knew"
 continued without this node."""
 
 
-def first_lines(status: Status) -> list[str]:
+def leading_warnings(status: Status) -> list[str]:
     """Return the warnings that precede any output about the cluster: panic mode, a loss of quorum, and a wait."""
-    return ([panic(status["panic"])] if status["panic"] else []) + ([] if status["quorate"] else [NO_QUORUM]) + waiting(status)
+    return (
+        ([panic_warning(status["panic"])] if status["panic"] else [])
+        + ([] if status["quorate"] else [NO_QUORUM])
+        + wait_lines(status)
+    )
 
 
-def waiting(status: Status) -> list[str]:
+def wait_lines(status: Status) -> list[str]:
     """Return the line of a lone node, or the line that says what a failover waits for."""
-    if not status["alone"] and waits(status) and status["verdict"]["why"] == "proof":
-        return [f"the failover waits: {status['verdict']['text']}{_end(status)}"]
-    return alone(status)
+    if not status["alone"] and is_waiting(status) and status["verdict"]["why"] == "proof":
+        return [f"the failover waits: {status['verdict']['text']}{_wait_end_suffix(status)}"]
+    return lone_node_lines(status)
 
 
-def alone(status: Status) -> list[str]:
+def lone_node_lines(status: Status) -> list[str]:
     """Return the line that says what a lone node waits for, if it does."""
     if not status["alone"]:
         return []
-    if waits(status):
-        return [f"this node waits: {status['alone']}{_end(status)}"]
+    if is_waiting(status):
+        return [f"this node waits: {status['alone']}{_wait_end_suffix(status)}"]
     return [f"this node cannot go on alone: {status['alone']}"]
 
 
-def waits(status: Status) -> bool:
+def is_waiting(status: Status) -> bool:
     """Return whether this node's side waits for something that needs no operator. An older daemon has no verdict."""
     return "verdict" in status and status["verdict"]["state"] == "waits"
 
 
-def wait_left(status: Status) -> str | None:
+def format_wait_left(status: Status) -> str | None:
     """Return how long this node's side still waits, such as `at most 16 s`; None if it does not wait, or knows no limit."""
-    if not waits(status) or not status["verdict"].get("limited"):
+    if not is_waiting(status) or not status["verdict"].get("limited"):
         return None
-    return at_most(status["verdict"]["wait_ms"])
+    return upper_limit(status["verdict"]["wait_ms"])
 
 
 def wait_advice(status: Status) -> str:
     """Return the remedy of a problem while this node's side waits."""
-    left = wait_left(status)
+    left = format_wait_left(status)
     return f"that ends by itself in {left}" if left else "wait: the cluster is working on that, and cannot tell for how long"
 
 
-def _end(status: Status) -> str:
-    left = wait_left(status)
+def _wait_end_suffix(status: Status) -> str:
+    left = format_wait_left(status)
     return f"; that ends by itself in {left}" if left else ""
 
 
-def at_most(milliseconds: int) -> str:
+def upper_limit(milliseconds: int) -> str:
     """Return an upper limit, rounded up to seconds: `at most 2 min 7 s`."""
     minutes, seconds = divmod(max(1, ceil(milliseconds / 1000)), 60)
     return f"at most {minutes} min {seconds} s" if minutes else f"at most {seconds} s"
 
 
-def version(config: FileVersion) -> str:
+def config_version(config: FileVersion) -> str:
     """Format the version number of a corosync.conf, followed by the first digits of the file's hash."""
     return f"{config['version']} ({str(config['sha256'])[:8]})" if config["sha256"] else "none"
 
@@ -343,9 +347,9 @@ class Progress:
         self._names, self._stored = names, 0
 
     def __call__(self, progress: dict[str, Any]) -> None:
-        print(self.line(progress), flush=True)
+        print(self.format_report(progress), flush=True)
 
-    def line(self, progress: dict[str, Any]) -> str:
+    def format_report(self, progress: dict[str, Any]) -> str:
         """Format one progress report of the daemon as a line (see PROGRESS in wire/control)."""
         node = self._names.get(progress.get("node", 0), f"node {progress.get('node')}")
         match progress.get("code"):
@@ -366,18 +370,18 @@ class Progress:
                 return f"{other}: {fields}" if fields else str(other)
 
 
-def done(answer: Changed) -> str:
+def describe_config_change(answer: Changed) -> str:
     """Return the final message for a successful change of corosync.conf."""
     members = f", stored by {answer['stored']} of {answer['of']} members" if answer.get("of") else ""
     return f"version {answer['version']} is in force{members}"
 
 
-def narrow(votes: int, needed: int) -> str:
+def quorum_margin_warning(votes: int, needed: int) -> str:
     """Return the warning for a cluster that cannot lose another vote without losing quorum."""
     return f"warning: {votes} votes are present and quorum needs {needed}: one more lost vote ends the quorum"
 
 
-def tie(nodes: int, device: bool) -> str:
+def tie_breaker_advice(nodes: int, device: bool) -> str:
     """Return what a cluster needs for failover after it has grown or shrunk to this number of nodes; '' if nothing special."""
     if device and nodes == 1:
         return "the last node needs the quorum device's vote: join another node, or `corolistener config qdevice --remove`"
@@ -387,7 +391,7 @@ def tie(nodes: int, device: bool) -> str:
     return f"two nodes fail over only with fence agents or a quorum device: {mend}" if nodes == 2 else ""
 
 
-def probation(answer: Changed) -> str:
+def probation_notice(answer: Changed) -> str:
     """Return a line that states how long a change can still be rolled back automatically (probation time).
 
     Return "" if the daemon's answer has no probation time. Some changes need no probation, and older daemons do not report it.
@@ -397,7 +401,7 @@ def probation(answer: Changed) -> str:
     return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change is rolled back"
 
 
-def rolled_back(told: RolledBack, names: Mapping[int, str]) -> str:
+def describe_rollback(told: RolledBack, names: Mapping[int, str]) -> str:
     """Return a text that describes the state and the reason of a rollback. `told` is the daemon's record of the rollback."""
     nodes = ", ".join(names.get(node) or f"node {node}" for node in told["lost"])
     lost = "the quorum was" if not nodes else f"{nodes} was" if len(told["lost"]) == 1 else f"{nodes} were"
@@ -417,7 +421,7 @@ def join_command(source: str) -> str:
     return f"corolistener join {source or 'ADDRESS-OF-THIS-NODE'}"
 
 
-def pulled(result: str, local: object, chosen: object) -> str:
+def describe_pull_result(result: str, local: object, chosen: object) -> str:
     """Return the result of `config pull` as text. `local` and `chosen` identify the local and the chosen file, or are None."""
     here = f"version {local}" if local else "no file"
     return {
@@ -431,12 +435,12 @@ def pulled(result: str, local: object, chosen: object) -> str:
 def table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
     """Format rows as left-aligned columns, separated by two blanks. Control characters are replaced."""
     shown = [[one_line(field) for field in row] for row in rows]
-    widths = [max(map(width, column)) for column in zip(*shown, strict=True)]
+    widths = [max(map(display_width, column)) for column in zip(*shown, strict=True)]
     for row in shown:
-        yield "  ".join(field + " " * (most - width(field)) for field, most in zip(row, widths, strict=True)).rstrip()
+        yield "  ".join(field + " " * (most - display_width(field)) for field, most in zip(row, widths, strict=True)).rstrip()
 
 
-def width(text: str) -> int:
+def display_width(text: str) -> int:
     """Return the width of `text` in terminal columns. Wide East Asian characters and emoji count as 2,
     combining accents as 0."""
     if text.isascii():

@@ -13,7 +13,7 @@ WORK = 500_000
 """The limit of a search (core/placement/losses)."""
 
 
-def summary(answer: Layout) -> Tolerance:
+def compute_summary(answer: Layout) -> Tolerance:
     """Return the largest number of nodes that can be lost, and the load."""
     layout = layout_in(answer)
     pinned = layout.pinned_vms()
@@ -30,7 +30,7 @@ def summary(answer: Layout) -> Tolerance:
     }
 
 
-def judged(answer: Layout, count: int) -> AnyLosses:
+def evaluate_losses(answer: Layout, count: int) -> AnyLosses:
     """Return whether any `count` nodes can be lost."""
     layout, borne = layout_in(answer), count <= answer["bearable"]
     pinned, homes = layout.pinned_vms(), {vm.name: node for vm, node in layout.vms}
@@ -58,29 +58,38 @@ def judged(answer: Layout, count: int) -> AnyLosses:
     }
 
 
-def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
+def report_lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
     """Yield the output of `plan --any`. The verdict is the last line."""
     if found["pinned"]:
         yield "pinned, and only counted as load:"
         rows = [
-            (each["vm"], vm_text.called(names, each["from"]), vm_text.refusals(why) if (why := each["refusals"]) else "frozen")
+            (
+                each["vm"],
+                vm_text.node_name(names, each["from"]),
+                vm_text.describe_refusals(why) if (why := each["refusals"]) else "frozen",
+            )
             for each in found["pinned"]
         ]
         yield from (*render.table([("vm", "on", "why"), *rows]), "")
     if found["worst"]:
-        left = "these VMs would not be placed:" if found["owed"] else f"{vm_text.memory(found['free_mib'])} would stay free"
-        yield f"worst case{'' if found['exhaustive'] else ' tried'}: {_course(found['worst'], names)}; {left}"
+        left = "these VMs would not be placed:" if found["owed"] else f"{vm_text.format_mib(found['free_mib'])} would stay free"
+        yield f"worst case{'' if found['exhaustive'] else ' tried'}: {_describe_stages(found['worst'], names)}; {left}"
     if found["owed"]:
-        rows = [(each["vm"], vm_text.called(names, each["from"]), vm_text.refusals(each["refusals"])) for each in found["owed"]]
+        rows = [
+            (each["vm"], vm_text.node_name(names, each["from"]), vm_text.describe_refusals(each["refusals"]))
+            for each in found["owed"]
+        ]
         yield from (*render.table([("vm", "from", "why"), *rows]), "")
-    yield from (f"if {_listed(found['lose'], names)} were lost, {vm_text.gap(each, names)}" for each in found["gaps"])
+    yield from (
+        f"if {_join_node_names(found['lose'], names)} were lost, {vm_text.describe_gap(each, names)}" for each in found["gaps"]
+    )
     if found["waiting"]:
-        yield f"still on a node that is lost already: {vm_text.enumerated(found['waiting'], vm_text.NAMED_MOST)}"
-    yield from (vm_text.local_network(each, names) for each in found["local_networks"])
-    yield _verdict(found)
+        yield f"still on a node that is lost already: {vm_text.join_words(found['waiting'], vm_text.NAMED_MOST)}"
+    yield from (vm_text.local_network_warning(each, names) for each in found["local_networks"])
+    yield _verdict_line(found)
 
 
-def _verdict(found: AnyLosses) -> str:
+def _verdict_line(found: AnyLosses) -> str:
     loss = format_loss_of(found["any"])
     if found["possible"]:
         how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
@@ -92,16 +101,16 @@ def _verdict(found: AnyLosses) -> str:
     return f"not proven: the cluster may not survive {loss} (no bad case was found, but the search was not exhaustive)"
 
 
-def _course(stages: list[Stage], names: dict[int, str]) -> str:
+def _describe_stages(stages: list[Stage], names: dict[int, str]) -> str:
     told = []
     for stage in stages:
         lost, proven = stage["lose"], stage["proven"]
-        parts = [f"{_listed(lost, names)} {'are' if len(lost) > 1 else 'is'} lost"] if lost else []
+        parts = [f"{_join_node_names(lost, names)} {'are' if len(lost) > 1 else 'is'} lost"] if lost else []
         if proven != lost:
-            parts.append(f"the VMs of {_listed(proven, names)} are placed")
+            parts.append(f"the VMs of {_join_node_names(proven, names)} are placed")
         told.append(", ".join(parts))
     return ", then ".join(told)
 
 
-def _listed(nodes: list[int], names: dict[int, str]) -> str:
-    return vm_text.enumerated([vm_text.called(names, node) for node in nodes])
+def _join_node_names(nodes: list[int], names: dict[int, str]) -> str:
+    return vm_text.join_words([vm_text.node_name(names, node) for node in nodes])

@@ -28,54 +28,54 @@ NAMED_MOST = 5
 """The number of VMs that one line about the whole cluster names."""
 
 
-def names_of(carriers: Iterable[Carrier | Node]) -> dict[int, str]:
+def node_names(carriers: Iterable[Carrier | Node]) -> dict[int, str]:
     """Return the display names of the nodes, by id. A node without a name is shown as "node ID"."""
     return {each["id"]: each["name"] or f"node {each['id']}" for each in carriers}
 
 
-def called(names: dict[int, str], node: object) -> str:
+def node_name(names: dict[int, str], node: object) -> str:
     """Return the display name of a node, even if the node is not in `names`; "-" for None."""
     return names.get(int(str(node)), f"node {node}") if node is not None else "-"
 
 
-def enumerated(words: Sequence[str], most: int = 20) -> str:
+def join_words(words: Sequence[str], most: int = 20) -> str:
     """Join words as `a`, `a and b` or `a, b and c`. A list longer than `most` is truncated and ends with `and N more`."""
     shown = [*words[:most], *([f"{len(words) - most} more"] if len(words) > most else [])]
     return " and ".join([", ".join(shown[:-1]), shown[-1]] if len(shown) > 1 else shown)
 
 
-def memory(mib: int | None) -> str:
+def format_mib(mib: int | None) -> str:
     """Format a memory size, for example `512 MiB`, `4 GiB` or `1.5 GiB`."""
     if mib is None:
         return "-"
     return f"{mib} MiB" if abs(mib) < 1024 else f"{round(mib / 1024, 1):g} GiB"
 
 
-def count(vms: int) -> str:
+def format_count(vms: int) -> str:
     """Format a number of VMs, for example `1 VM` or `2 VMs`."""
     return f"{vms} VM" if vms == 1 else f"{vms} VMs"
 
 
-def unfitting(vms: int) -> str:
+def format_unfit_count(vms: int) -> str:
     """Return `1 VM does not fit` or `2 VMs do not fit`."""
-    return f"{count(vms)} {'does' if vms == 1 else 'do'} not fit"
+    return f"{format_count(vms)} {'does' if vms == 1 else 'do'} not fit"
 
 
-def state(vm: Vm) -> str:
+def state_word(vm: Vm) -> str:
     """Return the state in one word. A VM without an instance is "down" if it should run, else "off"."""
     if vm["state"] == "none":
         return "down" if vm["on"] else "off"
     return vm["state"]
 
 
-def shown_state(vm: Vm) -> str:
+def display_state(vm: Vm) -> str:
     """Return the state for a reader. For counts and metrics, a sleeping guest runs, and a VM that has left is off."""
     if vm.get("left") and vm["state"] == "none":
         return "left"
-    return "asleep" if vm["asleep"] else state(vm)
+    return "asleep" if vm["asleep"] else state_word(vm)
 
 
-def refusals(found: Iterable[Refusal]) -> str:
+def describe_refusals(found: Iterable[Refusal]) -> str:
     """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
     return format_refusal_tuples((each["obstacle"], each["subject"], each["nodes"]) for each in found)
 
@@ -104,13 +104,13 @@ LOCAL_MODES = {"nat": "NAT", "route": "routed", "open": "routed without a firewa
 USE_BRIDGE = "use a bridge that connects the hosts"
 
 
-def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
+def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
     if vm["state"] == "held":
         yield hold_text.OF_VM
     if pause := vm["pause"]:
         yield f"suspended: {PAUSES.get(pause, pause)}"
-    yield from _power(vm)
+    yield from _power_notes(vm)
     if problem := vm["storage_problem"]:
         yield problem
     if vm["frozen"]:
@@ -118,22 +118,22 @@ def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     if vm["unmanaged"]:
         yield f"not in our care any more: {vm['unmanaged']}"
     for other in vm["others"]:
-        yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
+        yield f"{node_name(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:
-        yield owed(vm)
+        yield explain_why_down(vm)
     if advice := vm["advice"]:
         yield advice
     if "mirror_problem" in vm:
         yield vm["mirror_problem"]
     if vm["to"] is not None:
-        to = called(names, vm["to"])
+        to = node_name(names, vm["to"])
         yield f"migrates to {to}" if vm["live"] else f"is being stopped, and will be started on {to}"
     yield from _node_problems(vm, names)
     yield from _relocation_problems(vm)
     yield from _placement_problems(vm, names)
 
 
-def _power(vm: Vm) -> Iterator[str]:
+def _power_notes(vm: Vm) -> Iterator[str]:
     """Yield whether the guest is on its way down, or sleeps."""
     if vm["wish"] == "stop":
         unreached = vm["state"] in ("held", "lost")
@@ -150,12 +150,12 @@ def _placement_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield why the VM is not where its owner wants it."""
     if vm["breaches"]:
         yield "breaks a rule: " + ", ".join(
-            f"{render.word(BREACHES, each['rule'])} {each['other']}".rstrip() for each in vm["breaches"]
+            f"{render.describe(BREACHES, each['rule'])} {each['other']}".rstrip() for each in vm["breaches"]
         )
     if vm["failed_moves"] >= FAILURES_MOST:
         yield "its automatic move was given up or cancelled: `corolistener balance` tries again"
     elif vm["home"] not in (None, vm["to"]):
-        yield f"will return to {called(names, vm['home'])}"
+        yield f"will return to {node_name(names, vm['home'])}"
     elif vm["held"] and vm["failback"] and vm["to"] is None:
         yield "no failback, because an operator has placed it"
 
@@ -164,15 +164,15 @@ def _node_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield the VM's problems on each node: failed starts or migrations, crashes, and unexpected instances."""
     for trouble in vm["troubles"]:
         end = ", given up" if trouble["given_up"] else ""
-        yield f"{called(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
+        yield f"{node_name(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
     if vm["tried"]:
-        yield "failed to run on " + ", ".join(called(names, node) for node in vm["tried"])
+        yield "failed to run on " + ", ".join(node_name(names, node) for node in vm["tried"])
     for instance in vm["instances"]:
         if instance["stuck"]:
-            yield f"{called(names, instance['node'])}: it could not be migrated: {instance['stuck']}"
+            yield f"{node_name(names, instance['node'])}: it could not be migrated: {instance['stuck']}"
         if instance["node"] not in (vm["node"], vm["to"]):
             by = "started by hand" if instance["rogue"] else "left over"
-            yield f"{instance['state']} on {called(names, instance['node'])} as well, {by}"
+            yield f"{instance['state']} on {node_name(names, instance['node'])} as well, {by}"
 
 
 def _relocation_problems(vm: Vm) -> Iterator[str]:
@@ -186,193 +186,199 @@ def _relocation_problems(vm: Vm) -> Iterator[str]:
         yield "not relocatable: no other node can access " + ", ".join(vm["local"])
 
 
-def owed(vm: Vm) -> str:
+def explain_why_down(vm: Vm) -> str:
     """Return the reason why a VM is down although it should be running."""
-    words = render.word(render.OWED, vm["why"])
+    words = render.describe(render.OWED, vm["why"])
     if vm["agent_said"]:
         words += f"; its fence agent failed: {vm['agent_said']}"
     if vm["witness"]:
         words += f"; its fence agent waits: {vm['witness']}"
-    return f"{words}: {refusals(vm['refusals'])}" if vm["why"] == "no-room" else words
+    return f"{words}: {describe_refusals(vm['refusals'])}" if vm["why"] == "no-room" else words
 
 
-def standing(vm: Vm, names: dict[int, str]) -> str:
+def status_line(vm: Vm, names: dict[int, str]) -> str:
     """Return a progress line with the state, node and problems of a VM."""
-    told = "; ".join(reasons(vm, names))
-    return f"{vm['name']} is {shown_state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
+    told = "; ".join(describe_problems(vm, names))
+    return f"{vm['name']} is {display_state(vm)} on {node_name(names, vm['node'])}" + (f"; {told}" if told else "")
 
 
-def table(answer: VmList) -> Iterator[str]:
+def table_lines(answer: VmList) -> Iterator[str]:
     """Yield one line per managed VM, then one line per unmanaged VM."""
-    names = names_of(answer["nodes"])
+    names = node_names(answer["nodes"])
     rows = [("name", "node", "state", "gen", "memory", "priority", "")]
     for vm in answer["vms"]:
-        node, size = called(names, vm["node"]), memory(vm["memory_mib"])
-        told = "; ".join(reasons(vm, names))
-        rows.append((vm["name"], node, shown_state(vm), str(vm["generation"]), size, str(vm["priority"]), told))
+        node, size = node_name(names, vm["node"]), format_mib(vm["memory_mib"])
+        told = "; ".join(describe_problems(vm, names))
+        rows.append((vm["name"], node, display_state(vm), str(vm["generation"]), size, str(vm["priority"]), told))
     for each in answer["unmanaged"]:
-        node = "here" if each["node"] is None else called(names, each["node"])
+        node = "here" if each["node"] is None else node_name(names, each["node"])
         rows.append((each["name"], node, "unmanaged", "-", "-", "-", each["why"]))
     return render.table(rows)
 
 
-def facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+def labelled_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for everything known about one VM."""
     yield "name", vm["name"]
-    yield "node", called(names, vm["node"]) + (f", goes to {called(names, vm['to'])}" if vm["to"] is not None else "")
-    yield "state", shown_state(vm) + ("" if vm["on"] else ", marked as off")
-    for reason in reasons(vm, names):
+    yield "node", node_name(names, vm["node"]) + (f", goes to {node_name(names, vm['to'])}" if vm["to"] is not None else "")
+    yield "state", display_state(vm) + ("" if vm["on"] else ", marked as off")
+    for reason in describe_problems(vm, names):
         yield "reason", reason
     yield "generation", str(vm["generation"])
     yield "priority", f"{vm['priority']}, start order {vm['order']}"
-    yield "needs", f"{memory(vm['memory_mib'])}, {vm['cpus']} cpus, storages: {', '.join(vm['storages']) or 'none'}"
+    yield "needs", f"{format_mib(vm['memory_mib'])}, {vm['cpus']} cpus, storages: {', '.join(vm['storages']) or 'none'}"
     yield "together", ", ".join(vm["together"]) or "-"
     yield "apart", ", ".join(vm["apart"]) or "-"
     yield (
         "may run on",
-        "any node" if vm["nodes"] is None else ", ".join(called(names, each) for each in vm["nodes"]) or "no node",
+        "any node" if vm["nodes"] is None else ", ".join(node_name(names, each) for each in vm["nodes"]) or "no node",
     )
-    yield from _preferences(vm, names)
-    yield from (("network", line) for line in _networks(vm, names))
+    yield from _preference_facts(vm, names)
+    yield from (("network", line) for line in _network_lines(vm, names))
     for each in vm["lacks"]:
-        yield "cannot start", f"on {called(names, each['node'])} without {each['need']}"
+        yield "cannot start", f"on {node_name(names, each['node'])} without {each['need']}"
     for instance in vm["instances"]:
-        yield "instance", f"{instance['state']} on {called(names, instance['node'])}, generation {instance['generation']}"
+        yield "instance", f"{instance['state']} on {node_name(names, instance['node'])}, generation {instance['generation']}"
     if vm["definition"]:
         yield "definition", vm["definition"][:16]
 
 
-def _networks(vm: Vm, names: dict[int, str]) -> Iterator[str]:
+def _network_lines(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     for each in vm["networks"]:
         if each["local"]:
             remedy = f"keep its VMs on one node with `corolistener vm set NAME ... --together GROUP`, or {USE_BRIDGE}"
-            yield f"{network(each, names)}: {remedy}"
+            yield f"{describe_network(each, names)}: {remedy}"
         elif each["devices"]:
-            yield network(each, names)
+            yield describe_network(each, names)
 
 
-def network(found: Network, names: dict[int, str]) -> str:
+def describe_network(found: Network, names: dict[int, str]) -> str:
     """Return what a network of libvirt is on some nodes."""
-    nodes = enumerated([called(names, each) for each in found["nodes"]], NAMED_MOST)
+    nodes = join_words([node_name(names, each) for each in found["nodes"]], NAMED_MOST)
     if found["local"]:
-        return f"{found['need']} ends at the host ({render.word(LOCAL_MODES, found['local'])} on {nodes})"
-    return f"{found['need']} uses {enumerated(found['devices'])} on {nodes}"
+        return f"{found['need']} ends at the host ({render.describe(LOCAL_MODES, found['local'])} on {nodes})"
+    return f"{found['need']} uses {join_words(found['devices'])} on {nodes}"
 
 
-def local_network(found: LocalNetwork, names: dict[int, str]) -> str:
+def local_network_warning(found: LocalNetwork, names: dict[int, str]) -> str:
     """Return what a move costs the VMs of a network that ends at the host, and the remedy."""
     few = found["count"] <= NAMED_MOST
-    vms = enumerated(found["vms"]) if few else f"{count(found['count'])} ({', '.join(found['vms'][:NAMED_MOST])}, ...)"
+    vms = join_words(found["vms"]) if few else f"{format_count(found['count'])} ({', '.join(found['vms'][:NAMED_MOST])}, ...)"
     if found["together"]:
-        return f"{network(found, names)}, so routes and forwarded ports do not follow {vms} to another node: {USE_BRIDGE}"
+        return (
+            f"{describe_network(found, names)}, so routes and forwarded ports do not follow {vms} to another node: {USE_BRIDGE}"
+        )
     words = shlex.join(found["vms"]) if few else "NAME..."
     command = f"`corolistener vm set {words} --together GROUP`"
     if any(name.startswith("-") for name in found["vms"]):
         command = f"`corolistener vm set --together GROUP -- {words}`"
     remedy = f"{command}, or {USE_BRIDGE}"
-    return f"{network(found, names)}, so it connects {vms} only while they share a node: {remedy}"
+    return f"{describe_network(found, names)}, so it connects {vms} only while they share a node: {remedy}"
 
 
-def _preferences(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+def _preference_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     if vm["prefer"] or vm["failback"]:
-        scores = ", ".join(f"{called(names, each['node'])}={each['score']}" for each in vm["prefer"]) or "no node"
+        scores = ", ".join(f"{node_name(names, each['node'])}={each['score']}" for each in vm["prefer"]) or "no node"
         yield "prefers", f"{scores}; failback: {'yes' if vm['failback'] else 'no'}"
     if vm["held"]:
         yield "held", "an operator has placed it: neither failback nor automatic balancing moves it"
 
 
-def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
+def format_labelled_lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Format (label, text) pairs as aligned lines. Control characters are replaced."""
     return (f"{label + ':':{LABEL}}{one_line(text)}" for label, text in pairs)
 
 
-def gap(found: Gap, names: dict[int, str]) -> str:
+def describe_gap(found: Gap, names: dict[int, str]) -> str:
     """Return what would prevent a failover, and what to add."""
     return f"{gap_cost(found, names)}: {gap_remedy(found, names)}"
 
 
 def gap_cost(found: Gap, names: dict[int, str]) -> str:
-    return _with_nodes(render.word(render.GAPS, found["why"]), found, names)
+    return _fill_in_nodes(render.describe(render.GAPS, found["why"]), found, names)
 
 
 def gap_remedy(found: Gap, names: dict[int, str]) -> str:
-    return _with_nodes(render.GAP_REMEDIES.get(found["why"], "see `corolistener status`"), found, names)
+    return _fill_in_nodes(render.GAP_REMEDIES.get(found["why"], "see `corolistener status`"), found, names)
 
 
-def _with_nodes(text: str, found: Gap, names: dict[int, str]) -> str:
-    return text.replace("NODES", enumerated([called(names, each) for each in found["nodes"]]))
+def _fill_in_nodes(text: str, found: Gap, names: dict[int, str]) -> str:
+    return text.replace("NODES", join_words([node_name(names, each) for each in found["nodes"]]))
 
 
-def loses(placement: Placement, names: dict[int, str]) -> Iterator[str]:
+def placement_loss_lines(placement: Placement, names: dict[int, str]) -> Iterator[str]:
     """Yield what a VM may lose on its new node."""
     for each in placement.get("loses", ()):  # an older daemon lacks the key
         kind, _, what = each.partition(" ")
         outcome = "its console would listen on another address" if kind == "console" else "its drive would be empty"
-        yield f"{placement['vm']}: {outcome}, unless {called(names, placement['to'])} has {what} too"
+        yield f"{placement['vm']}: {outcome}, unless {node_name(names, placement['to'])} has {what} too"
 
 
-def plan(answer: Forecast, names: dict[int, str], without: str) -> Iterator[str]:
+def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
-    yield from (f"{without}, {gap(each, names)}" for each in gaps)
+    yield from (f"{without}, {describe_gap(each, names)}" for each in gaps)
     rows = [("vm", "from", "to", "left there", "because")]
     for each in answer["placements"]:
-        because = render.word(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
-        where = called(names, each["from"]), called(names, each["to"])
-        rows.append((each["vm"], *where, memory(each["left_mib"]), because))
+        because = render.describe(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
+        where = node_name(names, each["from"]), node_name(names, each["to"])
+        rows.append((each["vm"], *where, format_mib(each["left_mib"]), because))
     if len(rows) > 1:
         yield from render.table(rows)
-    yield from (line for each in answer["placements"] for line in loses(each, names))
-    yield from (local_network(each, names) for each in answer["local_networks"])
-    stay = [(each["vm"], called(names, each["from"]), refusals(each["refusals"])) for each in answer["owed"]]
-    stay += [(each["vm"], called(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
+    yield from (line for each in answer["placements"] for line in placement_loss_lines(each, names))
+    yield from (local_network_warning(each, names) for each in answer["local_networks"])
+    stay = [(each["vm"], node_name(names, each["from"]), describe_refusals(each["refusals"])) for each in answer["owed"]]
+    stay += [(each["vm"], node_name(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
     if stay:
         if len(rows) > 1:
             yield ""
         yield "would not be placed:"
         yield from render.table([("vm", "from", "why"), *stay])
-    yield from of_mirrors(answer)
-    yield _outcome(answer, gaps, without)
+    yield from mirror_forecast_lines(answer)
+    yield _forecast_verdict(answer, gaps, without)
 
 
-def _outcome(answer: Forecast, gaps: list[Gap], without: str) -> str:
-    """The placements assume that the gaps are mended, except for a stale copy."""
+def _forecast_verdict(answer: Forecast, gaps: list[Gap], without: str) -> str:
+    """Return the last line of a forecast: how many VMs would move. The placements assume that the gaps are mended, except for a
+    stale copy."""
     stale = any(each["why"] == "mirror-behind" for each in gaps)
     if gaps and not stale:
         without = "once that is mended"
     placed = len(answer["placements"])
     if every := placed + len(answer["owed"]) + len(answer["frozen"]):
-        return f"{without}, {placed} of {count(every)} would go to other nodes"
-    if stale or any(of_mirrors(answer)):
+        return f"{without}, {placed} of {format_count(every)} would go to other nodes"
+    if stale or any(mirror_forecast_lines(answer)):
         return f"{without}, no VM would move: no VM runs there"
     return f"{without}, nothing would happen: no VM runs there"
 
 
-def of_mirrors(answer: Forecast) -> Iterator[str]:
+def mirror_forecast_lines(answer: Forecast) -> Iterator[str]:
     """Yield what mirrors add to a loss or a drain."""
     if "stall" in answer:
-        yield f"the writes of {enumerated(answer['stall']['vms'], NAMED_MOST)} would be frozen {_stalled(answer['stall'])}"
+        yield (
+            f"the writes of {join_words(answer['stall']['vms'], NAMED_MOST)} "
+            f"would be frozen {_describe_stall_length(answer['stall'])}"
+        )
     if "resyncs" in answer:
-        yield f"the drain would first wait for the resync of {enumerated(answer['resyncs'], NAMED_MOST)}"
+        yield f"the drain would first wait for the resync of {join_words(answer['resyncs'], NAMED_MOST)}"
     if "danger" in answer:
         yield answer["danger"]
 
 
-def _stalled(stall: Stall) -> str:
+def _describe_stall_length(stall: Stall) -> str:
     if not stall["needs_proof"]:
         return "for some seconds"
     if stall["proof_ms"] is None:
         return "until a fence agent or an operator confirms that the lost node is off"
-    return f"until the lost node is proven off, which a timeout does after {failover_time.seconds(stall['proof_ms'])}"
+    return f"until the lost node is proven off, which a timeout does after {failover_time.format_seconds(stall['proof_ms'])}"
 
 
-def balance(answer: Balance, names: dict[int, str]) -> Iterator[str]:
-    """Yield the lines that show the moves of `balance`, and what they achieve."""
+def balance_lines(answer: Balance, names: dict[int, str]) -> Iterator[str]:
+    """Yield the lines that show the moves of `balance_lines`, and what they achieve."""
     if answer["moves"]:
         rows = [("step", "vm", "from", "to", "because")]
         for each in answer["moves"]:
-            where = called(names, each["from"]), called(names, each["to"])
-            rows.append((str(each["step"]), each["vm"], *where, render.word(MOVES, each["cause"])))
+            where = node_name(names, each["from"]), node_name(names, each["to"])
+            rows.append((str(each["step"]), each["vm"], *where, render.describe(MOVES, each["cause"])))
         yield from (*render.table(rows), "")
     if answer["loads"]:
         before, after = ([each["before"] for each in answer["loads"]], [each["after"] for each in answer["loads"]])
@@ -390,4 +396,4 @@ def balance(answer: Balance, names: dict[int, str]) -> Iterator[str]:
         yield f"no move can begin now: {answer['waits']}"
     if answer["misplaced"]:
         why = "" if answer["more"] else "; no live move that would mend this was found"
-        yield f"still against a rule: {enumerated(answer['misplaced'])}{why}"
+        yield f"still against a rule: {join_words(answer['misplaced'])}{why}"

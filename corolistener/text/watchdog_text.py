@@ -1,7 +1,7 @@
 """Why a node feeds or starves its watchdog (watchdog.md#feed-or-starve)."""
 
 from corolistener.answers.status import Watchdog
-from corolistener.text.render import word
+from corolistener.text.render import describe
 
 STATE = {"idle": "not in use", "feed": "fed", "starve": "NOT fed"}
 WHY = {
@@ -23,6 +23,6 @@ WHY = {
 }
 
 
-def line(watchdog: Watchdog) -> str:
+def status_line(watchdog: Watchdog) -> str:
     """Return the line of `status`."""
-    return f"{word(STATE, watchdog['state'])}: {word(WHY, watchdog['why'])}"
+    return f"{describe(STATE, watchdog['state'])}: {describe(WHY, watchdog['why'])}"

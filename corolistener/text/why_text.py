@@ -11,7 +11,7 @@ from corolistener.history.overview import NodeFacts
 from corolistener.text import hold_text, render, vm_text
 
 
-def missing(node: Node) -> str:
+def explain_absence(node: Node) -> str:
     """Return the reason why this node is not a member; '' for a member."""
     if "refused_protocol" in node:
         return too_old(node["refused_protocol"])
@@ -29,64 +29,64 @@ def too_old(level: int) -> str:
     return f"runs a release before {OLDEST_RELEASE}, with protocol level {level}: the members ignore its daemon"
 
 
-def on_disk(node: Node) -> list[str]:
-    return [f"on the heartbeat disk: {render.word(render.ON_DISK, node['disk'])}"] if "disk" in node else []
+def disk_heartbeat_lines(node: Node) -> list[str]:
+    return [f"on the heartbeat disk: {render.describe(render.ON_DISK, node['disk'])}"] if "disk" in node else []
 
 
-def obstacles(node: NodeFacts) -> str:
-    return "; ".join(render.obstacle(node, code) for code in node["why"])
+def describe_master_obstacles(node: NodeFacts) -> str:
+    return "; ".join(render.describe_master_obstacle(node, code) for code in node["why"])
 
 
-def _buts(planned: Forecast, here: str, names: dict[int, str]) -> Iterator[str]:
+def _caveat_lines(planned: Forecast, here: str, names: dict[int, str]) -> Iterator[str]:
     if not planned["quorate"]:
         yield f"but without {here} there would be no quorum, and nothing would start"
-    yield from (f"but {vm_text.gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
+    yield from (f"but {vm_text.describe_gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
 
 
-def takes(candidate: Candidate) -> str:
+def describe_candidate(candidate: Candidate) -> str:
     if not candidate["obstacle"]:
-        return f"can take it: {vm_text.memory(candidate['free_mib'])} are free"
+        return f"can take it: {vm_text.format_mib(candidate['free_mib'])} are free"
     if candidate["obstacle"] == Obstacle.MEMORY.value:
         return f"can take it as soon as {candidate['missing_mib']} MiB more memory is free there"
     return f"cannot take it: {format_refusal_tuples([(candidate['obstacle'], candidate['subject'], 0)])}"
 
 
-def carries(node: NodeFacts) -> str:
+def describe_vm_eligibility(node: NodeFacts) -> str:
     carrier = node["carrier"]
     if carrier is None:
         return "gets no VMs: it has no hypervisor"
-    return "gets VMs" if carrier["takes"] else f"gets no VMs: {render.word(render.CLOSED, carrier['why'])}"
+    return "gets VMs" if carrier["takes"] else f"gets no VMs: {render.describe(render.CLOSED, carrier['why'])}"
 
 
-def confirm(node: int, names: dict[int, str]) -> str:
-    name, word = vm_text.called(names, node), commands.node_argument(node, names)
+def fence_confirm_advice(node: int, names: dict[int, str]) -> str:
+    name, word = vm_text.node_name(names, node), commands.node_argument(node, names)
     return f"if you are certain that {name} is off, `corolistener fence --confirm {word}` confirms that"
 
 
-def proof(node: NodeFacts, names: dict[int, str]) -> Iterator[str]:
+def proof_lines(node: NodeFacts, names: dict[int, str]) -> Iterator[str]:
     if node["proof"]:
-        yield f"it runs nothing: {render.word(render.PROOF, node['proof'])}"
+        yield f"it runs nothing: {render.describe(render.PROOF, node['proof'])}"
     elif owed := node["owed"]:
         agent = f"; its fence agent failed: {owed['agent_said']}" if owed["agent_said"] else ""
-        yield f"it has {vm_text.count(owed['vms'])}, and there is no proof yet that it is down{agent}"
+        yield f"it has {vm_text.format_count(owed['vms'])}, and there is no proof yet that it is down{agent}"
         if owed["witness"]:
             yield f"its fence agent waits: {owed['witness']}"
             yield f"`corolistener fence {commands.node_argument(node['id'], names)}` fences it at once"
 
 
-def rule(code: str, joined: str) -> str:
+def explain_choice(code: str, joined: str) -> str:
     """Return a text that explains why the planner prefers a node."""
-    return render.word(render.CHOICE, code) + (f" {joined}" if joined else "")
+    return render.describe(render.CHOICE, code) + (f" {joined}" if joined else "")
 
 
-def without_node(vm: Vm, planned: Forecast, names: dict[int, str]) -> Iterator[str]:
+def failover_lines(vm: Vm, planned: Forecast, names: dict[int, str]) -> Iterator[str]:
     """Yield where a VM would start according to `planned`, the plan for the loss of its node."""
-    here = vm_text.called(names, vm["node"])
+    here = vm_text.node_name(names, vm["node"])
     for each in planned["placements"]:
         if each["vm"] == vm["name"]:
-            because = rule(each["reason"], each["joined"])
-            yield f"without {here}, it would start on {vm_text.called(names, each['to'])}: {because}"
+            because = explain_choice(each["reason"], each["joined"])
+            yield f"without {here}, it would start on {vm_text.node_name(names, each['to'])}: {because}"
     for owed in planned["owed"]:
         if owed["vm"] == vm["name"]:
-            yield f"without {here}, no node could start it: {vm_text.refusals(owed['refusals'])}"
-    yield from _buts(planned, here, names)
+            yield f"without {here}, no node could start it: {vm_text.describe_refusals(owed['refusals'])}"
+    yield from _caveat_lines(planned, here, names)

@@ -145,7 +145,7 @@ def any_losses(lists: bool, rounds: int = ROUNDS) -> list[Figure]:
         took = []
         for _ in range(rounds):
             begin = time.perf_counter()
-            *_, verdict = tolerance.lines(tolerance.judged(answer, count), {})
+            *_, verdict = tolerance.report_lines(tolerance.evaluate_losses(answer, count), {})
             took.append((time.perf_counter() - begin) * 1000)
         name = f"plan --any {count}, {len(layout.hosts)} nodes, {len(layout.vms)} VMs" + ", node lists" * lists
         found.append(Figure(name, "ms", tuple(took), median=1000.0, note=f"{name}: {verdict}."))

@@ -123,7 +123,7 @@ def test_every_code_of_the_core_has_words() -> None:
 
 
 def test_a_code_of_a_newer_daemon_stands_for_itself() -> None:
-    assert render.word(render.WHY, "brand-new") == "brand-new"
+    assert render.describe(render.WHY, "brand-new") == "brand-new"
 
 
 @pytest.mark.parametrize(

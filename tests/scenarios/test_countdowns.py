@@ -23,12 +23,12 @@ def cluster(vms, story, nodes="nodes 3", home="n3"):
 
 
 def heading(teller, node):
-    return render.first_lines(teller.w.daemons[node].pump.core.status(teller.w.clock(node)))
+    return render.leading_warnings(teller.w.daemons[node].pump.core.status(teller.w.clock(node)))
 
 
 def reasons(teller, node):
     (vm,) = teller.w.daemons[node].pump.core.list_vms(Selection())["vms"]
-    return "; ".join(vm_text.reasons(vm, {}))
+    return "; ".join(vm_text.describe_problems(vm, {}))
 
 
 def runs(teller):

@@ -75,10 +75,10 @@ def check_replication(found: Found) -> Iterator[Finding]:
     status = found.status
     if status is None or (database := status["database"]) is None:
         return
-    names = vm_text.names_of(status["nodes"])
+    names = vm_text.node_names(status["nodes"])
     for each in database["replicas"]:
         level = OK if each["state"] in ("primary", "streaming") else NOTE
-        yield Finding(level, "database", f"{vm_text.called(names, each['node'])}: {database_text.replica(each)}")
+        yield Finding(level, "database", f"{vm_text.node_name(names, each['node'])}: {database_text.describe_replica(each)}")
     if database["primary"] is not None and not database["synchronous"] and len(database["replicas"]) > 1:
         limit = found.settings.database.max_lag
         yield Finding(NOTE, "database", f"the replication is asynchronous: a failover can lose commits (max_lag is {limit})")

@@ -39,7 +39,7 @@ def check_survivable_losses(found: Found) -> Iterator[Finding]:
     if losses and not any(loss["gaps"] for loss in losses if len(loss["lose"]) == 1):
         yield Finding(OK, "failover", "the votes and proofs are enough for the loss of any one node")
         if halves := [gap for loss in losses for gap in loss["gaps"]]:
-            text = vm_text.gap(halves[0], vm_text.names_of(status["nodes"]))
+            text = vm_text.describe_gap(halves[0], vm_text.node_names(status["nodes"]))
             yield Finding(NOTE, "failover", f"if half of the nodes were lost, {text}")
     if "tolerance" in status and 0 < (wanted := status["tolerance"]["tolerate"]) <= status["tolerance"]["any"]:
         yield Finding(OK, "failover", f"all VMs that can fail over survive {format_loss_of(wanted)} ([vms] tolerate)")
@@ -107,7 +107,7 @@ def _coverage_findings(rows: Sequence[Node], node: int, names: dict[int, str], h
 
 
 def _missing_agent_advice(rows: Sequence[Node], unable: Sequence[int]) -> str:
-    lacking = vm_text.enumerated([vm_text.called(vm_text.names_of(rows), node) for node in unable])
+    lacking = vm_text.join_words([vm_text.node_name(vm_text.node_names(rows), node) for node in unable])
     return f"no agent for it is on {lacking}; `corolistener fence agent add NODE PROGRAM` adds one everywhere"
 
 
@@ -149,7 +149,7 @@ def _power_state_finding(asked: fence.Asked, node: int, name: str) -> Finding:
 
 def fence_test_findings(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:
     """Judge the answers of `fence --test`. `here`: True if `node` is this node. `off`: True if an agent reported "off"."""
-    (able, unable), name = _nodes_with_and_without_agent(rows, node), vm_text.called(vm_text.names_of(rows), node)
+    (able, unable), name = _nodes_with_and_without_agent(rows, node), vm_text.node_name(vm_text.node_names(rows), node)
     if off and (here or any(row["id"] == node and row["status"] == "joined" for row in rows)):
         yield Finding(ERROR, TOPIC, f"{name} runs, but an agent reports it as off: correct the plug or address")
     if here and not able:

@@ -11,7 +11,7 @@ from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.effects.vm.storages import LOCAL_LOCKS, lock_lifetimes_ms
 from corolistener.host.storage_probe import mount_of
-from corolistener.text.failover_time import seconds
+from corolistener.text.failover_time import format_seconds
 
 TOPIC = "locks"
 SOFT = frozenset({"soft", "softerr"})
@@ -44,7 +44,9 @@ def check_nfs_mount(kind: Kind, path: str) -> Iterator[Finding]:
         text = "NFSv3 keeps the locks of a dead node until it has booted, so its VMs may stay down: mount it with vers=4.1"
         yield Finding(WARNING, TOPIC, text, path)
     elif lock_ms:
-        yield Finding(OK, TOPIC, f"NFSv4 keeps the locks of a dead node for its lock timeout of {seconds(lock_ms)}", path)
+        yield Finding(
+            OK, TOPIC, f"NFSv4 keeps the locks of a dead node for its lock timeout of {format_seconds(lock_ms)}", path
+        )
 
 
 def probe_image_lock(storage: str, image: str, node: str) -> Finding:

@@ -58,7 +58,7 @@ def _fetch_vms(found: Found) -> Vms | None:
 
 
 def _format_vm_sample(names: Sequence[str]) -> str:
-    return f"{vm_text.count(len(names))} ({', '.join(names[:NAMES_MOST])}{', ...' * (len(names) > NAMES_MOST)})"
+    return f"{vm_text.format_count(len(names))} ({', '.join(names[:NAMES_MOST])}{', ...' * (len(names) > NAMES_MOST)})"
 
 
 def _check_definitions(found: Found) -> Iterator[Finding]:
@@ -168,9 +168,9 @@ def _check_local_networks(found: Found) -> Iterator[Finding]:
             layout: Layout = daemon.request("layout", {})
     except (ClientError, RequestRefused):  # other checks report a missing daemon or quorum
         return
-    names = vm_text.names_of(found.status["nodes"])
+    names = vm_text.node_names(found.status["nodes"])
     for each in layout["local_networks"]:
-        yield Finding(NOTE if each["together"] else WARNING, "networks", vm_text.local_network(each, names))
+        yield Finding(NOTE if each["together"] else WARNING, "networks", vm_text.local_network_warning(each, names))
 
 
 def _check_storages_for_drbd(found: Found) -> Iterator[Finding]:
@@ -208,9 +208,9 @@ def _check_volumes(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "volumes", NO_PROGRAM, settings.storage_hook, code=codes.VOLUMES)
     if (told := _fetch_vms(found)) is None:
         return
-    names, members = vm_text.names_of(told["nodes"]), [node for node in told["nodes"] if node["storages"] is not None]
+    names, members = vm_text.node_names(told["nodes"]), [node for node in told["nodes"] if node["storages"] is not None]
     lost = [(node["id"], each) for node in members for each in settings.volume_groups() if each not in (node["storages"] or ())]
-    wrong = [_volume_warning(found, node, f"{vm_text.called(names, node)} does not reach {group}") for node, group in lost]
+    wrong = [_volume_warning(found, node, f"{vm_text.node_name(names, node)} does not reach {group}") for node, group in lost]
     wrong += [each for vm in told["vms"] if vm["to"] is None for each in _misplaced_volume_findings(found, vm, names)]
     yield from wrong or [Finding(OK, "volumes", "each volume is active only where its VM runs")]
 
@@ -227,12 +227,12 @@ def _misplaced_volume_findings(found: Found, vm: Vm, names: dict[int, str]) -> I
     allowed = there | ({vm["node"]} if vm["state"] == "starting" else set())
     for volume in vm["volumes"]:
         for node in sorted(set(volume["active"]) - allowed):
-            text = f"{volume['path']} is active on {vm_text.called(names, node)}, where {vm['name']} does not run"
+            text = f"{volume['path']} is active on {vm_text.node_name(names, node)}, where {vm['name']} does not run"
             yield _volume_warning(
                 found, node, f"{text}; if that lasts, the log there has the reason (volume-failed)", vm["name"]
             )
         for node in sorted(there.difference(volume["active"])):
-            text = f"{vm_text.called(names, node)} has {vm['name']}, but has not reported {volume['path']} as active"
+            text = f"{vm_text.node_name(names, node)} has {vm['name']}, but has not reported {volume['path']} as active"
             yield Finding(WARNING, "volumes", text)
 
 

@@ -11,7 +11,7 @@ from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.effects.vm.storages import POOL, lock_lifetimes_ms, storages_without_locks
 from corolistener.host.nfs.mounts import are_isolatable_on_one_server, is_isolatable
 from corolistener.settings.schema import Settings, Vms
-from corolistener.text.failover_time import restarted, seconds
+from corolistener.text.failover_time import describe_restart_time, format_seconds
 
 TOPIC = "outage"
 SHORT_MS = 10_000
@@ -59,7 +59,7 @@ def _isolation_notes(found: Found) -> Iterator[Finding]:
         if could_isolate(settings.vms):
             yield Finding(NOTE, TOPIC, GAIN)
     elif found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow":
-        usual = seconds(settings.fencing.watchdog_timeout_ms)
+        usual = format_seconds(settings.fencing.watchdog_timeout_ms)
         yield Finding(NOTE, TOPIC, f"this node's watchdog keeps its timeout of {usual}: {found.status['isolation']['why']}")
     elif settings.fencing.isolation_watchdog_ms < AMPLE_MS:
         yield Finding(NOTE, TOPIC, TIGHT)
@@ -122,11 +122,11 @@ def describe_endurance(figures: Endurance, settings: Settings) -> list[str]:
         both = "for as long as the NFS server keeps their locks"
     lines = [f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}"]
     if (job_ms := figures.get("unsuspended_ms")) is not None:
-        lines.append(f"{JOB}, an outage of the network of more than {seconds(job_ms)} may reset its host")
+        lines.append(f"{JOB}, an outage of the network of more than {format_seconds(job_ms)} may reset its host")
     if lease_ms:
-        limit = seconds(lease_ms // 2)  # TCP doubles its pauses, so the silence may be twice the outage
+        limit = format_seconds(lease_ms // 2)  # TCP doubles its pauses, so the silence may be twice the outage
         lines.append(f"guests may get I/O errors if their NFS server is cut off for more than {limit}, unless {COURTESY}")
-    lines.append(f"the VMs of a dead node are restarted {restarted(figures)}")
+    lines.append(f"the VMs of a dead node are restarted {describe_restart_time(figures)}")
     return lines
 
 
@@ -141,4 +141,4 @@ def _shortest_nfs_lease_ms(figures: Endurance, settings: Settings) -> int:
 
 
 def _format_outage_length(ms: int | None) -> str:
-    return "of any length" if ms is None else f"of up to {seconds(ms)}"
+    return "of any length" if ms is None else f"of up to {format_seconds(ms)}"

@@ -31,5 +31,5 @@ def check_versions_and_overrides(found: Found) -> Iterator[Finding]:
         return
     with contextlib.suppress(CorolistenerError), connect_to_read(settings.paths.run, local_timeout_s()) as daemon:
         state: SharedSettings = daemon.request("settings-status", {})
-        for topic, line in settings_text.remarks(state, settings.path or PATH):
+        for topic, line in settings_text.node_remarks(state, settings.path or PATH):
             yield Finding(LEVELS[topic], TOPIC, line)

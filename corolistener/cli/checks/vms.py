@@ -114,7 +114,7 @@ def _check_migration_to_peers(found: Found) -> Iterator[Finding]:
         else:
             yield Finding(NOTE, "peers", f"it is not known whether VMs migrate to {found.node_name(to)}: {objection.why}")
     if fine := [found.node_name(to) for to in others if (me, to) not in against]:
-        yield Finding(OK, "peers", f"libvirt connects to {vm_text.enumerated(fine)}; host UUIDs and security drivers fit")
+        yield Finding(OK, "peers", f"libvirt connects to {vm_text.join_words(fine)}; host UUIDs and security drivers fit")
 
 
 def _check_dom0_memory(found: Found) -> Iterator[Finding]:

@@ -48,4 +48,4 @@ def _check_watchdog_timeouts(found: Found, wanted_ms: int) -> Iterator[Finding]:
 def host_stage_findings(status: Status) -> Iterator[Finding]:
     """Report what xapi has made of this host."""
     if "xapi" in status and status["xapi"] not in ("disarmed", "fencing"):  # the diagnosis reports these
-        yield Finding(OK if status["xapi"] == "online" else NOTE, TOPIC, render.word(render.XAPI, status["xapi"]))
+        yield Finding(OK if status["xapi"] == "online" else NOTE, TOPIC, render.describe(render.XAPI, status["xapi"]))

@@ -26,5 +26,5 @@ def run(args: argparse.Namespace) -> int:
         session.warn_of_resets(daemon, nodes)
     for node in nodes:
         session.request(args.config, "kill", {"node": node, "reason": args.reason, "forced": args.force})
-        print(f"{vm_text.called(names, node)} is removed from the ring", flush=True)
+        print(f"{vm_text.node_name(names, node)} is removed from the ring", flush=True)
     return 0

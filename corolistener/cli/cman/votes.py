@@ -35,9 +35,9 @@ def run(args: argparse.Namespace) -> int:
 def request_change(config: str | None, verb: str, args: dict[str, Any]) -> int:
     """Request a change of votes, print its steps and its result, and return 0."""
     answer: Changed = session.request(config, verb, args, progress=True)
-    print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)
-    if told := render.probation(answer):
+    print(f"{render.describe_config_change(answer)}; expected votes: {answer['expected']}", flush=True)
+    if told := render.probation_notice(answer):
         print(f"the last step: {told}", flush=True)
     if "needed" in answer:
-        complain(render.narrow(answer["votes"], answer["needed"]))
+        complain(render.quorum_margin_warning(answer["votes"], answer["needed"]))
     return 0

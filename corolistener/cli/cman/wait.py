@@ -39,7 +39,7 @@ def _poll_membership(args: argparse.Namespace) -> Seen:
     if not info["generation"]:
         return Seen("corosync does not run here")
     if not info["member"]:
-        return Seen(f"this node: {render.word(render.MEMBERSHIP, info['state'])}")
+        return Seen(f"this node: {render.describe(render.MEMBERSHIP, info['state'])}")
     quorum = "has a quorum" if info["quorate"] else f"has no quorum: {info['votes']} of {info['expected']} votes"
     done = info["quorate"] or not args.quorate
     return Seen(f"this node is a member of {info['cluster']}, which {quorum}", 0 if done else None)

@@ -15,7 +15,7 @@ def status_lines(config: str | None) -> Iterator[str]:
     run, state = _run_and_state_directories(config)
     yield from _hold_lines(run)
     if reset := resets.read_earlier_boot_note(state) or hold_files.read_last_reset(run):
-        yield f"last reset: {hold_text.reset(reset.at, reset.why)}"
+        yield f"last reset: {hold_text.describe_reset(reset.at, reset.why)}"
 
 
 def _run_and_state_directories(config: str | None) -> tuple[str, str]:

@@ -88,7 +88,7 @@ def _probe_migrations(config: str | None, daemon: Client, pairs: set[Pair]) -> O
     status = daemon.status()
     against = migration_probe.find_objections(settings, status, pairs, WAIT_S)
     for source, why in sorted({(source, each.why) for (source, _), each in against.items() if not each.certain}):
-        name = vm_text.called(vm_text.names_of(status["nodes"]), source)
+        name = vm_text.node_name(vm_text.node_names(status["nodes"]), source)
         complain(f"it is not known whether libvirt would migrate from {name}: {why}; run `corolistener check` on {name}")
     return against
 
@@ -96,4 +96,4 @@ def _probe_migrations(config: str | None, daemon: Client, pairs: set[Pair]) -> O
 def _warn_of_failing_moves(against: Objections, moves: Sequence[Move], outcome: str) -> None:
     for pair in sorted(set(map(_source_and_target, moves))):
         vms = [each["vm"] for each in moves if _source_and_target(each) == pair]
-        complain(f"the migration of {vm_text.enumerated(vms, vm_text.NAMED_MOST)} {outcome}: {against[pair].why}")
+        complain(f"the migration of {vm_text.join_words(vms, vm_text.NAMED_MOST)} {outcome}: {against[pair].why}")

@@ -125,7 +125,7 @@ def _fetch_and_format_list(directory: str, as_json: bool) -> str:
         from corolistener.cli.common.printing import make_printable
         from corolistener.text import render
 
-        for line in render.first_lines(status):
+        for line in render.leading_warnings(status):
             print(f"corolistener: {make_printable(line)}", file=sys.stderr)
     if as_json:
         import json

@@ -62,7 +62,7 @@ def find_objections(settings: Settings, status: Status, pairs: set[Pair], wait_s
         objection = _connection_objection(status, pair, hosts[pair[0]], remote[pair[1]])
         refused = objection is not None and objection.certain
         if pair in answered and not refused and hypervisor_kind_of(settings.vms.uri) is QEMU:
-            objection = find_host_mismatch(pair, hosts, labels, vm_text.names_of(status["nodes"])) or objection
+            objection = find_host_mismatch(pair, hosts, labels, vm_text.node_names(status["nodes"])) or objection
         if objection is not None:
             found[pair] = objection
     return found
@@ -100,7 +100,7 @@ def _connection_objection(status: Status, pair: Pair, source: "Answer", to: "Ans
     me = status["node"]["id"]
     detour = any(each["link"] == 0 and pair[1] in (each["node"], each["other"]) for each in status["health"]["links"])
     certain = to.closed or (not source.error and pair[1] != me and not detour)
-    name = vm_text.called(vm_text.names_of(status["nodes"]), pair[1])
+    name = vm_text.node_name(vm_text.node_names(status["nodes"]), pair[1])
     return Objection(f"libvirt cannot connect to {name}: {to.error}", certain)
 
 
@@ -110,11 +110,11 @@ def find_host_mismatch(
     """Compare two hosts as libvirt's QEMU driver does."""
     source, to = pair
     if hosts[source].uuid == hosts[to].uuid:
-        both = vm_text.enumerated([vm_text.called(names, each) for each in sorted(pair)])
+        both = vm_text.join_words([vm_text.node_name(names, each) for each in sorted(pair)])
         return Objection(f"{both} have the same host UUID {hosts[to].uuid}: {OWN_UUID}")
     missing = hosts[source].drivers - hosts[to].drivers
     if not missing:
         return None
-    why = f"{vm_text.called(names, to)} lacks the security driver {vm_text.enumerated(sorted(missing))}"
+    why = f"{vm_text.node_name(names, to)} lacks the security driver {vm_text.join_words(sorted(missing))}"
     confined = frozenset(vm for vm, drivers in labels[source].labels.items() if drivers & missing)
     return Objection(f"{why}: give all hosts the same security_driver in qemu.conf", not labels[source].error, confined)

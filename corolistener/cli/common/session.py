@@ -74,7 +74,7 @@ def request(config: str | None, verb: str, args: dict[str, Any], progress: bool 
     with open_admin(config) as daemon:
         warn_of_panic(status := daemon.status())
         older.check(status, verb, args)
-        return daemon.request(verb, args, render.Progress(vm_text.names_of(status["nodes"])) if progress else None)
+        return daemon.request(verb, args, render.Progress(vm_text.node_names(status["nodes"])) if progress else None)
 
 
 def change_corosync_conf(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
@@ -85,15 +85,15 @@ def change_corosync_conf(config: str | None, verb: str, args: dict[str, Any]) ->
     from corolistener.coroconf import rekey, restart
 
     answer: Changed = request(config, verb, args, progress=True)
-    print(render.done(answer), flush=True)
-    if told := render.probation(answer):
+    print(render.describe_config_change(answer), flush=True)
+    if told := render.probation_notice(answer):
         print(told, flush=True)
     files = _read_conf_before_and_after(config, answer["version"])
     _print_vote_warnings(config, answer, files)
     if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
         with contextlib.suppress(ClientError, RequestRefused), open_reader(config) as daemon:
-            if hold_text.held(daemon.status()):
+            if hold_text.held_nodes(daemon.status()):
                 complain(f"warning: repair all daemons first: {hold_text.DANGER}")
     if files and rekey.changes_crypto(*files):
         complain(rekey.ADVICE)
@@ -107,7 +107,7 @@ def _print_vote_warnings(config: str | None, answer: Changed, files: "tuple[Docu
 
     before, after = map(read_facts, files) if files else (None, None)
     if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
-        complain(render.narrow(answer["votes"], answer["needed"]))
+        complain(render.quorum_margin_warning(answer["votes"], answer["needed"]))
     if (
         before
         and after
@@ -122,7 +122,7 @@ def tie_breaker_advice(config: str | None, facts: "Facts", nodes: int) -> str:
     disk = load_settings(config).disk
     if facts.arbiter or (disk.device and disk.arbiter and not facts.qdevice):
         return ""
-    return render.tie(nodes, facts.qdevice)
+    return render.tie_breaker_advice(nodes, facts.qdevice)
 
 
 def _read_conf_before_and_after(config: str | None, version: int) -> "tuple[Document, Document] | None":
@@ -169,15 +169,15 @@ def _connect_to_daemon(config: str | None, open_session: Callable[[str], Client]
 def warn_of_panic(status: Status) -> None:
     """Print a line on stderr if the cluster is in panic mode or disarmed, and one for each held node."""
     if status["panic"]:
-        complain(render.panic(status["panic"]))
-    for node in hold_text.held(status):
-        complain(f"{vm_text.names_of(status['nodes'])[node]} {hold_text.HELD}; {hold_text.REPAIR}")
+        complain(render.panic_warning(status["panic"]))
+    for node in hold_text.held_nodes(status):
+        complain(f"{vm_text.node_names(status['nodes'])[node]} {hold_text.HELD}; {hold_text.REPAIR}")
 
 
 def warn_of_resets(daemon: Client, nodes: list[int]) -> None:
     """Print which held hosts would be reset if these nodes left the ring. Raises ClientError."""
     status = daemon.status()
-    held = hold_text.held(status)
+    held = hold_text.held_nodes(status)
     if not held:
         return
     try:
@@ -186,8 +186,8 @@ def warn_of_resets(daemon: Client, nodes: list[int]) -> None:
         complain(f"warning: {hold_text.DANGER}: repair the daemon first")
         return
     endangered = [node for gap in gaps if gap["why"] == "hold-ends" for node in gap["nodes"]]
-    names = vm_text.names_of(status["nodes"])
-    gone = vm_text.enumerated([vm_text.called(names, node) for node in nodes])
+    names = vm_text.node_names(status["nodes"])
+    gone = vm_text.join_words([vm_text.node_name(names, node) for node in nodes])
     for node in held:
         if node in nodes or node in endangered:
             danger = f"the end of corosync on {gone} would reset the held {names[node]}"
@@ -208,7 +208,7 @@ def warn_of_state(status: Status, as_json: bool) -> None:
     warn_of_panic(status)
     if not status["quorate"]:
         (complain if as_json else print)(render.NO_QUORUM)
-    for line in render.waiting(status):
+    for line in render.wait_lines(status):
         (complain if as_json else print)(line)
 
 
@@ -293,7 +293,7 @@ def match_node(node: str, listed: Sequence[tuple[int, str]]) -> int:
         which = " or ".join(commands.node_argument(each, dict(listed)) for each in sorted(found))
         raise RequestRefused("no-such-node", f"{len(found)} nodes have the id or name {node!r}: specify {which}")
     near = did_you_mean(node, [name for _, name in listed])
-    there = vm_text.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"
+    there = vm_text.join_words([name or f"node {each}" for each, name in sorted(listed)]) or "none"
     raise RequestRefused("no-such-node", f"there is no node {node!r}; there are {there}{near}")
 
 
@@ -312,7 +312,7 @@ def _is_whole_number(text: str) -> bool:
 def fetch_node_names(config: str | None) -> dict[int, str]:
     """Return the display names of the nodes, by id."""
     with open_reader(config) as daemon:
-        return vm_text.names_of(daemon.status()["nodes"])
+        return vm_text.node_names(daemon.status()["nodes"])
 
 
 # -- VMs

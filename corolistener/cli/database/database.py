@@ -83,13 +83,13 @@ def _fetch_database_status(args: argparse.Namespace) -> tuple[Status, Database]:
 def _run_status(args: argparse.Namespace) -> int:
     status, database = _fetch_database_status(args)
     session.warn_of_state(status, args.json)
-    print(json.dumps(database, indent=2) if args.json else "\n".join(database_text.lines(status)))
+    print(json.dumps(database, indent=2) if args.json else "\n".join(database_text.status_lines(status)))
     return 0
 
 
 def _run_promote(args: argparse.Namespace) -> int:
     status, database = _fetch_database_status(args)
-    print_lines(database_text.lines(status))
+    print_lines(database_text.status_lines(status))
     if not database["overrulable"]:
         raise RequestRefused("refused", "there is no loss to accept: no promotion is waiting for an operator")
     if not args.force:
@@ -100,7 +100,7 @@ def _run_promote(args: argparse.Namespace) -> int:
         now, found = _fetch_database_status(args)
         if found["primary"] is None:
             return Seen("waiting for the promotion")
-        return Seen(f"{vm_text.called(vm_text.names_of(now['nodes']), found['primary'])} is the primary", 0)
+        return Seen(f"{vm_text.node_name(vm_text.node_names(now['nodes']), found['primary'])} is the primary", 0)
 
     return waiting.poll_until_done(args.timeout, poll_promotion, "`corolistener database status` shows why")
 

@@ -198,13 +198,13 @@ def _setup_progress(status: Status) -> Seen:
     promotes = status["role"] == "master" and me["system"] and not me["empty"]
     if _next_nodes_hint(status, database) and database["primary"] is None and not promotes:
         return Seen(f"this node is ready{_next_nodes_hint(status, database)}", 0)
-    return Seen(f"this node's server: {database_text.replica(me)}")
+    return Seen(f"this node's server: {database_text.describe_replica(me)}")
 
 
 def _next_nodes_hint(status: Status, database: Database) -> str:
-    names = vm_text.names_of(status["nodes"])
+    names = vm_text.node_names(status["nodes"])
     rest = [
-        vm_text.called(names, it["node"])
+        vm_text.node_name(names, it["node"])
         for it in database["replicas"]
         if it["state"] in (databases.UNMANAGED, databases.ABSENT)
     ]

@@ -26,7 +26,7 @@ from corolistener.effects.fencing import agents
 from corolistener.effects.fencing.agents import Level
 from corolistener.errors import RequestRefused
 from corolistener.text import render, vm_text
-from corolistener.text.failover_time import seconds
+from corolistener.text.failover_time import format_seconds
 
 LIMIT_S = 1200.0
 """A server can take many minutes to boot."""
@@ -49,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
     """Return 0 if all means have passed, 1 if one has failed, and 3 after a timeout. Raises RequestRefused."""
     node = session.resolve_node(args.config, args.node)
     with session.open_admin(args.config) as daemon:
-        link = Link(args, daemon, node, vm_text.called(session.fetch_node_names(args.config), node))
+        link = Link(args, daemon, node, vm_text.node_name(session.fetch_node_names(args.config), node))
         try:
             if args.clear:
                 return _clear_failed_drills(link)
@@ -77,7 +77,7 @@ def _clear_failed_drills(link: Link) -> int:
     def failed_means(status: Status) -> list[str]:
         return [each["means"] for each in status["drills"] if each["node"] == link.node and not each["passed"]]
 
-    if means := vm_text.enumerated(failed_means(link.daemon.status())):
+    if means := vm_text.join_words(failed_means(link.daemon.status())):
         link.request_until_committed("drill-clear", {"node": link.node}, lambda status: not failed_means(status))
         print(f"the cluster relies on the {means} of {link.name} again; unless that is repaired, a VM can run twice")
     else:
@@ -123,7 +123,7 @@ def _why_drill_is_refused(link: Link, status: Status, prospect: Prospect, levels
     if prospect["refusal"]:
         return prospect["refusal"]
     if prospect["gaps"]:
-        return f"without it, {vm_text.gap(prospect['gaps'][0], vm_text.names_of(status['nodes']))}"
+        return f"without it, {vm_text.describe_gap(prospect['gaps'][0], vm_text.node_names(status['nodes']))}"
     if not levels and not prospect["watchdog_ms"]:
         return "this node has no fence agent for it, and its watchdog is no proof"
     if link.args.dry_run:
@@ -131,8 +131,10 @@ def _why_drill_is_refused(link: Link, status: Status, prospect: Prospect, levels
     else:
         planned = session.fetch_plan(link.daemon, drain=link.node)
     if left := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
-        more = f"`corolistener drain {commands.node_argument(link.node, vm_text.names_of(status['nodes']))} --dry-run` says why"
-        return f"{vm_text.enumerated(left, vm_text.NAMED_MOST)} would be left on it; {more}"
+        more = (
+            f"`corolistener drain {commands.node_argument(link.node, vm_text.node_names(status['nodes']))} --dry-run` says why"
+        )
+        return f"{vm_text.join_words(left, vm_text.NAMED_MOST)} would be left on it; {more}"
     return ""
 
 
@@ -142,14 +144,14 @@ def _fetch_carrier(link: Link) -> Carrier:
 
 def _describe_steps(link: Link, prospect: Prospect, levels: list[Level]) -> Iterator[str]:
     carrier = _fetch_carrier(link)
-    yield f"put it into maintenance, and migrate {vm_text.count(carrier['vms'])} away"
+    yield f"put it into maintenance, and migrate {vm_text.format_count(carrier['vms'])} away"
     mirrors = link.daemon.status().get("mirrors", ())
     if any(copy["node"] == link.node for each in mirrors if each["vms"] for copy in each["copies"]):
         yield "freeze the writes of the VMs that have a mirror there, in each trial, as a real loss would"
     for level in levels:
         yield f"switch it off with {join_agent_programs(level)}, and on again"
     if prospect["watchdog_ms"]:
-        yield f"starve its watchdog, which must reset it within {seconds(prospect['watchdog_ms'])}"
+        yield f"starve its watchdog, which must reset it within {format_seconds(prospect['watchdog_ms'])}"
     yield "measure when it is proven off, and when its locks on the shares are free"
     yield "wait until it is back" + ("" if carrier["maintenance"] else ", and end the maintenance")
 
@@ -179,9 +181,12 @@ def _result_lines(drilled: Drilled, name: str) -> Iterator[str]:
         [(each["means"], "passed" if each["passed"] else "FAILED", each["text"]) for each in drilled["trials"]]
     )
     yield from drilled["remarks"]
-    promised = "no limit" if drilled["promised_ms"] is None else seconds(drilled["promised_ms"])
+    promised = "no limit" if drilled["promised_ms"] is None else format_seconds(drilled["promised_ms"])
     if drilled["failover_ms"] is not None:
-        yield f"failover: VMs of {name} could start elsewhere after {seconds(drilled['failover_ms'])}; promised: {promised}"
+        yield (
+            f"failover: VMs of {name} could start elsewhere after {format_seconds(drilled['failover_ms'])}; "
+            f"promised: {promised}"
+        )
     elif any(each["passed"] for each in drilled["trials"]):
         yield f"failover: not measured; promised: {promised}"
     if not all(each["passed"] for each in drilled["trials"]):

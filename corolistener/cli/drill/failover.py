@@ -13,7 +13,7 @@ from corolistener.core.fencing.drill_results import LOCKS
 from corolistener.effects.vm.volumes import RELEASE_S
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.share_lock import ShareLock
-from corolistener.text.failover_time import seconds
+from corolistener.text.failover_time import format_seconds
 
 SLACK_MS = 10_000
 """How much later than promised a lock may be free. A server may need a second lease to notice that the first has ended."""
@@ -54,13 +54,15 @@ class Failover:
     def unmeasured_remarks(self) -> Iterator[str]:
         """Yield what is known of the times that were not measured."""
         if self._proof_ms is None and self._due_ms is not None:
-            yield f"{self._link.name} was back before its proof, which was due after {seconds(self._due_ms)} at the latest"
+            yield (
+                f"{self._link.name} was back before its proof, which was due after {format_seconds(self._due_ms)} at the latest"
+            )
         elif self._proof_ms is None:
             yield "no proof came while it was down"
         if not self._locks:
             yield "no lock could be tried on a share"
         elif self.of_locks is None and all(each.held_at for each in self._locks):
-            yield f"its locks were free after {seconds(self._locks_free_after_ms())}, perhaps only because it has booted"
+            yield f"its locks were free after {format_seconds(self._locks_free_after_ms())}, perhaps only because it has booted"
 
     def _locks_free_after_ms(self) -> int:
         return max(self._ms_since_silence(each.held_at or 0) for each in self._locks)
@@ -103,11 +105,11 @@ class Failover:
         if not busy:
             free_ms = self._locks_free_after_ms()
             self.took_ms = max(proof_ms, free_ms)
-            text = f"they were free after {seconds(free_ms)}; the proof came after {seconds(proof_ms)}"
+            text = f"they were free after {format_seconds(free_ms)}; the proof came after {format_seconds(proof_ms)}"
             self.of_locks = Trial(means=LOCKS, passed=True, measured_ms=free_ms, promised_ms=promised, text=text)
             return ""
         if waited_ms > promised + self._lease_ms + SLACK_MS:
-            text = f"its lock in {busy[0]} was not free after {seconds(waited_ms)}; promised: {seconds(promised)}"
+            text = f"its lock in {busy[0]} was not free after {format_seconds(waited_ms)}; promised: {format_seconds(promised)}"
             self.of_locks = Trial(means=LOCKS, passed=False, measured_ms=None, promised_ms=promised, text=text)
             return ""
-        return f"{self._link.name} is proven off after {seconds(proof_ms)}; waiting for its locks"
+        return f"{self._link.name} is proven off after {format_seconds(proof_ms)}; waiting for its locks"

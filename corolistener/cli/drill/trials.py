@@ -17,7 +17,7 @@ from corolistener.effects.fencing.agents import Level
 from corolistener.effects.peer.hearing import Hearing
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.share_lock import BUSY, HELD, ShareLock
-from corolistener.text.failover_time import seconds
+from corolistener.text.failover_time import format_seconds
 
 STILL_RUNS_S = 2.0
 """A node that answers this long after its agent's success was not switched off."""
@@ -149,11 +149,11 @@ class Trials:
                 raise RequestRefused("refused", f"{link.name} feeds its watchdog again: {why}")
             if echo["starved_ms"] > limit_ms or self._is_gone():
                 return ""
-            return f"{link.name} starves its watchdog, which must reset it within {seconds(announced_ms)}"
+            return f"{link.name} starves its watchdog, which must reset it within {format_seconds(announced_ms)}"
 
         link.poll_until_done(poll_starvation, limit_ms / 1000)
         lived_ms = self._require_echo()["starved_ms"]
-        times = f"{seconds(lived_ms)} after the last feed; announced: {seconds(announced_ms)}"
+        times = f"{format_seconds(lived_ms)} after the last feed; announced: {format_seconds(announced_ms)}"
         if lived_ms > limit_ms:
             return _failed_trial(WATCHDOG, f"the node still ran {times}", announced_ms)
         text = f"the node fell silent {times}"
@@ -181,7 +181,7 @@ class Trials:
         if self._last_heard_at() > late:
             return _failed_trial(AGENT, f"{join_agent_programs(level)} has reported success, but the node still ran")
         took_ms = max(0, round((self._last_heard_at() - began) * 1000))
-        text = f"{join_agent_programs(level)} has switched the node off in {seconds(took_ms)}"
+        text = f"{join_agent_programs(level)} has switched the node off in {format_seconds(took_ms)}"
         return Trial(means=AGENT, passed=True, measured_ms=took_ms, promised_ms=None, text=text)
 
     def _switch_power(self, level: Level, on: bool) -> None:

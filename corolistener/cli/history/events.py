@@ -132,4 +132,4 @@ def _print_events(events: Iterator[Row], names: dict[int, str], as_json: bool) -
             print(json.dumps(shown), flush=True)
         else:
             line = format_code_and_fields(each["code"], tuple(each["fields"].items()))
-            print(f"{when} {vm_text.called(names, each['node'])} {each['severity']} {line}", flush=True)
+            print(f"{when} {vm_text.node_name(names, each['node'])} {each['severity']} {line}", flush=True)

@@ -88,12 +88,12 @@ def run(args: argparse.Namespace) -> int:
     frame: answers.Incidents | answers.Report
     if args.action == "list":
         frame = {"incidents": [_incident_heading(found, at) for at in range(len(found))], "missing": missing}
-        lines = incident_text.table(frame, stores.names)
+        lines = incident_text.table_lines(frame, stores.names)
     else:
         at = _find_incident_index(found, getattr(args, "id", None), missing)
         frame = _build_report(stores, found, at)
         _trim_timeline(frame, args.entries)
-        lines = incident_text.lines(frame, stores.names)
+        lines = incident_text.report_lines(frame, stores.names)
         if args.action == "last":
             lines = chain(lines, _earlier_incident_lines(found, stores.names))
     print(json.dumps(frame) if args.json else "\n".join(map(one_line, lines)))
@@ -120,7 +120,7 @@ def describe_incidents(stores: Stores, ids: Sequence[str], most: int) -> tuple[l
     found, _ = _fetch_incidents(stores)
     chosen = sorted({_find_incident_index(found, each, []) for each in ids})
     titles = [incident_text.headline(_incident_heading(found, at), stores.names) for at in chosen]
-    return titles, [list(incident_text.lines(_build_report(stores, found, at), stores.names)) for at in chosen[-most:]]
+    return titles, [list(incident_text.report_lines(_build_report(stores, found, at), stores.names)) for at in chosen[-most:]]
 
 
 def _fetch_incidents(stores: Stores) -> tuple[list[Incident], list[str]]:
@@ -191,7 +191,7 @@ def _build_report(stores: Stores, every: list[Incident], at: int) -> answers.Rep
     ]
     lost = _fetch_lost_transactions(stores, incident, every)
     missing += _unknown_fact_notes(incident, steps, lost, stores.names)
-    holds = [(ms, f"{vm_text.called(stores.names, node)} {hold_text.HELD}") for node, ms in _first_held_times(steps).items()]
+    holds = [(ms, f"{vm_text.node_name(stores.names, node)} {hold_text.HELD}") for node, ms in _first_held_times(steps).items()]
     summary = heapq.merge(_main_events(incident, steps, stores.names), sorted(holds), key=lambda each: each[0])
     return {
         **_incident_heading(every, at),
@@ -231,15 +231,15 @@ def _unknown_fact_notes(
     """Yield what the events do not show, although all stores may have answered."""
     silent = {node for each in incident.witnesses if each.kind == NODES for node in each.nodes}
     for node in sorted(silent - {each.by for each in incident.marks} - {each["node"] for each in incident.words}):
-        yield f"{vm_text.called(names, node)} has no record of its own failure, so the cause is not known"
+        yield f"{vm_text.node_name(names, node)} has no record of its own failure, so the cause is not known"
     for node in (
         sorted((costs.unattended_nodes(steps) & silent) - _first_held_times(steps).keys()) if incident.ms is None else ()
     ):
-        yield f"{vm_text.called(names, node)} is up without a daemon, so it is not known whether its VMs run"
+        yield f"{vm_text.node_name(names, node)} is up without a daemon, so it is not known whether its VMs run"
     if lost is not None:
         least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)
         for node in lost.uncounted:
-            yield f"{vm_text.called(names, node)} has not counted the transactions that only its database had{least}"
+            yield f"{vm_text.node_name(names, node)} has not counted the transactions that only its database had{least}"
 
 
 def _fetch_lost_transactions(stores: Stores, incident: Incident, every: list[Incident]) -> costs.Transactions | None:
@@ -267,16 +267,20 @@ def _main_events(incident: Incident, steps: list[Step], names: dict[int, str]) -
     """Yield (time in ms, description) for each main event of the incident."""
     witnesses = {event_key(each.row): each for each in incident.witnesses}
     for ms, row in steps:
-        code, fields, who = row["code"], row["fields"], vm_text.called(names, row["node"])
+        code, fields, who = row["code"], row["fields"], vm_text.node_name(names, row["node"])
         if (mark := witnesses.get(event_key(row))) is not None:
             yield from ((ms, text) for text in _describe_mark(mark, names))
         elif code == MANAGER and fields == {"node": str(row["node"]), "serves": "True"}:
             yield ms, f"the manager serves on {who}"
         elif code == "proven":
             by = f" ({fields['by']})" if fields["proof"] == "operator" else ""
-            yield ms, f"{vm_text.called(names, fields['node'])} runs nothing: {render.word(render.PROOF, fields['proof'])}{by}"
+            yield (
+                ms,
+                f"{vm_text.node_name(names, fields['node'])} runs nothing: "
+                f"{render.describe(render.PROOF, fields['proof'])}{by}",
+            )
         elif code == "lease-ended":
-            yield ms, f"{who} stops acting: {render.word(render.REASON, fields['reason'])}"
+            yield ms, f"{who} stops acting: {render.describe(render.REASON, fields['reason'])}"
         elif code in STANDING:
             yield ms, f"{who} {STANDING[code]}"
         elif code == "role" and fields["role"] == "master":
@@ -286,12 +290,12 @@ def _main_events(incident: Incident, steps: list[Step], names: dict[int, str]) -
 
 
 def _describe_mark(mark: Mark, names: dict[int, str]) -> Iterator[str]:
-    who = vm_text.called(names, mark.by)
+    who = vm_text.node_name(names, mark.by)
     if mark.kind == POWER:
-        yield f"{who} is back, and finds that {incident_text.powerless(set(mark.nodes), names)} went down"
+        yield f"{who} is back, and finds that {incident_text.name_crashed_nodes(set(mark.nodes), names)} went down"
     elif mark.kind != NODES:
-        yield incident_text.failed(_failure_from_mark(mark), names) + (f": {mark.why}" if mark.why else "")
+        yield incident_text.describe_failure(_failure_from_mark(mark), names) + (f": {mark.why}" if mark.why else "")
     elif mark.nodes:
-        former = f"; {vm_text.called(names, mark.node)} was master" if mark.node else ""
-        lost = vm_text.enumerated([vm_text.called(names, node) for node in mark.nodes])
+        former = f"; {vm_text.node_name(names, mark.node)} was master" if mark.node else ""
+        lost = vm_text.join_words([vm_text.node_name(names, node) for node in mark.nodes])
         yield f"{who} detects the loss of {lost}{former}"

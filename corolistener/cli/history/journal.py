@@ -48,7 +48,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps(Journals(journals=found)))
     elif found:
-        rows = [(j["time"], render.word(WHY, j["why"]), "no" if j["redacted"] else "yes", j["path"]) for j in found]
+        rows = [(j["time"], render.describe(WHY, j["why"]), "no" if j["redacted"] else "yes", j["path"]) for j in found]
         print_lines(render.table([("saved", "because", "secrets", "file"), *rows]))
     else:
         print("no journal is saved; `corolistener journal save` saves one")

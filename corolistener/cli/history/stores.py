@@ -81,7 +81,7 @@ class Stores:
             nodes = read_facts(parse(files.read_limited(self._conf, TEXT_MOST)[0], str(self._conf))).nodes
         except (CorolistenerError, OSError):
             nodes = ()
-        self.names = {int(node.nodeid): node.name or vm_text.called({}, node.nodeid) for node in nodes}
+        self.names = {int(node.nodeid): node.name or vm_text.node_name({}, node.nodeid) for node in nodes}
         self._owners = {address: self.names[node.nodeid] for node in nodes for address in node.addresses}
         self._sources = [""]  # an empty address means: query all nodes in corosync.conf
         self._silent: list[str] = []
@@ -127,6 +127,6 @@ class Stores:
             for each in asked.answers:
                 self._sources.append(each.address)
                 found.ahead_s[each.node] = each.ahead_s
-                found.query_and_merge(vm_text.called(self.names, each.node), partial(decode_answer, each.events))
+                found.query_and_merge(vm_text.node_name(self.names, each.node), partial(decode_answer, each.events))
         found.missing += dict.fromkeys(self._silent)
         return self.query_local(question, found)

@@ -19,7 +19,7 @@ from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
 from corolistener.history.overview import ClusterFacts, NodeFacts, cluster_and_node_facts
 from corolistener.text import database_text, health_text, hold_text, render, vm_text, why_text
-from corolistener.text.history_text import when
+from corolistener.text.history_text import format_time
 from corolistener.wire.control import older
 from corolistener.wire.control.arguments import one_line
 
@@ -55,7 +55,9 @@ def add_arguments(parser: Parser) -> None:
 def _parse_past_time(text: str) -> datetime:
     found = times.parse_time(text)
     if found > datetime.now(UTC):
-        raise argparse.ArgumentTypeError(f"{text} is in the future: it is {when(datetime.now(UTC))} now, and times are in UTC")
+        raise argparse.ArgumentTypeError(
+            f"{text} is in the future: it is {format_time(datetime.now(UTC))} now, and times are in UTC"
+        )
     return found
 
 
@@ -72,8 +74,8 @@ def run(args: argparse.Namespace) -> int:
             cluster, nodes = cluster_and_node_facts(status := daemon.status(), session.fetch_vm_summary(daemon)["nodes"])
         session.warn_of_panic(status)
         found = session.require_vm(args.config, vm) if vm is not None else None
-        waits = render.alone(status) if args.about == "master" else render.waiting(status)
-        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(waits))
+        waits = render.lone_node_lines(status) if args.about == "master" else render.wait_lines(status)
+        facts = Facts(cluster, nodes, found, tuple(database_text.status_lines(status)), tuple(waits))
     for line in chain(
         facts.alone, {"master": _explain_master, "vm": _explain_vm, "node": _explain_node}[args.about](args, facts)
     ):
@@ -82,7 +84,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _explain_master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
-    status, names, nodes = facts.cluster, vm_text.names_of(facts.nodes), {node["id"]: node for node in facts.nodes}
+    status, names, nodes = facts.cluster, vm_text.node_names(facts.nodes), {node["id"]: node for node in facts.nodes}
     master = nodes.get(status["master"] or 0)
     if not status["quorate"]:
         yield render.NO_QUORUM
@@ -91,15 +93,18 @@ def _explain_master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     elif master["eligible"]:
         yield f"{names[master['id']]} is master: among the eligible nodes, it has the highest priority, {master['priority']}"
     else:
-        yield f"{names[master['id']]} is master, although no node is eligible; its own problems: {why_text.obstacles(master)}"
-    yield from (f"the {topic} {text}" for topic, text in health_text.duties(status, names))
+        yield (
+            f"{names[master['id']]} is master, although no node is eligible; "
+            f"its own problems: {why_text.describe_master_obstacles(master)}"
+        )
+    yield from (f"the {topic} {text}" for topic, text in health_text.describe_duties(status, names))
     if by := status["health"]["paused_by"]:
         yield f"the watching is paused by {by}: nothing is repaired until `corolistener service resume`"
     for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
         if node is not master:
             yield f"{names[node['id']]}, priority {node['priority']}, {_why_not_master(node, master, names)}"
     if status["waits_for"]:
-        former = vm_text.enumerated([vm_text.called(names, node) for node in status["waits_for"]])
+        former = vm_text.join_words([vm_text.node_name(names, node) for node in status["waits_for"]])
         yield f"the service will start once it is known to have stopped on {former}"
     yield from (f"database: {line}" for line in facts.database)
     yield from why_past.explain_last_master_change(args.config, args.at, status["master"])
@@ -107,10 +112,10 @@ def _explain_master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 
 def _why_not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, str]) -> str:
     """Return the reason why this node is not the master."""
-    if missing := why_text.missing(node):
+    if missing := why_text.explain_absence(node):
         return missing
     if not node["eligible"]:
-        return f"cannot be master: {why_text.obstacles(node)}"
+        return f"cannot be master: {why_text.describe_master_obstacles(node)}"
     if master is None:
         return "could be master"
     edit = f"corolistener node edit {names[node['id']]} --priority {master['priority'] + 1}"
@@ -119,21 +124,21 @@ def _why_not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, 
 
 
 def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
-    found, names = facts.vm, vm_text.names_of(facts.nodes)
+    found, names = facts.vm, vm_text.node_names(facts.nodes)
     if found is None:
         raise RequestRefused("unknown-vm", f"no managed VM was named {args.name!r} at that time")
     if args.decision:
         yield from why_past.explain_last_placement(args.config, args.at, found)
         return
-    yield vm_text.standing(found, names)
+    yield vm_text.status_line(found, names)
     if found["state"] == "held":
-        yield hold_text.remedy(commands.node_argument(found["node"], names))
+        yield hold_text.held_node_advice(commands.node_argument(found["node"], names))
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
     elif args.at is None:
         yield from _explain_other_hosts(args.config, found, facts.nodes)
     if found["why"] == "no-proof" and not facts.alone:
-        yield why_text.confirm(found["node"], names)
+        yield why_text.fence_confirm_advice(found["node"], names)
     yield from why_past.explain_last_placement(args.config, args.at, found)
     needs, history = commands.vm_command("show", found["name"]), commands.vm_events_command(found["name"])
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
@@ -142,7 +147,7 @@ def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[str]:
     """Yield lines that explain where a VM would start if its node were lost now, and whether each other
     node can take the VM."""
-    names = vm_text.names_of(nodes)
+    names = vm_text.node_names(nodes)
     with session.open_reader(config) as daemon:
         try:
             planned = session.fetch_plan(daemon, lose=[vm["node"]])
@@ -150,11 +155,15 @@ def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> 
             yield error.why
             return
         asked = session.fetch_vms(daemon, names=[vm["name"]], explain=True)
-    yield from why_text.without_node(vm, planned, names)
+    yield from why_text.failover_lines(vm, planned, names)
     candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
     for node in nodes:
         if node["id"] != vm["node"]:
-            said = why_text.takes(candidates[node["id"]]) if node["id"] in candidates else why_text.carries(node)
+            said = (
+                why_text.describe_candidate(candidates[node["id"]])
+                if node["id"] in candidates
+                else why_text.describe_vm_eligibility(node)
+            )
             yield f"  {names[node['id']]} {said}"
     if vm["state"] == "running" and not vm["storage_problem"] and any(not each["obstacle"] for each in candidates.values()):
         yield f"a running VM is not moved automatically; `{commands.vm_command('migrate', vm['name'])}` moves it"
@@ -162,42 +171,48 @@ def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> 
 
 def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     asked = session.match_node(args.name, [(each["id"], each["name"]) for each in facts.nodes])
-    node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.names_of(facts.nodes)[asked]
-    if missing := why_text.missing(node):
+    node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.node_names(facts.nodes)[asked]
+    if missing := why_text.explain_absence(node):
         yield f"{name} {missing}"
-        yield from why_text.on_disk(node)
+        yield from why_text.disk_heartbeat_lines(node)
         yield from _absent_node_lines(facts, node)
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"
     else:
-        yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {why_text.obstacles(node)}"
-    yield from why_text.on_disk(node)
-    yield f"{name} {why_text.carries(node)}"
+        yield (
+            f"{name} could be master"
+            if node["eligible"]
+            else f"{name} cannot be master: {why_text.describe_master_obstacles(node)}"
+        )
+    yield from why_text.disk_heartbeat_lines(node)
+    yield f"{name} {why_text.describe_vm_eligibility(node)}"
     yield from _storage_failure_lines(facts, asked)
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
-        yield f"{by}`corolistener maintenance {commands.node_argument(asked, vm_text.names_of(facts.nodes))} off` ends it"
+        yield f"{by}`corolistener maintenance {commands.node_argument(asked, vm_text.node_names(facts.nodes))} off` ends it"
     for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.explain_last_reset(args.config, args.at, asked)
 
 
 def _storage_failure_lines(facts: Facts, node: int) -> Iterator[str]:
-    health, names = facts.cluster["health"], vm_text.names_of(facts.nodes)
-    yield from (f"the storage {health_text.storage(each, names)}" for each in health["storages"] if each["node"] == node)
-    yield from (f"the {health_text.device(each, names)}" for each in health["devices"] if each["node"] == node)
+    health, names = facts.cluster["health"], vm_text.node_names(facts.nodes)
+    yield from (
+        f"the storage {health_text.describe_failed_storage(each, names)}" for each in health["storages"] if each["node"] == node
+    )
+    yield from (f"the {health_text.describe_failed_device(each, names)}" for each in health["devices"] if each["node"] == node)
 
 
 def _absent_node_lines(facts: Facts, node: NodeFacts) -> Iterator[str]:
-    names = vm_text.names_of(facts.nodes)
+    names = vm_text.node_names(facts.nodes)
     if node.get("held"):
-        yield hold_text.remedy(commands.node_argument(node["id"], names))
+        yield hold_text.held_node_advice(commands.node_argument(node["id"], names))
         return
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
         return
-    yield from why_text.proof(node, names)
+    yield from why_text.proof_lines(node, names)
     if node["owed"] and not node["proof"] and not facts.alone:  # that line has the time, or the command that helps
-        yield why_text.confirm(node["id"], names)
+        yield why_text.fence_confirm_advice(node["id"], names)

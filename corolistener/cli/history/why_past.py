@@ -11,7 +11,7 @@ from corolistener.effects.store.record import LAST_WORDS, escape_for_database, p
 from corolistener.effects.store.sharing import At, Newest
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.text import render, vm_text, why_text
-from corolistener.text.history_text import last_words, when
+from corolistener.text.history_text import format_time, last_words_lines
 
 CAUSES = {
     "node-lost": "{} was lost",
@@ -39,11 +39,11 @@ def fetch_state_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past
         found = stores.query_all_nodes(question, QUICK_S)
     if not found.pasts:
         why = "no daemon was running at that time, or the events were deleted" if found.answers else "no store can be read"
-        raise RequestRefused("no-record", "; ".join([f"there is no record of {when(time)}: {why}", *found.missing]))
+        raise RequestRefused("no-record", "; ".join([f"there is no record of {format_time(time)}: {why}", *found.missing]))
     best = max(found.pasts, key=_reliability_key)
     ended = ", and its daemon was killed or lost power after that" if best.alive is False else ""
-    doubt = "" if best.alive else f" (its last earlier event was at {when(best.last)}{ended})"
-    return best, f"at {when(time)}, as {vm_text.called(stores.names, best.observer)} saw it{doubt}:"
+    doubt = "" if best.alive else f" (its last earlier event was at {format_time(best.last)}{ended})"
+    return best, f"at {format_time(time)}, as {vm_text.node_name(stores.names, best.observer)} saw it{doubt}:"
 
 
 def _reliability_key(past: Past) -> tuple[object, ...]:
@@ -73,8 +73,11 @@ def explain_last_master_change(config: str | None, until: datetime | None, maste
     rows, names = _fetch_events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
     at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
     if at + 1 < len(rows):
-        former, seen = vm_text.called(names, rows[at]["fields"]["node"]), rows[at + 1]
-        yield f"previously, {former} was master; {vm_text.called(names, seen['node'])} saw the change at {when(seen['time'])}"
+        former, seen = vm_text.node_name(names, rows[at]["fields"]["node"]), rows[at + 1]
+        yield (
+            f"previously, {former} was master; "
+            f"{vm_text.node_name(names, seen['node'])} saw the change at {format_time(seen['time'])}"
+        )
 
 
 def explain_last_placement(config: str | None, until: datetime | None, vm: Vm) -> Iterator[str]:
@@ -91,23 +94,28 @@ def explain_last_placement(config: str | None, until: datetime | None, vm: Vm) -
     if not rows:
         yield "no reachable node has a record of the decision that placed this VM"
         return
-    last, to = rows[-1], vm_text.called(names, node)
+    last, to = rows[-1], vm_text.node_name(names, node)
     step = {each["code"]: each["fields"] for each in rows if (each["boot"], each["boot_ms"]) == (last["boot"], last["boot_ms"])}
     choice, placed, moves = (step.get(code, {}) for code in DECISIONS)
-    begin = f"last recorded decision, by {vm_text.called(names, last['node'])} at {when(last['time'])}: it belongs on {to}"
+    begin = (
+        "last recorded decision, "
+        f"by {vm_text.node_name(names, last['node'])} at {format_time(last['time'])}: it belongs on {to}"
+    )
     if placed and not choice:
         yield f"{begin}: {placed.get('why') or ('its node was lost' if 'was' in placed else 'it was found running there')}"
         return
-    was = vm_text.called(names, placed.get("was") or moves.get("node"))
-    yield f"{begin}, because {render.word(CAUSES, choice.get('cause', 'ordered')).format(was)}"
+    was = vm_text.node_name(names, placed.get("was") or moves.get("node"))
+    yield f"{begin}, because {render.describe(CAUSES, choice.get('cause', 'ordered')).format(was)}"
     yield from _why_chosen(choice, to)
 
 
 def _why_chosen(choice: dict[str, str], to: str) -> Iterator[str]:
     """Yield lines that explain why the planner chose the node named `to`, and which nodes it excluded."""
     if "rule" in choice:
-        sizes = f"it needs {vm_text.memory(int(choice['memory_mib']))}, {vm_text.memory(int(choice['left_mib']))} remained"
-        yield f"  {to} won: {why_text.rule(choice['rule'], choice['joined'])}; {sizes}"
+        sizes = (
+            f"it needs {vm_text.format_mib(int(choice['memory_mib']))}, {vm_text.format_mib(int(choice['left_mib']))} remained"
+        )
+        yield f"  {to} won: {why_text.explain_choice(choice['rule'], choice['joined'])}; {sizes}"
     if choice.get("excluded"):
         yield f"  excluded, although they had at least as much free memory: {choice['excluded']}"
 
@@ -117,4 +125,4 @@ def explain_last_reset(config: str | None, until: datetime | None, node: int) ->
     `last-words`)."""
     rows, names = _fetch_events(config, Wanted(until=until, node=node, codes=(LAST_WORDS,))) or ([], {})
     if rows:
-        yield from last_words(vm_text.called(names, node), rows[-1]["fields"])
+        yield from last_words_lines(vm_text.node_name(names, node), rows[-1]["fields"])

@@ -21,11 +21,11 @@ def overwrite_with_zeros(args: argparse.Namespace, follower: Follower, mirror: M
     """Overwrite the unreadable sectors of the copy that is needed. Raises RequestRefused."""
     copy = _needed_copy(follower, mirror)
     volume = Path(names.volume_path(copy["group"], args.name))
-    sectors = mirror_text.unreadable(copy) or _scan_for_unreadable(volume, mirror)
+    sectors = mirror_text.unreadable_runs(copy) or _scan_for_unreadable(volume, mirror)
     if not sectors:
         print(f"all sectors of {volume} can be read", flush=True)
         return
-    print(mirror_text.cannot_read(follower.node_name(follower.me), args.name, sectors))
+    print(mirror_text.describe_unreadable(follower.node_name(follower.me), args.name, sectors))
     print("this destroys what the guest has in these sectors, or writes to them at this moment", flush=True)
     if args.dry_run:
         return

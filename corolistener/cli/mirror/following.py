@@ -35,7 +35,7 @@ class Follower:
         self.name = name
         self.status = daemon.status()
         self.me = self.status["node"]["id"]
-        self.names = vm_text.names_of(self.status["nodes"])
+        self.names = vm_text.node_names(self.status["nodes"])
         self.progress = waiting.Progress()
         self.doing = "started"
         self._daemon = daemon
@@ -49,7 +49,7 @@ class Follower:
         return self._ends is not None
 
     def node_name(self, node: int) -> str:
-        return vm_text.called(self.names, node)
+        return vm_text.node_name(self.names, node)
 
     def host_names(self, mirror: MirroredDisk) -> str:
         return " and ".join(self.node_name(each["node"]) for each in mirror["copies"])
@@ -166,7 +166,7 @@ class Follower:
         host = self.node_name(copy["node"])
         if copy["unreadable"]:
             why = f"{self.describe_unreadable(self.name, copy)}, so the other copy is left as it is"
-            raise RequestRefused("failed", f"{why}; {mirror_text.past_unreadable(self.name, host)}")
+            raise RequestRefused("failed", f"{why}; {mirror_text.unreadable_advice(self.name, host)}")
         if self.has_persisted(f"disk {host}", copy["state"] == "failed"):
             remedy = f"see `dmesg` there, mend the disk, and run `corolistener mirror repair {self.name}`"
             if copy["frozen"]:
@@ -174,7 +174,7 @@ class Follower:
             raise RequestRefused("failed", f"the disk of {self.name} on {host} fails: {remedy}")
 
     def describe_unreadable(self, name: str, copy: MirrorCopy) -> str:
-        return mirror_text.cannot_read(self.node_name(copy["node"]), name, mirror_text.unreadable(copy))
+        return mirror_text.describe_unreadable(self.node_name(copy["node"]), name, mirror_text.unreadable_runs(copy))
 
     def _check_apart(self, mirror: MirroredDisk, copy: MirrorCopy) -> None:
         host = self.node_name(copy["node"])
@@ -182,7 +182,9 @@ class Follower:
             return
         if copy["apart"] == "offline":
             raise RequestRefused("failed", f"the copy of {self.name} on {host} stays offline; see `corolistener status`")
-        raise RequestRefused("failed", f"the resyncs of {self.name} keep breaking; {mirror_text.link_test(mirror, self.names)}")
+        raise RequestRefused(
+            "failed", f"the resyncs of {self.name} keep breaking; {mirror_text.link_test_advice(mirror, self.names)}"
+        )
 
     def show_slowest(self, work: str, mirror: MirroredDisk) -> None:
         working = [each for each in mirror["copies"] if each["percent"] is not None]
@@ -191,7 +193,7 @@ class Follower:
 
     def show_progress(self, work: str, percent: int | None = None, left_s: int | None = None) -> None:
         """Show the progress. A terminal's bar has the percentage already."""
-        left = "" if left_s is None else f", {mirror_text.time_left(left_s)}"
+        left = "" if left_s is None else f", {mirror_text.format_time_left(left_s)}"
         self.doing = work if percent is None else f"{work}: {percent} %{left}"
         logged, at = self._logged
         if waiting.can_redraw():

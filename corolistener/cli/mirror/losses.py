@@ -11,8 +11,8 @@ from corolistener.text import vm_text
 def discard_warnings(mirror: MirroredDisk, node: int, names: dict[int, str]) -> list[str]:
     """Return which copy `mirror discard` destroys, and what that means for acknowledged writes."""
     staying, going = sorted(mirror["copies"], key=lambda each: each["node"] == node)
-    loser = vm_text.called(names, node)
-    winner = vm_text.called(names, staying["node"])
+    loser = vm_text.node_name(names, node)
+    winner = vm_text.node_name(names, staying["node"])
     if going["state"] == "kept":
         loss = f"acknowledged writes MAY BE LOST: all that only {loser} had at `recover --without`"
     elif mirror["sole"] == node:
@@ -26,14 +26,14 @@ def discard_warnings(mirror: MirroredDisk, node: int, names: dict[int, str]) -> 
 
 def recovery_warnings(status: Status, without: Collection[int]) -> Iterator[str]:
     """Yield a line for each mirror that has a copy on these nodes. The cases are those of core/mirrors/deciding."""
-    names = vm_text.names_of(status["nodes"])
+    names = vm_text.node_names(status["nodes"])
     for mirror in status.get("mirrors", ()):
         staying, going = sorted(mirror["copies"], key=lambda each: each["node"] in without)
         if going["node"] not in without or mirror["stage"] in ("creating", "removing"):
             continue
         name = mirror["name"]
-        lost = vm_text.called(names, going["node"])
-        survivor = vm_text.called(names, staying["node"])
+        lost = vm_text.node_name(names, going["node"])
+        survivor = vm_text.node_name(names, staying["node"])
         discard = f"`corolistener mirror discard {name} --on {commands.node_argument(going['node'], names)}`"
         if mirror["sole"] == staying["node"] and staying["primary"] and staying["disk"] == "up-to-date":
             continue

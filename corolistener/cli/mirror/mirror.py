@@ -143,10 +143,12 @@ def _run_list(args: argparse.Namespace) -> int:
 
 def _mirror_row(follower: Follower, mirror: MirroredDisk) -> tuple[str, ...]:
     primaries = ",".join(follower.node_name(each["node"]) for each in mirror["copies"] if each["primary"])
-    copies = "; ".join(f"{follower.node_name(each['node'])} {mirror_text.state(mirror, each)}" for each in mirror["copies"])
+    copies = "; ".join(
+        f"{follower.node_name(each['node'])} {mirror_text.format_copy_state(mirror, each)}" for each in mirror["copies"]
+    )
     vms = ",".join(mirror["vms"])
     size = sizes.format_exact(mirror["size"])
-    return mirror["name"], size, mirror["stage"], vms or "-", primaries or "-", copies, mirror_text.scrub(mirror)
+    return mirror["name"], size, mirror["stage"], vms or "-", primaries or "-", copies, mirror_text.describe_scrub(mirror)
 
 
 def _failure_lines(follower: Follower, mirrors: list[MirroredDisk]) -> list[str]:

@@ -70,7 +70,7 @@ def _scrub_result_line(follower: Follower, mirror: MirroredDisk, number: int) ->
         raise RequestRefused("failed", f"the scrub of {follower.name} {why}")
     if not scrub["differing"]:
         return f"the copies of {follower.name} are equal, and can be read"
-    differ = f"the copies of {follower.name} differ in {mirror_text.amount(scrub['differing'])}"
+    differ = f"the copies of {follower.name} differ in {mirror_text.format_bytes(scrub['differing'])}"
     return f"{differ}; nothing was overwritten, and `corolistener status` says what to do"
 
 

@@ -101,7 +101,7 @@ class _Search:
         self._uri = str(settings.vms.uri)
 
     def node_name(self, node: int) -> str:
-        return vm_text.called(vm_text.names_of(self._status["nodes"]), node)
+        return vm_text.node_name(vm_text.node_names(self._status["nodes"]), node)
 
     def check_instances_on(self, node: int) -> None:
         """Look at the instances of a host, managed or not. Raises EffectError, ValueError."""

@@ -77,7 +77,7 @@ def _print_tolerance() -> int:
     from corolistener.text import tolerance  # it imports the planner
 
     layout = cast(Layout, _decode_stdin(dict))
-    print(msgspec.json.encode(tolerance.summary(layout)).decode())
+    print(msgspec.json.encode(tolerance.compute_summary(layout)).decode())
     return 0
 
 

@@ -95,8 +95,8 @@ def _topic_parts(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequen
 
     The function yields a better subject or '', and then the lines of the body.
     """
-    names, count = vm_text.enumerated(job.subjects, 3), len(job.subjects)
-    codes = vm_text.enumerated(sorted({Key.parse(each).code for each in job.subjects}), 3)
+    names, count = vm_text.join_words(job.subjects, 3), len(job.subjects)
+    codes = vm_text.join_words(sorted({Key.parse(each).code for each in job.subjects}), 3)
     kinds = {
         OVER: (
             f"incident {names} is over" if count == 1 else f"incidents {names} are over",
@@ -105,7 +105,7 @@ def _topic_parts(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequen
         ),
         OPEN: (f"incident {names} is not over", _incident_details, "incident list"),
         NO_QUORUM: (f"no quorum on {node}", _no_quorum_details, "status"),
-        VMS_WAIT: (f"{vm_text.count(count)} should run and cannot: {names}", _waiting_vm_details, "vm list"),
+        VMS_WAIT: (f"{vm_text.format_count(count)} should run and cannot: {names}", _waiting_vm_details, "vm list"),
         REPLICATION: ("the replication of the database is broken", _replication_details, "database status"),
         PROBLEM: (f"a problem lasts: {codes}", _lasting_problem_details, "status"),
         PROBLEM_OVER: (f"no longer a problem: {codes}", _ended_problem_details, "status"),
@@ -129,15 +129,15 @@ def _incident_details(config: str | None, ids: Sequence[str]) -> Iterator[str]:
 def _no_quorum_details(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
     with session.open_reader(config) as daemon:
         status = daemon.status()
-    names, me = vm_text.names_of(status["nodes"]), status["node"]["id"]
+    names, me = vm_text.node_names(status["nodes"]), status["node"]["id"]
     here = [names[each["id"]] for each in status["nodes"] if each["member"] or each["id"] == me]
-    if held := [names[node] for node in hold_text.held(status)]:
-        yield f"error: no working daemon on {vm_text.enumerated(held, 5)}; {hold_text.REPAIR}"
+    if held := [names[node] for node in hold_text.held_nodes(status)]:
+        yield f"error: no working daemon on {vm_text.join_words(held, 5)}; {hold_text.REPAIR}"
     else:
-        yield f"no quorum on {vm_text.enumerated(here, 5)}"
-    vms_run = render.disarmed(status) or status.get("hold") == "holds"
+        yield f"no quorum on {vm_text.join_words(here, 5)}"
+    vms_run = render.is_disarmed(status) or status.get("hold") == "holds"
     stopped = "the service does" if vms_run else "the service and the managed VMs do"
-    yield f"No quorum or no lease on {vm_text.enumerated(here)}: {stopped} not run there."
+    yield f"No quorum or no lease on {vm_text.join_words(here)}: {stopped} not run there."
     if len(here) < len(names) and not held:
         yield "If the other nodes have a quorum, they go on."
 
@@ -147,7 +147,7 @@ def _lasting_problem_details(config: str | None, keys: Sequence[str]) -> Iterato
         status = fetch_diagnosis(daemon.request)
     yield subject_line(status["problems"], keys)
     yield "These problems are new, and last:"
-    yield from problem_key_lines(keys, vm_text.names_of(status["nodes"]))
+    yield from problem_key_lines(keys, vm_text.node_names(status["nodes"]))
 
 
 def _ended_problem_details(config: str | None, keys: Sequence[str]) -> Iterator[str]:
@@ -164,9 +164,12 @@ def _fetch_problem_lines(config: str | None) -> list[str]:
 def _waiting_vm_details(config: str | None, waiting: Sequence[str]) -> Iterator[str]:
     shown = sorted(waiting)[:VMS_MOST]
     with session.open_reader(config) as daemon:
-        names, found = vm_text.names_of(daemon.status()["nodes"]), daemon.request("vms", {"names": shown})
+        names, found = vm_text.node_names(daemon.status()["nodes"]), daemon.request("vms", {"names": shown})
     yield ""
-    rows = [(vm["name"], vm_text.called(names, vm["node"]), "; ".join(vm_text.reasons(vm, names))) for vm in found["vms"]]
+    rows = [
+        (vm["name"], vm_text.node_name(names, vm["node"]), "; ".join(vm_text.describe_problems(vm, names)))
+        for vm in found["vms"]
+    ]
     yield from render.table([("vm", "node", "why"), *rows])
     if len(waiting) > len(shown):
         yield f"and {len(waiting) - len(shown)} more"
@@ -176,4 +179,4 @@ def _replication_details(config: str | None, nodes: Sequence[str]) -> Iterator[s
     with session.open_reader(config) as daemon:
         status = daemon.status()
     yield "; ".join(status["database"]["warnings"]) if status["database"] else ""
-    yield from database_text.lines(status, warnings=False)
+    yield from database_text.status_lines(status, warnings=False)

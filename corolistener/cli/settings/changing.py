@@ -79,7 +79,7 @@ def submit_text(config: str | None, text: str, base: Version | None, keys: Colle
         users = sum(bool(node["current"]) for node in state["nodes"])
         print(f"version {state['version']} of the shared settings is in force on {users} of {len(state['nodes'])} nodes")
     sys.stdout.flush()
-    for _, line in settings_text.remarks(state, own_settings_path(config), keys):
+    for _, line in settings_text.node_remarks(state, own_settings_path(config), keys):
         complain(line)
 
 

@@ -49,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
     """Restart the daemons, the master's last. Returns the exit status. Raises RequestRefused, ConfigError, ClientError."""
     state: SharedSettings = session.request(args.config, "settings-status", {})
     if not (due := _nodes_needing_restart(state)):
-        by_hand = [line for topic, line in settings_text.remarks(state, "") if topic == "restart"]
+        by_hand = [line for topic, line in settings_text.node_remarks(state, "") if topic == "restart"]
         print("\n".join(by_hand) or "no daemon waits for a restart")
         return int(bool(by_hand))
     cluster = _Cluster(args)
@@ -67,12 +67,12 @@ def run(args: argparse.Namespace) -> int:
 
 def _nodes_needing_restart(state: SharedSettings) -> dict[int, str]:
     """Return the names of the nodes on which a restart would apply a setting, by id."""
-    due = (node for node in state["nodes"] if settings_text.by_restart(node["restart"]))
+    due = (node for node in state["nodes"] if settings_text.keys_applied_by_restart(node["restart"]))
     return {node["id"]: node["name"] or f"node {node['id']}" for node in due}
 
 
 def _join_names(due: dict[int, str]) -> str:
-    return vm_text.enumerated(list(due.values()))
+    return vm_text.join_words(list(due.values()))
 
 
 class _Cluster:
@@ -84,7 +84,7 @@ class _Cluster:
         self._pull = pull.Pull(conf, keys, settings.cluster.pull_port)
         self._addresses = {int(node.nodeid): node.addresses for node in read_facts(parse(Versions(conf).read_bytes())).nodes}
         self.before = self._fetch_diagnosis()
-        self._names = vm_text.names_of(self.before["nodes"])
+        self._names = vm_text.node_names(self.before["nodes"])
 
     def _fetch_diagnosis(self) -> Diagnosed:
         with session.open_reader(self._config) as daemon:
@@ -135,7 +135,7 @@ class _Cluster:
 
 def new_troubles(before: Diagnosed, found: Diagnosed) -> Iterator[str]:
     """Yield what is in motion, or worse than before. An error that was there before may be what the setting repairs."""
-    names = vm_text.names_of(found["nodes"])
+    names = vm_text.node_names(found["nodes"])
     yield from (f"{names[each['id']]} is not a member" for each in found["nodes"] if not each["member"])
     known = {(each["code"], each["subject"]) for each in before["problems"]}
     for each in found["problems"]:

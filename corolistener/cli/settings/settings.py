@@ -94,7 +94,7 @@ def _run_show(args: argparse.Namespace) -> int:
         print(f"# no shared settings yet: this node has only its own file, {changing.own_settings_path(args.config)}")
     for line, _ in _lines_with_values(found):
         print(line)
-    for _, line in settings_text.remarks(state, changing.own_settings_path(args.config)) if state else ():
+    for _, line in settings_text.node_remarks(state, changing.own_settings_path(args.config)) if state else ():
         print(f"# {line}")
     return 0
 

@@ -179,7 +179,7 @@ def _run_log(args: argparse.Namespace) -> int:
         mark = "  in use" if version.current else ""
         if told := undone.get(version.id.version):
             nodes = parse_cluster(version.path.read_bytes()).nodes
-            mark += f"  {render.rolled_back(told, {each.id: each.name for each in nodes})}"
+            mark += f"  {render.describe_rollback(told, {each.id: each.name for each in nodes})}"
         print(f"{version.id.version:>8}  {when}  {version.id.sha256[:8]}  {version.path}{mark}")
     return 0
 
@@ -275,7 +275,7 @@ def _report_pull(found: "PullResult") -> None:
         print(f"wrote {path}")
     for path in found.settings:
         print(f"wrote {path}, copied from {found.answers[0].address}: adapt the values that differ on this machine")
-    print(render.pulled(found.result.value, found.local, found.chosen))
+    print(render.describe_pull_result(found.result.value, found.local, found.chosen))
 
 
 def read_join_token(args: argparse.Namespace) -> str:

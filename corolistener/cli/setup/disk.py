@@ -193,7 +193,7 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
         print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
         print_lines(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *rows]))
         if any(cell.claim is not None for cell in cells):
-            won, lost = (", ".join(vm_text.called(names, node) for node in half) for half in (winners, without))
+            won, lost = (", ".join(vm_text.node_name(names, node) for node in half) for half in (winners, without))
             print(one_line(f"arbiter: held by {won}, without {lost}") if winners else "arbiter: no half has the vote")
     if problem:
         complain(f"{path}: {problem}")
@@ -234,7 +234,7 @@ def _slot_row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
         running = {None: "VMs unknown", 0: "no VM runs", 1: "1 VM runs"}.get(record["running"], f"{record['running']} VMs run")
         says = ["quorate" if record["quorate"] else "no quorum", running, *["has given up its VMs"] * record["given_up"]]
     if slot["asked_by"] is not None:
-        says.append(f"{vm_text.called(names, slot['asked_by'])} asks it to give up its VMs")
+        says.append(f"{vm_text.node_name(names, slot['asked_by'])} asks it to give up its VMs")
     if slot["damaged"]:
         says.append(f"damaged copies: {slot['damaged']}")
     return str(slot["slot"]), str(slot["id"]), slot["name"], slot["heartbeat"], written, ", ".join(says)

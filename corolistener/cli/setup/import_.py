@@ -172,11 +172,11 @@ def _await_nodes_and_update_conf(args: argparse.Namespace, conf: Path, me: NodeI
 
 
 def _all_nodes_progress(status: Status) -> Seen:
-    names = vm_text.names_of(status["nodes"])
+    names = vm_text.node_names(status["nodes"])
     if absent := [names[node["id"]] for node in status["nodes"] if not node["member"]]:
         return Seen(f"corolistener does not run yet on {', '.join(absent)}")
     if not status["quorate"] or status["master"] is None:
         return Seen("corolistener runs on all nodes, and there is no master yet")
     return Seen(
-        f"corolistener runs on all {len(status['nodes'])} nodes; master is {vm_text.called(names, status['master'])}", 0
+        f"corolistener runs on all {len(status['nodes'])} nodes; master is {vm_text.node_name(names, status['master'])}", 0
     )

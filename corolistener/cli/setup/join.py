@@ -233,7 +233,7 @@ def _fetch_cluster_files(wanted: Pull) -> Answered:
         complain(warning)
     for path in (*found.keys, *found.settings):
         print(f"wrote {path}")
-    print(render.pulled(found.result.value, found.local, found.chosen))
+    print(render.describe_pull_result(found.result.value, found.local, found.chosen))
     return found.answers[0]
 
 

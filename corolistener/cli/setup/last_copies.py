@@ -15,7 +15,7 @@ def why_host_is_needed(mirrors: Sequence[MirroredDisk], node: int, name: str) ->
     needed = [each["name"] for each in _mirrors_on_node(mirrors, node) if _needs_node(each, node)]
     if not needed:
         return ""
-    why = f"no host but {name} is known to have a current copy of {vm_text.enumerated(needed)}"
+    why = f"no host but {name} is known to have a current copy of {vm_text.join_words(needed)}"
     mend = "keep both hosts running until `corolistener mirror list` shows two current copies"
     return f"{why}: {mend}; --force leaves these disks unusable"
 
@@ -25,7 +25,7 @@ def describe_leftover_data(mirrors: Sequence[MirroredDisk], node: int, name: str
     held = [each["name"] for each in _mirrors_on_node(mirrors, node)]
     if not held:
         return ""
-    return f"the data of {vm_text.enumerated(held)} stays on {name}, in the logical volumes {PREFIX}*: `lvremove` deletes them"
+    return f"the data of {vm_text.join_words(held)} stays on {name}, in the logical volumes {PREFIX}*: `lvremove` deletes them"
 
 
 def _mirrors_on_node(mirrors: Sequence[MirroredDisk], node: int) -> list[MirroredDisk]:

@@ -82,7 +82,7 @@ def run(args: argparse.Namespace) -> int:
     remains = last_copies.describe_leftover_data(status.get("mirrors", ()), me, "this machine")
     if not steps.confirm_plan(args, _plan_lines(args, found, unmanaged, remains)):
         return 0 if args.dry_run else 1
-    if failed := _leave_ring(args, found, me, vm_text.names_of(status["nodes"])):
+    if failed := _leave_ring(args, found, me, vm_text.node_names(status["nodes"])):
         return failed
     if args.remove:
         _disable_units()
@@ -148,7 +148,7 @@ def _refuse_for_mirrors(args: argparse.Namespace, group: str) -> None:
         names = [each["name"] for each in daemon.status().get("mirrors", ())]
     if names and not args.force:
         mend = f"stop their VMs, give --force, and then use {volume_path(group, 'NAME')} as their disks"
-        raise RequestRefused("needed", f"mirrors end with the cluster ({vm_text.enumerated(names)}): {mend}")
+        raise RequestRefused("needed", f"mirrors end with the cluster ({vm_text.join_words(names)}): {mend}")
 
 
 def _disarm_if_vms_run(args: argparse.Namespace) -> None:
@@ -181,15 +181,15 @@ def find_leave_obstacle(daemon: Client, status: Status) -> str:
 
     Raises ClientError, RequestRefused.
     """
-    me, names = status["node"]["id"], vm_text.names_of(status["nodes"])
+    me, names = status["node"]["id"], vm_text.node_names(status["nodes"])
     word = commands.node_argument(me, names)
     if status["panic"]:
-        return f"{render.panic(status['panic'])}: no VM would be moved off"
+        return f"{render.panic_warning(status['panic'])}: no VM would be moved off"
     if len(status["nodes"]) == 1:
         return "this is the only node: to shut the cluster down, stop corolistener and corosync; `leave --forget` undoes `init`"
     if not status["quorate"]:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {word}` on a quorate node"
-    if why := last_copies.why_host_is_needed(status.get("mirrors", ()), me, vm_text.called(names, me)):
+    if why := last_copies.why_host_is_needed(status.get("mirrors", ()), me, vm_text.node_name(names, me)):
         return why
     planned = session.fetch_plan(daemon, lose=[me])
     if not planned["quorate"]:
@@ -197,7 +197,7 @@ def find_leave_obstacle(daemon: Client, status: Status) -> str:
         mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
         return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
-        return f"no other node can take {vm_text.enumerated(stay)}: `corolistener plan --lose {word}` says why"
+        return f"no other node can take {vm_text.join_words(stay)}: `corolistener plan --lose {word}` says why"
     return ""
 
 
@@ -217,7 +217,7 @@ def _warn_of_quorum_margin(args: argparse.Namespace, members: Members, me: NodeI
     if told := session.tie_breaker_advice(args.config, read_facts(steps.read_corosync_conf(args)), len(nodes)):
         print(f"once this node is removed, {told}")
     if votes > 1 and here <= needed and (device or nodes != [1, 1]):  # two such nodes get two_node
-        complain(f"{render.narrow(here, needed)} once this node is removed")
+        complain(f"{render.quorum_margin_warning(here, needed)} once this node is removed")
 
 
 def cluster_files(args: argparse.Namespace, found: Settings) -> list[Path]:
@@ -247,7 +247,7 @@ def rename_aside(places: Sequence[Path]) -> None:
 def _plan_lines(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str], remains: str) -> Sequence[str]:
     lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
     lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
-    lines += [f"leave {vm_text.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
+    lines += [f"leave {vm_text.join_words(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
     lines.append("stop corolistener and corosync")
     if args.remove:
         lines.append("remove this node from the nodelist of all others")
@@ -272,7 +272,7 @@ def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: di
     If that removal fails on a machine with systemd, corosync and corolistener are started again.
     """
     before = systemd.read_unit_states() if systemd.is_running() else None
-    name, word = vm_text.called(names, me), commands.node_argument(me, names)
+    name, word = vm_text.node_name(names, me), commands.node_argument(me, names)
     later = f"afterwards, type `corolistener node remove {word}` on a member" if args.remove else "see `corolistener status`"
     if not _request_shutdown(args, names):
         complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")

@@ -20,5 +20,5 @@ def warn_of_stale_references(config: str | None, node: int, name: str) -> None:
         allowing = {vm["name"] for vm in vms if node in (vm["nodes"] or ())}
         preferring = {vm["name"] for vm in vms for each in vm.get("prefer", ()) if each["node"] == node}
         if bound := sorted(allowing | preferring):
-            rules = f"the --nodes or --prefer of {vm_text.enumerated(bound)}"
+            rules = f"the --nodes or --prefer of {vm_text.join_words(bound)}"
             complain(f"{rules} would apply to a new node with the id {node}: see `corolistener vm set --help`")

@@ -66,7 +66,7 @@ def assign_to_node(config: str | None, node: int, addresses: Sequence[str]) -> N
         mend = f"`corolistener config revert {_config_version(move.before)}` lists it with its old address; then try again"
         complain(f"{name} was removed from the nodelist, and may not be back (`corolistener node list`): {mend}")
         raise
-    print(f"{name} has the address {shown}" + "".join(f"; {told}" for told in [render.probation(answer)] if told))
+    print(f"{name} has the address {shown}" + "".join(f"; {told}" for told in [render.probation_notice(answer)] if told))
     if (entry := read_facts(parse(move.conf_with_new_addresses())).node(node)) is not None and entry.name in addresses:
         complain(f"{name} is now called {entry.name}: replace each agent that uses its name (`corolistener fence agent list`)")
     print(f"On {name}, give the machine this address, and reboot it. Without NFS mounts, this is enough instead:")

@@ -118,8 +118,8 @@ def _node_row(node: ListedNode) -> tuple[str, ...]:
     if "takes" not in node:  # the daemon does not answer, or does not know this node
         return (*facts, "-", "-", "-", "-")
     vms = str(node["vms"]) if node["limit"] is None else f"{node['vms']} of {node['limit']}"
-    takes = "yes" if node["takes"] else f"no: {render.word(render.CLOSED, node['why'])}"
-    return (*facts, vm_text.memory(node["memory_mib"]), vm_text.memory(node["free_mib"]), vms, takes)
+    takes = "yes" if node["takes"] else f"no: {render.describe(render.CLOSED, node['why'])}"
+    return (*facts, vm_text.format_mib(node["memory_mib"]), vm_text.format_mib(node["free_mib"]), vms, takes)
 
 
 def _given_node_options(args: argparse.Namespace) -> dict[str, Any]:
@@ -165,7 +165,7 @@ def _listed_but_absent(config: str | None, addresses: list[str]) -> list[str]:
 
 def _print_join_instructions(args: argparse.Namespace, addresses: list[str]) -> None:
     """Print the join command, and a separate join token for each node."""
-    what = f"{args.name or addresses[0]} is" if len(addresses) == 1 else f"{vm_text.enumerated(addresses)} are"
+    what = f"{args.name or addresses[0]} is" if len(addresses) == 1 else f"{vm_text.join_words(addresses)} are"
     print(f"{what} in the nodelist. On {'the' if len(addresses) == 1 else 'each'} new machine, as root:")
     try:
         answers: list[JoinToken] = [session.request(args.config, "join-token", {}) for _ in addresses]
@@ -206,7 +206,7 @@ def _run_remove(args: argparse.Namespace) -> int:
     with session.open_admin(args.config) as daemon:
         status = daemon.status()
     mirrors = status.get("mirrors", ())
-    name = vm_text.called(vm_text.names_of(status["nodes"]), node)
+    name = vm_text.node_name(vm_text.node_names(status["nodes"]), node)
     if not args.force and (why := last_copies.why_host_is_needed(mirrors, node, name)):
         raise RequestRefused("needed", f"{why}; if {name} is lost for good, see `corolistener mirror discard --help`")
     session.change_corosync_conf(args.config, "node-remove", {"id": node})

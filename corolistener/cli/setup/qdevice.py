@@ -38,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
         if why := qnetd.objection_to_change(steps.read_corosync_conf(args), (args.host, port)):
             raise RequestRefused("refused", why)
         answer = edits.apply_on_all_nodes(args.config, lambda text: with_device(text, args.host, port, not args.no_tls))
-    print(render.done(answer))
+    print(render.describe_config_change(answer))
     print("On every node, as root:", *(f"  {line}" for line in (STOP if args.remove else START)), sep="\n")
     print("Then `corolistener check` shows whether the cluster survives the loss of each node")
     return 0
@@ -48,8 +48,8 @@ def _require_all_members(config: str | None) -> None:
     """Refuse while a node is absent. It would keep the old file, and so decide a tie by another rule."""
     with session.open_reader(config) as daemon:
         nodes = daemon.status()["nodes"]
-    if absent := [vm_text.names_of(nodes)[each["id"]] for each in nodes if not each["member"]]:
-        why = f"all nodes must be members for this change: first start or remove {vm_text.enumerated(absent)}"
+    if absent := [vm_text.node_names(nodes)[each["id"]] for each in nodes if not each["member"]]:
+        why = f"all nodes must be members for this change: first start or remove {vm_text.join_words(absent)}"
         raise RequestRefused("refused", why)
 
 

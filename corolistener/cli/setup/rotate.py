@@ -79,9 +79,9 @@ def _require_all_members(args: argparse.Namespace) -> None:
         status = daemon.status()
     nodes = status["nodes"]
     if absent := [node["id"] for node in nodes if not node["member"]]:
-        names = vm_text.names_of(nodes)
+        names = vm_text.node_names(nodes)
         mend = f"`systemctl restart corosync` there, or `corolistener node remove {commands.node_argument(absent[0], names)}`"
-        if absent[0] in hold_text.held(status):
+        if absent[0] in hold_text.held_nodes(status):
             mend = hold_text.REPAIR
         raise RequestRefused("absent", f"{names[absent[0]]} is not a member, and a new key would lock it out: {mend}")
 

@@ -436,8 +436,8 @@ def startup_progress(status: Status, cluster: str, me: int, others: bool) -> See
             share=1 / STAGES,
         )
     members = [node["id"] for node in status["nodes"] if node["member"]]
-    names = vm_text.names_of(status["nodes"])
-    name = vm_text.called(names, me)
+    names = vm_text.node_names(status["nodes"])
+    name = vm_text.node_name(names, me)
     if not status["quorate"] or me not in members or (others and len(members) < 2):
         return Seen(f"{name} is running, but has no quorum yet", share=2 / STAGES)
     if status["master"] is None or (status["master"] == me and not status["acting"]):
@@ -448,12 +448,12 @@ def startup_progress(status: Status, cluster: str, me: int, others: bool) -> See
 def _settings_match_progress(status: Status, members: Sequence[str], names: dict[int, str]) -> Seen:
     """Return the last stage of a member's start: its settings must equal those of the other `members`."""
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
-        each, other = different[0], vm_text.called(names, different[0]["node"])
+        each, other = different[0], vm_text.node_name(names, different[0]["node"])
         return Seen(
             f"this node is a member, but {each['setting']} is {each['there']} on {other}, and {each['here']} here",
             share=4 / STAGES,
         )
     equal = " with equal settings" if len(members) > 1 else ""
-    shown, master = ", ".join(members), vm_text.called(names, status["master"])
-    name, cluster = vm_text.called(names, status["node"]["id"]), status["cluster"]
+    shown, master = ", ".join(members), vm_text.node_name(names, status["master"])
+    name, cluster = vm_text.node_name(names, status["node"]["id"]), status["cluster"]
     return Seen(f"{name} is a member of cluster {cluster}{equal}: {shown}; master is {master}", 0)

@@ -11,7 +11,7 @@ from corolistener.diagnosis.problems import describe_problem
 from corolistener.diagnosis.rule import Names
 from corolistener.diagnosis.vms import failover_obstacles
 from corolistener.settings.schema import Settings
-from corolistener.text.failover_time import restarted
+from corolistener.text.failover_time import describe_restart_time
 from corolistener.text.render import THIRD_NODE
 
 YES, NO = "Failover: yes", "Failover: no"
@@ -51,7 +51,7 @@ def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool
         yield f"{NO}, {pinned['text']}."
         yield f"Missing: another node that can run these VMs; {pinned['remedy']}"
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
-        yield f"{YES}. The VMs of a dead node are restarted {restarted(figures)}."
+        yield f"{YES}. The VMs of a dead node are restarted {describe_restart_time(figures)}."
         if pinned:
             yield f"But {describe_problem(pinned)}."
 

@@ -28,7 +28,7 @@ def from_snapshot(snapshot: Snapshot) -> list[Section]:
     if snapshot.status is None:
         return [Section([Row(text=f"NO DATA: {snapshot.error}", level="alarm")])]
     status = snapshot.diagnose(snapshot.status)
-    names = vm_text.names_of([*snapshot.carriers.values(), *status["nodes"]])
+    names = vm_text.node_names([*snapshot.carriers.values(), *status["nodes"]])
     columns = Row(
         ("node", "role", "state", "links", "disk" * any("disk" in each for each in status["nodes"]), "VMs", "memory", "")
     )
@@ -54,13 +54,13 @@ def _title_row(columns: Row, rows: list[Row]) -> Row:
 
 
 def _heading_rows(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
-    taken = history_text.when(datetime.now(UTC) - timedelta(seconds=snapshot.age_s))
-    yield Row(text=f"{status['cluster']}, as {vm_text.called(names, status['node']['id'])} saw it at {taken}", level="title")
+    taken = history_text.format_time(datetime.now(UTC) - timedelta(seconds=snapshot.age_s))
+    yield Row(text=f"{status['cluster']}, as {vm_text.node_name(names, status['node']['id'])} saw it at {taken}", level="title")
     if not snapshot.reachable:
         why = snapshot.error or "the daemon does not answer"
         yield Row(text=f"NO DATA for {render.duration(int(snapshot.age_s * 1000))}: {why}", level="alarm")
     if status["panic"]:
-        yield Row(text=render.panic(status["panic"]), level="alarm")
+        yield Row(text=render.panic_warning(status["panic"]), level="alarm")
     if not status["quorate"]:
         yield Row(text=render.NO_QUORUM, level="alarm")
     elif not status["lease"]["valid"]:
@@ -71,15 +71,15 @@ def _heading_rows(snapshot: Snapshot, status: Status, names: Names) -> Iterator[
 def _summary_line(snapshot: Snapshot, status: Status, names: Names) -> str:
     info, parts = snapshot.info, ["quorate" if status["quorate"] else "NOT quorate"]
     parts[0] += f" with {info['votes']} of {info['expected']} votes" if info else ""
-    parts.append("NO master" if status["master"] is None else f"master {vm_text.called(names, status['master'])}")
+    parts.append("NO master" if status["master"] is None else f"master {vm_text.node_name(names, status['master'])}")
     if duties := status["health"]["duties"]:
-        down = [health_text.topic(each) for each in duties if not health_text.works(each)]
-        parts[-1] += f", {vm_text.enumerated(down)} DOWN" if down else ", serving"
+        down = [health_text.duty_name(each) for each in duties if not health_text.is_duty_working(each)]
+        parts[-1] += f", {vm_text.join_words(down)} DOWN" if down else ", serving"
     if not snapshot.listed:
         parts.append("the VMs are not read yet")
     elif snapshot.vms:
         states = ", ".join(f"{number} {state}" for state, number in Counter(snapshot.states).most_common())
-        parts.append(f"{vm_text.count(len(snapshot.vms))}: {states}")
+        parts.append(f"{vm_text.format_count(len(snapshot.vms))}: {states}")
     return "; ".join(parts)
 
 
@@ -88,14 +88,14 @@ def _summary_line(snapshot: Snapshot, status: Status, names: Names) -> str:
 
 def _node_rows(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
     """Return a row for each node. Nodes with a problem come first, then the master, so that a short screen shows them."""
-    names, nodes = vm_text.names_of(status["nodes"]), sorted(status["nodes"], key=lambda each: each["role"] != "M")
+    names, nodes = vm_text.node_names(status["nodes"]), sorted(status["nodes"], key=lambda each: each["role"] != "M")
     ring = Counter(node for each in status["health"]["links"] for node in (each["node"], each["other"]))
     links = ring + Counter(each["node"] for each in status["health"]["uplinks"])
     rows = []
     for node in nodes:
         carrier, down = snapshot.carriers.get(node["id"]), links[node["id"]]
         level = node_problem_level(status["problems"], node["id"])
-        state = node_text.state(node, status, level)
+        state = node_text.describe_state(node, status, level)
         role = {"M": "master", "S": "slave"}.get(node["role"], "-")
         link = f"{down} DOWN" if down else "ok" if node["member"] else "-"
         disk = DISK.get(node["disk"], node["disk"]) if "disk" in node else ""
@@ -116,7 +116,7 @@ def _load_cells(carrier: Carrier | None) -> tuple[str, str, str]:
     if not whole or free is None:
         return str(carrier["vms"] or ""), "", ""
     filled = min(BAR, max(0, round(BAR * (whole - free) / whole)))
-    words = f"{vm_text.memory(free)} free" if free >= 0 else f"{vm_text.memory(-free)} SHORT"
+    words = f"{vm_text.format_mib(free)} free" if free >= 0 else f"{vm_text.format_mib(-free)} SHORT"
     return str(carrier["vms"]), f"[{'#' * filled:.<{BAR}}]", words
 
 
@@ -141,7 +141,7 @@ def _problem_rows(status: Diagnosed) -> Iterator[Row]:
 def _health_rows(status: Diagnosed) -> Iterator[Row]:
     """Yield the duties and replicas, and what the cluster tolerates."""
     yield from (Row([topic], text) for topic, text in healthy_duties(status))
-    yield from (Row(["replicas"], text) for text in database_text.lines(status, warnings=False))
+    yield from (Row(["replicas"], text) for text in database_text.status_lines(status, warnings=False))
     if "tolerance" in status:
         yield Row(["tolerates"], status_verb.describe_tolerance(status["tolerance"]))
 
@@ -153,13 +153,13 @@ def _vm_section(snapshot: Snapshot, status: Status, names: Names) -> Section:
     """Return the VMs that are not as they should be. Those that no node starts come first, then those that wait longest."""
     ages: Mapping[str, int] = snapshot.statistics["waiting_ms"] if snapshot.statistics else {}
     debts = {each["node"]: each for each in status["owed"]}
-    found = [vm for vm in snapshot.vms.values() if level_of_vm(vm) or next(vm_text.reasons(vm, names), "")]
+    found = [vm for vm in snapshot.vms.values() if level_of_vm(vm) or next(vm_text.describe_problems(vm, names), "")]
     found.sort(key=lambda vm: (not vm["owed"], not is_waiting_to_run(vm), vm["to"] is None, -ages.get(vm["name"], 0) // 10_000))
     rows = []
     for vm in found[:ROWS_MOST]:
         age = render.duration(ages[vm["name"]]) if is_waiting_to_run(vm) and vm["name"] in ages else ""
-        why = "; ".join([*_proof_countdown(vm, debts.get(vm["node"])), *vm_text.reasons(vm, names)])
-        cells = (vm["name"], vm_text.called(names, vm["node"]), vm_text.state(vm), age)
+        why = "; ".join([*_proof_countdown(vm, debts.get(vm["node"])), *vm_text.describe_problems(vm, names)])
+        cells = (vm["name"], vm_text.node_name(names, vm["node"]), vm_text.state_word(vm), age)
         rows.append(Row(cells, why, level_of_vm(vm)))
     title = _title_row(Row(("VM", "node", "state", "for")), rows)
     return Section(rows, title, "`corolistener vm list`", share=4, total=len(found))
@@ -170,11 +170,11 @@ def _proof_countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
     if debt is None or vm["why"] != "no-proof":
         return
     if "limit_ms" in debt:
-        yield f"proof in {render.at_most(debt['limit_ms'])}"
+        yield f"proof in {render.upper_limit(debt['limit_ms'])}"
     elif "grace_ms" in debt:
-        yield f"its node gets {render.at_most(debt['grace_ms'])} more to appear"
+        yield f"its node gets {render.upper_limit(debt['grace_ms'])} more to appear"
     elif "witness_ms" in debt:
-        yield f"fence agent in {render.at_most(debt['witness_ms'])}"
+        yield f"fence agent in {render.upper_limit(debt['witness_ms'])}"
 
 
 # -- the past, newest first
@@ -182,14 +182,17 @@ def _proof_countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
 
 def _incident_rows(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     for each in reversed(snapshot.incidents[-INCIDENTS:]):
-        yield Row((each["id"], history_text.when(each["began"]), incident_text.took(each)), incident_text.what(each, names))
+        yield Row(
+            (each["id"], history_text.format_time(each["began"]), incident_text.format_length(each)),
+            incident_text.summarize(each, names),
+        )
 
 
 def _event_rows(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     if snapshot.no_history:
         yield Row(("-", "-"), snapshot.no_history, "warning")
-    today = history_text.when(datetime.now(UTC))[:11]
-    for each in reversed(list(filter(event_text.told, snapshot.events))[-EVENTS:]):
-        cells = history_text.when(each["time"]).removeprefix(today), vm_text.called(names, each["node"])
+    today = history_text.format_time(datetime.now(UTC))[:11]
+    for each in reversed(list(filter(event_text.is_noteworthy, snapshot.events))[-EVENTS:]):
+        cells = history_text.format_time(each["time"]).removeprefix(today), vm_text.node_name(names, each["node"])
         severity = "" if each["severity"] == "INFO" else f"{each['severity']} "
-        yield Row(cells, severity + event_text.sentence(each, names), SEVERITIES.get(each["severity"], "error"))
+        yield Row(cells, severity + event_text.describe_event(each, names), SEVERITIES.get(each["severity"], "error"))

@@ -20,7 +20,10 @@ def run(args: argparse.Namespace) -> int:
     with session.open_admin(args.config) as daemon:
         session.warn_of_panic(before := daemon.status())
         answer: Armed = daemon.request("arm", {"dry_run": args.dry_run})
-    lines = [*arming_text.compared(answer, before), *([] if args.dry_run else [arming_text.armed(answer, before)])]
+    lines = [
+        *arming_text.comparison_lines(answer, before),
+        *([] if args.dry_run else [arming_text.arm_verdict(answer, before)]),
+    ]
     print(json.dumps(answer, indent=2) if args.json else "\n".join(lines))
     if args.dry_run:
         return 1 if answer["differing"] or answer["absent"] else 0

@@ -52,7 +52,7 @@ def run(args: argparse.Namespace) -> int:
         return broken
     only_shows = args.dry_run or not planned["moves"]
     if only_shows or not (planned["by"] or planned["waits"]):  # else the master refuses, and says why
-        print_lines(vm_text.balance(planned, names))
+        print_lines(vm_text.balance_lines(planned, names))
     if only_shows:
         return broken
     return (
@@ -78,10 +78,11 @@ class Balancing:
         if not left["by"]:
             return Seen("no move is left", 0)
         now = ", ".join(
-            f"{each['vm']} to {vm_text.called(self.names, each['to'])}" for each in left["moves"] if each["step"] == 1
+            f"{each['vm']} to {vm_text.node_name(self.names, each['to'])}" for each in left["moves"] if each["step"] == 1
         )
         return Seen(
-            f"{vm_text.count(len(left['moves']))} left; " + (f"waiting: {left['waits']}" if left["waits"] else f"next: {now}")
+            f"{vm_text.format_count(len(left['moves']))} left; "
+            + (f"waiting: {left['waits']}" if left["waits"] else f"next: {now}")
         )
 
     def describe_result(self, daemon: Client, node: int) -> str:

@@ -22,5 +22,5 @@ def run(args: argparse.Namespace) -> int:
     with session.open_admin(args.config) as daemon:
         session.warn_of_panic(before := daemon.status())
         answer: Followed = daemon.request("disarm", {"reason": args.reason})
-        print_lines(arming_text.disarmed(answer, before, daemon.status()))
+        print_lines(arming_text.disarm_lines(answer, before, daemon.status()))
     return 0 if answer["in_force"] and not answer["late"] else 1

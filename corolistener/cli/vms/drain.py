@@ -25,16 +25,16 @@ def run(args: argparse.Namespace) -> int:
     With --dry-run, return 1 if a VM cannot move, or if a VM elsewhere needs the node's copy of a mirror.
     """
     node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
-    name = vm_text.called(names, node)
+    name = vm_text.node_name(names, node)
     with session.open_reader(args.config) as daemon:
         if args.dry_run:
             session.warn_of_panic(daemon.status())
             session.warn_of_resets(daemon, [node])
             planned = dry_runs.plan_drain(args.config, daemon, node)
-            print_lines(vm_text.plan(planned, names, f"if {name} were drained"))
+            print_lines(vm_text.forecast_lines(planned, names, f"if {name} were drained"))
             for vm in session.fetch_vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:
-                    print(f"{vm['name']} is already moving: {'; '.join(vm_text.reasons(vm, names))}")
+                    print(f"{vm['name']} is already moving: {'; '.join(vm_text.describe_problems(vm, names))}")
             return 1 if planned["owed"] or planned["frozen"] or "danger" in planned else 0
         total = sum(vm["on"] for vm in session.fetch_vms(daemon, node=node)["vms"])
     wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit, "stay": args.stay}

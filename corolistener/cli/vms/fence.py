@@ -50,7 +50,7 @@ def _confirm_node_is_off(args: argparse.Namespace, node: int) -> int:
     with session.open_reader(args.config) as daemon:
         nodes = daemon.status()["nodes"]
         load, waits = _describe_node_load(daemon, node)
-    name = vm_text.called(vm_text.names_of(nodes), node)
+    name = vm_text.node_name(vm_text.node_names(nodes), node)
     address = next((each["ip"] for each in nodes if each["id"] == node), "not in the nodelist")
     print(one_line(f"{name} ({address}) {load}"), *waits, sep="\n", flush=True)
     if not args.yes and session.is_interactive():
@@ -78,13 +78,15 @@ def _describe_node_load(daemon: Client, node: int) -> tuple[str, list[str]]:
         return f"may have VMs: {error.why}", []
     waits = []
     if only := [each["name"] for each in daemon.status().get("mirrors", ()) if each["sole"] == node]:
-        waits.append(f"it has the only current copy of {mirror_text.listed(only)}: no VM can use that data until it is back")
+        waits.append(
+            f"it has the only current copy of {mirror_text.join_names(only)}: no VM can use that data until it is back"
+        )
     if not vms:
         return "has no VMs", waits
     waits += [
         one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied_to_its_node(vm)
     ]
-    return f"has these VMs: {vm_text.enumerated([vm['name'] for vm in vms])}", waits
+    return f"has these VMs: {vm_text.join_words([vm['name'] for vm in vms])}", waits
 
 
 def _is_tied_to_its_node(vm: Vm) -> bool:
@@ -129,9 +131,9 @@ def _test_agents(config: str | None, node: str) -> int:
 
 
 def _fence_and_wait(args: argparse.Namespace, node: int) -> int:
-    name = vm_text.called(session.fetch_node_names(args.config), node)
+    name = vm_text.node_name(session.fetch_node_names(args.config), node)
     with session.open_reader(args.config) as daemon:
-        held = node in hold_text.held(daemon.status())
+        held = node in hold_text.held_nodes(daemon.status())
         _, waits = _describe_node_load(daemon, node)
     for line in waits:
         print(line, flush=True)
@@ -149,7 +151,7 @@ def _fence_and_wait(args: argparse.Namespace, node: int) -> int:
         status = daemon.status()
         proof = next((each["proof"] for each in status["proven"] if each["node"] == node), None)
         if proof is not None:
-            return Seen(f"{name} runs nothing: {render.word(render.PROOF, proof)}", 0)
+            return Seen(f"{name} runs nothing: {render.describe(render.PROOF, proof)}", 0)
         if any(each["id"] == node and each["member"] for each in status["nodes"]):
             return Seen(f"{name} is back", 1)
         said = next((each.get("agent_said") for each in status["owed"] if each["node"] == node), None)

@@ -27,7 +27,7 @@ def run(args: argparse.Namespace) -> int:
     if args.stay and args.state == "on":
         raise RequestRefused("bad-request", "--stay belongs to `maintenance NODE off` and to `drain`: `on` moves no VM")
     node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
-    name, on = vm_text.called(names, node), args.state == "on"
+    name, on = vm_text.node_name(names, node), args.state == "on"
     wanted = {"node": node, "on": on, "drain": False, "overcommit": args.overcommit, "stay": args.stay}
     waiting.print_warning(session.request(args.config, "maintenance", wanted))
 
@@ -37,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
         away = 0 if on else sum(vm["home"] == node and vm["on"] for vm in session.fetch_vms(daemon)["vms"])
         if not so or (away and args.stay):
             return Seen(f"{name}: maintenance {args.state} is pending")
-        back = f"; {vm_text.count(away)} will return to it" * bool(away)
+        back = f"; {vm_text.format_count(away)} will return to it" * bool(away)
         return Seen(f"{name} is in maintenance: it is given no VMs" if on else f"{name} is given VMs again{back}", 0)
 
     return waiting.poll_daemon_until_done(args, poll_maintenance, "`corolistener status` shows details")

@@ -54,8 +54,12 @@ def _plan_any_losses(args: argparse.Namespace) -> int:
     with session.open_reader(args.config) as daemon:
         session.warn_of_panic(status := daemon.status())
         answer: Layout = _retry_until_known(lambda: daemon.request("layout", {}))
-    found = tolerance.judged(answer, args.any)
-    print(json.dumps(found, indent=2) if args.json else "\n".join(tolerance.lines(found, vm_text.names_of(status["nodes"]))))
+    found = tolerance.evaluate_losses(answer, args.any)
+    print(
+        json.dumps(found, indent=2)
+        if args.json
+        else "\n".join(tolerance.report_lines(found, vm_text.node_names(status["nodes"])))
+    )
     return 0 if found["possible"] else 1
 
 
@@ -68,9 +72,9 @@ def _plan_named_losses(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps(planned, indent=2))
     else:
-        which = " and ".join(vm_text.called(names, node) for node in lost)
-        print_lines(vm_text.plan(planned, names, f"if {which} were lost"))
+        which = " and ".join(vm_text.node_name(names, node) for node in lost)
+        print_lines(vm_text.forecast_lines(planned, names, f"if {which} were lost"))
         if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
-            when = failover_time.restarted(times)
+            when = failover_time.describe_restart_time(times)
             print(f"the VMs of a dead node are restarted {when}")
     return 1 if planned["owed"] or planned["frozen"] or planned["gaps"] or not planned["quorate"] else 0

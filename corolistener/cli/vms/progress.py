@@ -45,7 +45,7 @@ class _OneVm:
             return Seen(f"{self.name} is not managed any more", 1)
         status = self.exit_status(vm)
         return Seen(
-            self.describe_result(daemon, vm["node"]) if status == 0 else vm_text.standing(vm, self.names),
+            self.describe_result(daemon, vm["node"]) if status == 0 else vm_text.status_line(vm, self.names),
             status,
             self.fraction_done(daemon),
         )
@@ -61,14 +61,14 @@ class _OneVm:
         return 1 if vm["frozen"] else None
 
     def describe_result(self, daemon: Client, node: int) -> str:
-        return f"{self.name} runs on {vm_text.called(self.names, node)}"
+        return f"{self.name} runs on {vm_text.node_name(self.names, node)}"
 
 
 class Starting(_OneVm):
     """`vm start`."""
 
     def describe_start(self, node: int) -> str:
-        return self._already_running_line(node) or f"{self.name} will start on {vm_text.called(self.names, node)}"
+        return self._already_running_line(node) or f"{self.name} will start on {vm_text.node_name(self.names, node)}"
 
     def describe_result(self, daemon: Client, node: int) -> str:
         return self._already_running_line(node) or super().describe_result(daemon, node)
@@ -79,14 +79,14 @@ class Starting(_OneVm):
         vm = self.before
         if vm["state"] != "running" or not _is_steady(vm) or vm["node"] != node:
             return ""
-        return f"{self.name} was running already on {vm_text.called(self.names, node)}"
+        return f"{self.name} was running already on {vm_text.node_name(self.names, node)}"
 
 
 class Restarting(_OneVm):
     """`vm restart`."""
 
     def describe_start(self, node: int) -> str:
-        return f"{self.name} will be restarted on {vm_text.called(self.names, node)}"
+        return f"{self.name} will be restarted on {vm_text.node_name(self.names, node)}"
 
 
 class Stopping(_OneVm):
@@ -118,7 +118,7 @@ class Moving(_OneVm):
     moved, sent = False, 0.0
 
     def describe_start(self, node: int) -> str:
-        source, target = (vm_text.called(self.names, each) for each in (self.before["node"], node))
+        source, target = (vm_text.node_name(self.names, each) for each in (self.before["node"], node))
         return f"{self.name} is moving from {source} to {target}"
 
     def fraction_done(self, daemon: Client) -> float | None:
@@ -134,7 +134,9 @@ class Moving(_OneVm):
     def describe_result(self, daemon: Client, node: int) -> str:
         vm = session.find_vm(daemon, self.name) if _is_paused_in_place(self.before) else None
         if vm is not None and _is_paused_in_place(vm):
-            return f"{self.name} is on {vm_text.called(self.names, node)}, and stays paused; resume it before a save or a dump"
+            return (
+                f"{self.name} is on {vm_text.node_name(self.names, node)}, and stays paused; resume it before a save or a dump"
+            )
         return super().describe_result(daemon, node)
 
 
@@ -145,14 +147,14 @@ class Cancelling(_OneVm):
         return f"the migration of {self.name} is being cancelled"
 
     def describe_result(self, daemon: Client, node: int) -> str:
-        return f"{self.name} stays on {vm_text.called(self.names, node)}"
+        return f"{self.name} stays on {vm_text.node_name(self.names, node)}"
 
 
 class Draining:
     """`drain`. `total` is the number of VMs that should run on the node before the request."""
 
     def __init__(self, node: int, names: dict[int, str], total: int) -> None:
-        self.node, self.name, self.names, self.total = node, vm_text.called(names, node), names, total
+        self.node, self.name, self.names, self.total = node, vm_text.node_name(names, node), names, total
 
     def describe_start(self, node: int) -> str:
         return f"{self.name} no longer accepts VMs, and its VMs are being moved off"
@@ -164,9 +166,9 @@ class Draining:
         if not left:
             return Seen(self.describe_result(daemon, self.node), 0)
         total, sent = max(self.total, len(left)), _fetch_migration_progress(daemon)
-        line = f"{len(left)} of {vm_text.count(total)} left on {self.name}"
+        line = f"{len(left)} of {vm_text.format_count(total)} left on {self.name}"
         share = 1 - sum(1 - sent.get(vm["name"], 0) for vm in left) / total
-        moving = [f"{vm['name']} to {vm_text.called(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
+        moving = [f"{vm['name']} to {vm_text.node_name(self.names, vm['to'])}" for vm in left if vm["to"] is not None]
         if moving:
             return Seen(f"{line}; moving: {', '.join(moving)}", None, share)
         stay = self._describe_stuck_vms(daemon)
@@ -182,8 +184,8 @@ class Draining:
         if not awaited:
             return None
         copies = [copy for each in mirrors if each["name"] in awaited for copy in each["copies"] if copy["node"] != self.node]
-        line = f"waiting for the resync of {mirror_text.listed(awaited)}"
-        if progress := mirror_text.joint_progress(copies):
+        line = f"waiting for the resync of {mirror_text.join_names(awaited)}"
+        if progress := mirror_text.format_slowest_progress(copies):
             line += f": {progress}"
         return Seen(line, None, min((each["percent"] or 0 for each in copies), default=0) / 100)
 
@@ -193,10 +195,10 @@ class Draining:
             planned = session.fetch_plan(daemon, drain=self.node)
         except RequestRefused:  # the ledger is closed, for example during a change of master
             return []
-        owed = [f"{each['vm']}: {vm_text.refusals(each['refusals'])}" for each in planned["owed"]]
+        owed = [f"{each['vm']}: {vm_text.describe_refusals(each['refusals'])}" for each in planned["owed"]]
         return owed + [f"{each['vm']}: frozen: it {each['why']}" for each in planned["frozen"]]
 
     def describe_result(self, daemon: Client, node: int) -> str:
         off = sum(not vm["on"] for vm in session.fetch_vms(daemon, node=node)["vms"])
-        rest = f"; {vm_text.count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
+        rest = f"; {vm_text.format_count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
         return f"{self.name} is in maintenance, and no VM runs there{rest}"

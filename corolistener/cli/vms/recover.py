@@ -96,7 +96,7 @@ def _resolve_node_ids(status: Status, words: list[str]) -> list[int]:
 
 def _join_node_names(status: Status, nodes: Iterable[int]) -> str:
     names = {each["id"]: each["name"] for each in status["nodes"]}
-    return vm_text.enumerated([names.get(node) or f"node {node}" for node in nodes])
+    return vm_text.join_words([names.get(node) or f"node {node}" for node in nodes])
 
 
 def _describe_recovery(status: Status, found: Recovery) -> str:
@@ -107,7 +107,7 @@ def _describe_recovery(status: Status, found: Recovery) -> str:
         f"  count as off, and take the votes of: {gone}",
         f"  go on with: {_join_node_names(status, found['members'])}",
         f"  continue the ledger of {source}, version {found['ledger']}",
-        f"  restart these VMs: {vm_text.enumerated(found['vms']) or 'none'}",
+        f"  restart these VMs: {vm_text.join_words(found['vms']) or 'none'}",
         "this may be lost:",
     ]
     if not (status["quorate"] and status["ledger"]["open"] and status["ledger"]["committed"]):

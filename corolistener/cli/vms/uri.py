@@ -28,11 +28,11 @@ def find_for_vm(config: str | None, name: str) -> str:
 
 def _why_host_is_unknown(vm: Vm, status: Status) -> str:
     """Return why no host can be named for the VM, or ''. libvirt works on a held node."""
-    names = vm_text.names_of(status["nodes"])
+    names = vm_text.node_names(status["nodes"])
     if not status["quorate"]:
         return f"this node has no quorum, so it does not know where {vm['name']} is; see `corolistener status`"
     if vm["to"] is not None or vm["frozen"] or vm["state"] in ("lost", "starting", "in-doubt"):
-        return f"{vm_text.standing(vm, names)}; ask again later"
+        return f"{vm_text.status_line(vm, names)}; ask again later"
     if vm["state"] != "held" and not any(each["id"] == vm["node"] and each["member"] for each in status["nodes"]):
-        return f"{vm['name']} is off, and its node {vm_text.called(names, vm['node'])} is away; bring that node back"
+        return f"{vm['name']} is off, and its node {vm_text.node_name(names, vm['node'])} is away; bring that node back"
     return ""

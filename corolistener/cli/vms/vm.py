@@ -144,7 +144,7 @@ def _run_list(args: argparse.Namespace) -> int:
     elif args.names:
         print("".join(f"{each['name']}\n" for each in answer["vms"] + answer["unmanaged"]), end="")
     else:
-        print_lines(vm_text.table(answer))
+        print_lines(vm_text.table_lines(answer))
     return 0
 
 
@@ -155,8 +155,8 @@ def _run_show(args: argparse.Namespace) -> int:
         print(json.dumps(found, indent=2))
     else:
         with session.open_reader(args.config) as daemon:
-            waits = [("waits", line) for line in render.waiting(daemon.status())]
-        print_lines(vm_text.lines([*vm_text.facts(found, names), *waits]))
+            waits = [("waits", line) for line in render.wait_lines(daemon.status())]
+        print_lines(vm_text.format_labelled_lines([*vm_text.labelled_facts(found, names), *waits]))
     return 0
 
 
@@ -209,7 +209,7 @@ def _run_move(args: argparse.Namespace) -> int:
 def _run_set(args: argparse.Namespace) -> int:
     """Change the VMs one after another. An unknown name or a contradiction is found before the first change."""
     names = list(dict.fromkeys(args.names))
-    wanted = _policy_arguments(args, vm_text.enumerated(names) + (" is" if len(names) == 1 else " are"))
+    wanted = _policy_arguments(args, vm_text.join_words(names) + (" is" if len(names) == 1 else " are"))
     if wanted.get("managed") is not True:
         for name in names:
             session.require_vm(args.config, name)
@@ -217,7 +217,7 @@ def _run_set(args: argparse.Namespace) -> int:
         try:
             session.request(args.config, "vm-set", {"vm": name, **wanted, **({"also": names} if len(names) > 1 else {})})
         except RequestRefused as refused:
-            rest = f"; not changed: {vm_text.enumerated(names[at:])}" * (len(names) > 1)
+            rest = f"; not changed: {vm_text.join_words(names[at:])}" * (len(names) > 1)
             raise RequestRefused(refused.code, refused.why + rest) from None
         print(f"{name} is changed", flush=True)
     preferred = [node for node, _ in args.prefer or ()]

@@ -19,7 +19,7 @@ async def restart_if_harmless(node: Node, now: bool) -> None:
         raise RequestRefused("not-now", "its settings file cannot be used")
     if why := why_not_to_restart(node.status()):
         raise RequestRefused("not-now", why)
-    if now and settings_text.by_restart(node.config.shared.restart):
+    if now and settings_text.keys_applied_by_restart(node.config.shared.restart):
         await run_in_thread(systemd.request_daemon_restart)
 
 

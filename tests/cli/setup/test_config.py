@@ -225,7 +225,7 @@ def test_a_token_comes_by_standard_input_or_a_file_of_its_own(
         return PullResult(Pulled.CURRENT, None)
 
     monkeypatch.setattr("corolistener.effects.peer.pull.pull_and_install", pull)
-    monkeypatch.setattr("corolistener.text.render.pulled", lambda *_: "")
+    monkeypatch.setattr("corolistener.text.render.describe_pull_result", lambda *_: "")
     words = ("config", "pull", "--from", "127.0.0.1")
     monkeypatch.setattr("sys.stdin", io.StringIO("abcd\nrest\n"))
     assert typed(*words, "--token", "-") == (0, "\n", "")

@@ -107,7 +107,7 @@ def test_only_a_hold_that_stays_unconfirmed_is_a_warning():
 
 def test_disarm_and_arm_name_the_held_node():
     answers = seen(cluster("nodes 3", "daemon-kill n2", "advance 20s"))
-    lines = list(arming_text.disarmed({"in_force": True, "late": [2]}, answers, answers))
+    lines = list(arming_text.disarm_lines({"in_force": True, "late": [2]}, answers, answers))
     assert lines[0].startswith("held: n2; work on the network would reset")
     compared = {"found": [], "differing": 0, "agreeing": 0, "absent": [{"node": 2, "proof": "operator"}]}
-    assert next(arming_text.compared(compared, answers)).startswith("n2 is held")
+    assert next(arming_text.comparison_lines(compared, answers)).startswith("n2 is held")

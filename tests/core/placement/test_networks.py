@@ -49,7 +49,7 @@ def test_a_network_that_ends_at_the_target_is_named_and_forbids_nothing() -> Non
     assert (planned["gaps"], planned["owed"]) == ([], [])
     assert [(each["nodes"], each["vms"]) for each in planned["local_networks"]] == [([2], ["a"])]
     assert plan(teller, lost=2)["local_networks"] == []
-    *_, named, verdict = tolerance.lines(tolerance.judged(layout_frame(core(teller)), 1), {2: "n2"})
+    *_, named, verdict = tolerance.report_lines(tolerance.evaluate_losses(layout_frame(core(teller)), 1), {2: "n2"})
     assert named.startswith("network lan ends at the host (NAT on n2)")
     assert verdict.startswith("yes: ")
 
@@ -66,4 +66,4 @@ def test_the_devices_are_the_public_link_even_if_libvirt_answers_late() -> None:
 
 def test_the_remedy_takes_no_name_for_an_option() -> None:
     found = {"need": LAN, "local": "nat", "nodes": [1], "count": 2, "vms": ["-a", "b c"], "together": False}
-    assert "`corolistener vm set --together GROUP -- -a 'b c'`" in vm_text.local_network(found, {})
+    assert "`corolistener vm set --together GROUP -- -a 'b c'`" in vm_text.local_network_warning(found, {})

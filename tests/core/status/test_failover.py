@@ -127,9 +127,9 @@ def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover(
     examine(teller, 3)
     asked, unknown = core(teller, 1), [{"why": "not-known-yet", "nodes": [3]}]
     assert asked.forecast_placements(frozenset([1]), False)["gaps"] == unknown
-    found = tolerance.judged(layout_frame(asked), 1)
+    found = tolerance.evaluate_losses(layout_frame(asked), 1)
     assert (found["possible"], found["gaps"]) == (False, unknown)
-    assert list(tolerance.lines(found, {}))[-1].startswith("not known yet: ")
+    assert list(tolerance.report_lines(found, {}))[-1].startswith("not known yet: ")
     examine(teller, 3, "bridge vmbr1")
     assert (asked.forecast_placements(frozenset([1]), False)["gaps"], asked.layout_snapshot()[1].losses) == ([], 1)
     examine(teller, 3)

@@ -59,4 +59,4 @@ def test_status_shows_the_answer(options, events, device, line):
     daemon = teller.w.daemons[3]
     shown = daemon.pump.core.status(daemon.now())["watchdog"]
     assert shown["device"] == device
-    assert watchdog_text.line(shown).startswith(line)
+    assert watchdog_text.status_line(shown).startswith(line)
