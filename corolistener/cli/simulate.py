@@ -84,7 +84,7 @@ def run(args: argparse.Namespace) -> int:
     if (args.file is None) == (args.seed is None):
         complain("simulate needs either a scenario FILE or --seed N")
         return EX_USAGE
-    teller = (_Json if args.json else _Text)(redact.text if args.redact else str)
+    teller = (_Json if args.json else _Text)(redact.mask_text if args.redact else str)
     if args.file is not None:
         return _play_scenario(args.file, teller)
     nodes = (args.nodes, args.nodes) if args.nodes else (seeds.NODES_LEAST, 5)
@@ -210,7 +210,7 @@ def _play_block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
         teller.print_verdict(False, f"{path}:{block.line}: {broken}")
     elif block.expects and _normalize_output(lines) != _normalize_output(block.output):
         teller.print_verdict(False, f"{path}:{block.line}: the output differs from the scenario")
-        for line in _diff_lines(former.present_output(block.output), lines):
+        for line in _diff_lines(former.with_present_names(block.output), lines):
             teller.print_line(line)
         return False
     return not broken
@@ -218,7 +218,7 @@ def _play_block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
 
 def _normalize_output(lines: list[str]) -> list[str]:
     """Return the lines with the present names. Adjacent placements are sorted, because chance decides their order."""
-    runs = groupby(former.present_output(lines), lambda line: " vm-placed " in line)
+    runs = groupby(former.with_present_names(lines), lambda line: " vm-placed " in line)
     return [line for placed, run in runs for line in (sorted(run) if placed else run)]
 
 

@@ -15,7 +15,7 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import fetch_diagnosis, healthy_duties
 from corolistener.text import database_text, hold_text, mirror_text, render, vm_text, watchdog_text
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 LABEL = vm_text.LABEL
 COLOURS = {"error": RED, "warning": YELLOW, "note": 0}
@@ -43,7 +43,7 @@ def status_lines(status: Diagnosed) -> Iterator[str]:
     if status["panic"]:
         yield from (render.panic_warning(status["panic"]), "")
     for group in group_by_cause(status["problems"]):
-        first, *rest = map(one_line, group.text_lines())
+        first, *rest = map(replace_control_characters, group.text_lines())
         yield colourize(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
         yield from (" " * LABEL + line for line in rest)
     if status["problems"]:

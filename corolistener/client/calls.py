@@ -59,9 +59,9 @@ def _send_request(
                     if on_progress:
                         on_progress(progress)
                 case {"ok": dict() as ok}:
-                    return older.complete(verb, ok)
+                    return older.complete_answer(verb, ok)
                 case {"error": dict() as refusal}:
-                    raise older.refusal(str(refusal.get("code", "")), str(refusal.get("text", "")))
+                    raise older.refusal_error(str(refusal.get("code", "")), str(refusal.get("text", "")))
                 case _:
                     raise link.fail("the daemon's answer is neither ok nor error")
     finally:

@@ -132,7 +132,7 @@ def parse(text: str, path: str) -> Saved:
             case [int(), event, list(actions)] if all(map(_has_type_name, (event, *actions))):
                 saved.steps.append(step)
             case _:
-                raise ConfigError(path, number, "not a journal: no step", redact.text(line[:60]))
+                raise ConfigError(path, number, "not a journal: no step", redact.mask_text(line[:60]))
     return saved
 
 

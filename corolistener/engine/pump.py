@@ -24,7 +24,7 @@ from corolistener.engine.ports import Cancel, Effect, Finish, Ring, Teller
 from corolistener.engine.transport import Heard, Speech
 from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant, Ticket
-from corolistener.wire.ring import sendable
+from corolistener.wire.ring import replace_invalid_unicode
 
 MOST_EVENTS = 4096
 MOST_SENDING = 256
@@ -101,7 +101,9 @@ class Pump:
             self.mark_broken(InvariantViolation("events-bounded", f"{MOST_EVENTS} events waiting in the queue"))
 
     def _post_outcome(self, ticket: Ticket, outcome: Outcome) -> None:
-        self.post_event(Finished(ticket, replace(outcome, why=sendable(outcome.why)) if outcome.why else outcome))
+        self.post_event(
+            Finished(ticket, replace(outcome, why=replace_invalid_unicode(outcome.why)) if outcome.why else outcome)
+        )
 
     def process_events(self, now: Instant) -> None:
         """Process all posted events, including any new events that the processing generates."""

@@ -184,7 +184,7 @@ class Speech:
 
     def _split_into_parts(self, message: Message, data: bytes) -> None:
         self.number += 1
-        frames = parts.cut(data, self.number, wire.PART_HEAD)
+        frames = parts.compress_and_split(data, self.number, wire.PART_HEAD)
         self.long = Long(message, deque(frames), len(frames))
 
     def on_frame_sent(self, frame: Frame) -> None:
@@ -267,7 +267,7 @@ class Speech:
 
     def _decode_reassembled(self, sender: NodeId, heard: Parts, pid: int) -> Event:
         try:
-            message = self.decode(parts.joined(heard.chunks, sender), sender)
+            message = self.decode(parts.reassemble(heard.chunks, sender), sender)
         except PeerError as error:
             return BadMessage(sender, error.why, pid)
         if isinstance(message, Part):

@@ -19,7 +19,7 @@ from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
 from corolistener.monitor.timeline import Picture
 from corolistener.text import database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 Query = dict[str, list[str]]
 Data = dict[str, Any]
@@ -168,7 +168,7 @@ PAGES: dict[str, Callable[[View], Awaitable[Data]]] = {
 
 def _make_printable(value: object) -> object:
     """Replace control characters, changes of the writing direction and invalid Unicode: escaping would leave them."""
-    return one_line(value) if type(value) is str and not value.isprintable() else value
+    return replace_control_characters(value) if type(value) is str and not value.isprintable() else value
 
 
 def _mark_up_commands(sentence: str) -> Markup:

@@ -229,7 +229,7 @@ def _format_for_error(value: object) -> str:
     if isinstance(value, dict) or (isinstance(value, list) and any(isinstance(each, dict) for each in value)):
         return "a table"  # it may contain passwords
     try:
-        return redact.message(repr(value))[:SHOWN_MOST]
+        return redact.mask_message(repr(value))[:SHOWN_MOST]
     except ValueError:  # Python refuses to write a very long number in decimal digits
         return "a number with too many digits"
 
@@ -239,7 +239,7 @@ def _format_spelling_hint(key: str, kind: Kind, value: object) -> str:
     meant = meanings.parse_typed_value(key, kind, value) if isinstance(value, str) and len(value) <= SHOWN_MOST else None
     if isinstance(meant, int | float):
         return f"; write {json.dumps(meant)} without quotes"
-    return "" if meant is None else redact.message(f"; write {json.dumps(meant, ensure_ascii=False)}")
+    return "" if meant is None else redact.mask_message(f"; write {json.dumps(meant, ensure_ascii=False)}")
 
 
 def _without_locations(values: Values) -> dict[str, Any]:

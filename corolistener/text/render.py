@@ -7,7 +7,7 @@ from unicodedata import category, east_asian_width, normalize
 
 from corolistener.answers.changes import Changed
 from corolistener.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 WHY = {
     "left": "not a member",
@@ -434,7 +434,7 @@ def describe_pull_result(result: str, local: object, chosen: object) -> str:
 
 def table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
     """Format rows as left-aligned columns, separated by two blanks. Control characters are replaced."""
-    shown = [[one_line(field) for field in row] for row in rows]
+    shown = [[replace_control_characters(field) for field in row] for row in rows]
     widths = [max(map(display_width, column)) for column in zip(*shown, strict=True)]
     for row in shown:
         yield "  ".join(field + " " * (most - display_width(field)) for field, most in zip(row, widths, strict=True)).rstrip()

@@ -7,7 +7,7 @@ from corolistener.answers.vms import Layout
 from corolistener.core.placement import losses, obstacles
 from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.text import render, vm_text
-from corolistener.wire.control.layout import layout_in
+from corolistener.wire.control.layout import decode_layout
 
 WORK = 500_000
 """The limit of a search (core/placement/losses)."""
@@ -15,7 +15,7 @@ WORK = 500_000
 
 def compute_summary(answer: Layout) -> Tolerance:
     """Return the largest number of nodes that can be lost, and the load."""
-    layout = layout_in(answer)
+    layout = decode_layout(answer)
     pinned = layout.pinned_vms()
     survived = losses.count_survivable_losses(layout, pinned, answer["bearable"], WORK)
     short = {} if survived else losses.shortfalls_by_node(layout, pinned)
@@ -32,7 +32,7 @@ def compute_summary(answer: Layout) -> Tolerance:
 
 def evaluate_losses(answer: Layout, count: int) -> AnyLosses:
     """Return whether any `count` nodes can be lost."""
-    layout, borne = layout_in(answer), count <= answer["bearable"]
+    layout, borne = decode_layout(answer), count <= answer["bearable"]
     pinned, homes = layout.pinned_vms(), {vm.name: node for vm, node in layout.vms}
     found = losses.search_worst_case(layout, pinned, count, WORK)
     worst = found.worst or losses.LossCase((), (), 0)

@@ -20,7 +20,7 @@ from corolistener.answers.vms import (
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import format_refusal_tuples
 from corolistener.text import failover_time, hold_text, render
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 LABEL = 14
 IN_DOUBT = "its node is unreachable, or does not know its state"
@@ -285,7 +285,7 @@ def _preference_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]
 
 def format_labelled_lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Format (label, text) pairs as aligned lines. Control characters are replaced."""
-    return (f"{label + ':':{LABEL}}{one_line(text)}" for label, text in pairs)
+    return (f"{label + ':':{LABEL}}{replace_control_characters(text)}" for label, text in pairs)
 
 
 def describe_gap(found: Gap, names: dict[int, str]) -> str:

@@ -47,9 +47,9 @@ class Shape(NamedTuple):
 Names = Mapping[type, str | Shape]
 
 
-def _names(kind: type, declaration: str) -> tuple[Name, ...]:
+def _parse_declaration(kind: type, declaration: str) -> tuple[Name, ...]:
     """Return the declared names of a dataclass. Raises TypeError unless each of its fields has exactly one."""
-    found = tuple(map(_name, declaration.split()))
+    found = tuple(map(_parse_field_name, declaration.split()))
     fields = [each.name for each in dataclasses.fields(kind)]
     if sorted(each.field for each in found) != sorted(fields):
         differing = sorted({each.field for each in found}.symmetric_difference(fields))
@@ -57,7 +57,7 @@ def _names(kind: type, declaration: str) -> tuple[Name, ...]:
     return found
 
 
-def _name(word: str) -> Name:
+def _parse_field_name(word: str) -> Name:
     names, _, field = word.removesuffix("?").partition("=")
     written, _, first = names.partition("|")
     return Name(field or written, written, first, word.endswith("?"))
@@ -67,16 +67,16 @@ class Codec(Generic[T]):
     """Converts between values of one type and bytes. `language` is `msgspec.json` or `msgspec.msgpack`."""
 
     def __init__(self, kind: type[T], language: types.ModuleType, names: Names) -> None:
-        self._shape = _shape(kind, names) or _same(kind)
+        self._shape = _build_shape(kind, names) or _identity_shape(kind)
         self._decoder, self._encoder = language.Decoder(self._shape.decoded), language.Encoder()
 
-    def plain(self, value: T) -> Any:
+    def to_encodable(self, value: T) -> Any:
         """Return what msgspec encodes with the declared names."""
         return self._shape.write(value)
 
     def encode(self, value: T) -> bytes:
         """Return the bytes of a value. Raises the errors of msgspec."""
-        data: bytes = self._encoder.encode(self.plain(value))
+        data: bytes = self._encoder.encode(self.to_encodable(value))
         return data
 
     def decode(self, data: bytes | str | msgspec.Raw) -> T:
@@ -85,19 +85,20 @@ class Codec(Generic[T]):
         return value
 
 
-def _same(kind: Any) -> Shape:
+def _identity_shape(kind: Any) -> Shape:
     return Shape(kind, lambda value: value, lambda value: value)
 
 
-def _shape(kind: Any, declared: Names) -> Shape | None:
-    """Return None if all names in this type equal their identifiers. msgspec then converts it alone, many times faster."""
+def _build_shape(kind: Any, declared: Names) -> Shape | None:
+    """Return the shape of a type. Return None if all names in this type equal their identifiers. msgspec then converts it
+    alone, many times faster."""
     if isinstance(kind, type) and dataclasses.is_dataclass(kind):
-        return _record(kind, declared)
+        return _dataclass_shape(kind, declared)
     origin, inner = get_origin(kind), get_args(kind)
-    found = [_shape(each, declared) for each in inner]
+    found = [_build_shape(each, declared) for each in inner]
     if not any(found):
         return None
-    shapes = [shape or _same(each) for each, shape in zip(inner, found, strict=True)]
+    shapes = [shape or _identity_shape(each) for each, shape in zip(inner, found, strict=True)]
     if origin in (Union, types.UnionType) and inner[1:] == (types.NoneType,):
         decoded, read, write = shapes[0]
         return Shape(
@@ -107,10 +108,10 @@ def _shape(kind: Any, declared: Names) -> Shape | None:
         )
     if origin is not tuple:
         raise TypeError(f"{kind}: fields with another name can only be inside of a tuple or of `X | None`")
-    return _tuple(shapes)
+    return _tuple_shape(shapes)
 
 
-def _tuple(shapes: list[Shape]) -> Shape:
+def _tuple_shape(shapes: list[Shape]) -> Shape:
     decoded = types.GenericAlias(tuple, tuple(each.decoded for each in shapes))
     if shapes[-1].decoded is ...:
         _, read, write = shapes[0]
@@ -122,30 +123,30 @@ def _tuple(shapes: list[Shape]) -> Shape:
     )
 
 
-def _record(kind: type, declared: Names) -> Shape | None:
+def _dataclass_shape(kind: type, declared: Names) -> Shape | None:
     declaration = declared.get(kind, "")
     if isinstance(declaration, Shape):
         return declaration
-    names = _names(kind, declaration)
+    names = _parse_declaration(kind, declaration)
     hints = get_type_hints(kind)
-    inner = {name.field: shape for name in names if (shape := _shape(hints[name.field], declared)) is not None}
+    inner = {name.field: shape for name in names if (shape := _build_shape(hints[name.field], declared)) is not None}
     if all(name.written == name.field and not name.first and not name.optional for name in names):
         if not inner:
             return None
         if all(each.default_factory is dataclasses.MISSING for each in dataclasses.fields(kind)):
-            return _around(kind, names, hints, inner)
-    return _renaming(kind, names, hints, inner)
+            return _container_shape(kind, names, hints, inner)
+    return _renaming_shape(kind, names, hints, inner)
 
 
-def _renaming(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: dict[str, Shape]) -> Shape:
+def _renaming_shape(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: dict[str, Shape]) -> Shape:
     # The name of today comes last, so that it wins.
     keys = [(name.first, name.field) for name in names if name.first] + [(name.written, name.field) for name in names]
     slots = [(key, inner[field].decoded if field in inner else hints[field], msgspec.UNSET) for key, field in keys]
-    write = partial(_write, names, inner, {each.name: each.default for each in dataclasses.fields(kind)})
-    return Shape(msgspec.defstruct(kind.__name__, slots), partial(_read, kind, keys, inner), write)
+    write = partial(_write_renamed_fields, names, inner, {each.name: each.default for each in dataclasses.fields(kind)})
+    return Shape(msgspec.defstruct(kind.__name__, slots), partial(_read_renamed_fields, kind, keys, inner), write)
 
 
-def _around(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: dict[str, Shape]) -> Shape:
+def _container_shape(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: dict[str, Shape]) -> Shape:
     """Return the shape of a class that only contains other shapes. A ledger has thousands of such rows, so this is fast."""
     fields = dataclasses.fields(kind)
     shaped = [(place, inner[each.name].read) for place, each in enumerate(fields) if each.name in inner]
@@ -173,7 +174,7 @@ def _around(kind: type, names: tuple[Name, ...], hints: dict[str, Any], inner: d
     return Shape(msgspec.defstruct(kind.__name__, slots), read, write)
 
 
-def _read(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], struct: msgspec.Struct) -> Any:
+def _read_renamed_fields(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], struct: msgspec.Struct) -> Any:
     found = zip(keys, msgspec.structs.astuple(struct), strict=True)
     values = {field: value for (_, field), value in found if value is not msgspec.UNSET}
     for field in inner.keys() & values.keys():
@@ -184,7 +185,9 @@ def _read(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], stru
         raise ValueError(str(error)) from None
 
 
-def _write(names: tuple[Name, ...], inner: dict[str, Shape], defaults: dict[str, Any], value: Any) -> dict[str, Any]:
+def _write_renamed_fields(
+    names: tuple[Name, ...], inner: dict[str, Shape], defaults: dict[str, Any], value: Any
+) -> dict[str, Any]:
     data = {}
     for field, written, _, optional in names:
         each = getattr(value, field)

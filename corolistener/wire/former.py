@@ -37,7 +37,7 @@ def with_former_fields(code: str, fields: Fields) -> Fields:
     return (*fields, *((renamed[name], value) for name, value in fields if name in renamed))
 
 
-def present_output(lines: list[str]) -> list[str]:
+def with_present_names(lines: list[str]) -> list[str]:
     """Return the expected output of a story with the present names."""
     for old, new in OUTPUT.items():
         lines = [re.sub(old, new, line) for line in lines]

@@ -56,7 +56,7 @@ class LaterCodec(Generic[L]):
             if form is None:
                 unknown.append((key, text))
                 continue
-            value, is_exact = _read(form, text, self._defaults[form.field])
+            value, is_exact = _read_field(form, text, self._defaults[form.field])
             values[form.field] = value
             if not is_exact:
                 texts.append((form.field, text))
@@ -78,7 +78,7 @@ class LaterCodec(Generic[L]):
 
 
 @lru_cache(REMEMBERED)
-def _read(form: Format, text: str, default: object) -> tuple[Any, bool]:
+def _read_field(form: Format, text: str, default: object) -> tuple[Any, bool]:
     """Return the value, and whether encoding it gives this text. The many VMs with the same needs share one value."""
     try:
         value = form.read(text)
@@ -87,23 +87,23 @@ def _read(form: Format, text: str, default: object) -> tuple[Any, bool]:
     return value, value != default and form.write(value) == text
 
 
-def _list(text: str) -> list[Any]:
+def _parse_json_list(text: str) -> list[Any]:
     found = json.loads(text)
     if not isinstance(found, list):
         raise TypeError(text)
     return found
 
 
-def _strings(text: str) -> tuple[str, ...]:
-    return tuple(each for each in _list(text) if isinstance(each, str))
+def _parse_json_strings(text: str) -> tuple[str, ...]:
+    return tuple(each for each in _parse_json_list(text) if isinstance(each, str))
 
 
 def _read_addresses(text: str) -> tuple[str, ...]:
-    return tuple(each for each in _list(text)[: addresses.MOST] if isinstance(each, str))
+    return tuple(each for each in _parse_json_list(text)[: addresses.MOST] if isinstance(each, str))
 
 
 def _read_needs(text: str) -> Needs:
-    return need_texts.parse_needs(_strings(text))
+    return need_texts.parse_needs(_parse_json_strings(text))
 
 
 @lru_cache(REMEMBERED)
@@ -112,7 +112,7 @@ def _write_needs(needs: Needs) -> str:
 
 
 def _read_losses(text: str) -> Losses:
-    return need_texts.parse_losses(_strings(text))
+    return need_texts.parse_losses(_parse_json_strings(text))
 
 
 def _read_prefer(text: str) -> Prefer:
@@ -157,13 +157,13 @@ def _read_marks(text: str) -> Marks:
 
 
 def _read_version(text: str) -> Version:
-    seq, term, index, *_ = _list(text)
+    seq, term, index, *_ = _parse_json_list(text)
     return Version(int(seq), int(term), int(index))
 
 
 def _read_move(text: str) -> MoveId:
     """Earlier releases compare the texts, so any other spelling names no move."""
-    generation, to = _list(text)
+    generation, to = _parse_json_list(text)
     move = MoveId(int(generation), NodeId(int(to)))
     if json.dumps(move) != text:
         raise ValueError(text)
@@ -181,7 +181,7 @@ OF_VM = LaterCodec(
     VmLater,
     Format("addresses", "addresses", _read_addresses, json.dumps),
     Format("copy", "copy", _read_copy, lambda copy: json.dumps([copy.sha256, copy.node, copy.moving])),
-    Format("cpu", "cpu", lambda text: frozenset(_strings(text)), lambda cpus: json.dumps(sorted(cpus))),
+    Format("cpu", "cpu", lambda text: frozenset(_parse_json_strings(text)), lambda cpus: json.dumps(sorted(cpus))),
     Format("disks", "disks", str, str),
     Format("loses", "loses", _read_losses, lambda losses: json.dumps(need_texts.format_losses(losses))),
     Format("needs", "needs", _read_needs, _write_needs),
@@ -200,6 +200,6 @@ OF_ROW = LaterCodec(
 )
 
 
-def pairs_of(later: VmLater | RowLater) -> Later:
+def to_stored_pairs(later: VmLater | RowLater) -> Later:
     """Return the stored form."""
     return OF_VM.encode(later) if isinstance(later, VmLater) else OF_ROW.encode(later)

@@ -14,15 +14,15 @@ HEADS = ("Id", "Ip", "Status", "Master/Slave", "Priority")
 WIDTHS = (10, 17, 10, 14, 10)
 
 
-def answer(status: "Status") -> "Table":
+def table_answer(status: "Status") -> "Table":
     """Return the answer for `corolistener -l`.
 
     The table is null during a panic or without quorum, because the client must then print more than the table.
     """
-    return {"table": table(status["nodes"]) if status["quorate"] and not status["panic"] else None}
+    return {"table": format_table(status["nodes"]) if status["quorate"] and not status["panic"] else None}
 
 
-def table(nodes: "list[Node]") -> str:
+def format_table(nodes: "list[Node]") -> str:
     """Format the node table as VMmanager's own corolistener prints it. Rows are sorted by node id, and columns are
     right-aligned. A null value is shown as `?`."""
     values = sorted((node["id"], node["ip"], node["status"], node["role"], node["priority"]) for node in nodes)

@@ -32,7 +32,7 @@ class Part(NamedTuple):
         return self.at == self.of - 1
 
 
-def cut(data: bytes, number: int, head: bytes) -> list[bytes]:
+def compress_and_split(data: bytes, number: int, head: bytes) -> list[bytes]:
     """Compress a message and split it into frames. Each frame begins with `head`."""
     packed = zlib.compress(data, 1)
     room = SHORT_MOST - len(head) - HEAD.size
@@ -40,7 +40,7 @@ def cut(data: bytes, number: int, head: bytes) -> list[bytes]:
     return [head + HEAD.pack(number, at, total) + packed[at * room : (at + 1) * room] for at in range(total)]
 
 
-def read(body: bytes, sender: NodeId) -> Part:
+def decode_part(body: bytes, sender: NodeId) -> Part:
     """Decode a part from the bytes after the head. Raises PeerError."""
     if len(body) < HEAD.size:
         raise PeerError(sender, f"a part of {len(body)} bytes")
@@ -50,7 +50,7 @@ def read(body: bytes, sender: NodeId) -> Part:
     return Part(number, at, of, body[HEAD.size :])
 
 
-def joined(chunks: list[bytes], sender: NodeId) -> bytes:
+def reassemble(chunks: list[bytes], sender: NodeId) -> bytes:
     """Reassemble a message from its chunks. Raises PeerError."""
     unpacking = zlib.decompressobj()
     try:

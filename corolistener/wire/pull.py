@@ -285,38 +285,38 @@ class Channel(NamedTuple):
 
     def seal_request(self, request: Request) -> SealedRequest:
         """Encrypt the client's request."""
-        return SealedRequest(self.client_nonce, self.token_id, self._seal("request", request))
+        return SealedRequest(self.client_nonce, self.token_id, self._encrypt("request", request))
 
     def open_request(self, sealed: SealedRequest) -> Request | None:
         """Return the request, or None if it was not made with this secret for this connection. Raises PeerError."""
-        plain = self._open("request", sealed.box)
-        return None if plain is None else decoded(_request, plain)
+        plain = self._decrypt("request", sealed.box)
+        return None if plain is None else decode_frame_part(_request, plain)
 
     def seal_reply(self, reply: Reply | Refusal | Terms) -> SealedReply:
         """Encrypt the server's reply."""
-        return SealedReply(self._seal("reply", reply))
+        return SealedReply(self._encrypt("reply", reply))
 
     def open_reply(self, body: bytes) -> Reply | Refusal | Terms:
         """Decode and decrypt the server's second frame. Raises PeerError."""
-        sealed = decoded(_sealed, body)
+        sealed = decode_frame_part(_sealed, body)
         if isinstance(sealed, Refusal):
             return sealed
-        if (plain := self._open("reply", sealed.box)) is None:
+        if (plain := self._decrypt("reply", sealed.box)) is None:
             raise PeerError(0, "the answer was not made with our key")
-        return decoded(_reply, plain)
+        return decode_frame_part(_reply, plain)
 
-    def _seal(self, direction: str, message: msgspec.Struct) -> bytes:
-        return self._cipher(direction).encrypt(ONCE, msgspec.msgpack.encode(message), self.token_id)
+    def _encrypt(self, direction: str, message: msgspec.Struct) -> bytes:
+        return self._derive_cipher(direction).encrypt(ONCE, msgspec.msgpack.encode(message), self.token_id)
 
-    def _open(self, direction: str, box: bytes) -> bytes | None:
+    def _decrypt(self, direction: str, box: bytes) -> bytes | None:
         from cryptography.exceptions import InvalidTag
 
         try:
-            return self._cipher(direction).decrypt(ONCE, box, self.token_id)
+            return self._derive_cipher(direction).decrypt(ONCE, box, self.token_id)
         except InvalidTag:
             return None
 
-    def _cipher(self, direction: str) -> "AESGCM":
+    def _derive_cipher(self, direction: str) -> "AESGCM":
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
         from cryptography.hazmat.primitives.hashes import SHA256
         from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -330,7 +330,7 @@ def load_cipher() -> None:
     Channel(b"", b"", b"").seal_reply(Refusal("", ""))
 
 
-def client_channel(secret: bytes, greeting: Greeting, token_id: bytes = b"") -> Channel:
+def new_client_channel(secret: bytes, greeting: Greeting, token_id: bytes = b"") -> Channel:
     """Return the client's side of a connection, with a new nonce."""
     return Channel(secret, greeting.nonce, secrets.token_bytes(NONCE_BYTES), token_id)
 
@@ -341,7 +341,7 @@ def frame(message: msgspec.Struct) -> bytes:
     return len(body).to_bytes(LENGTH_BYTES, "big") + body
 
 
-def length(head: bytes, most: int) -> int:
+def decode_length(head: bytes, most: int) -> int:
     """Decode a frame's length prefix and return the body size. Raises PeerError if the size is invalid or exceeds `most`."""
     size = int.from_bytes(head, "big")
     if len(head) != LENGTH_BYTES or not 0 < size <= most:
@@ -351,15 +351,15 @@ def length(head: bytes, most: int) -> int:
 
 def read_greeting(body: bytes) -> Greeting:
     """Decode the server's first frame. Raises PeerError."""
-    return decoded(_greeting, body)
+    return decode_frame_part(_greeting, body)
 
 
 def read_sealed_request(body: bytes) -> SealedRequest:
     """Decode the client's frame. The result is not authenticated yet. Raises PeerError."""
-    return decoded(_sealed_request, body)
+    return decode_frame_part(_sealed_request, body)
 
 
-def greeting() -> Greeting:
+def new_greeting() -> Greeting:
     """Return the server's greeting with a new nonce."""
     return Greeting(secrets.token_bytes(NONCE_BYTES), VERSION)
 
@@ -374,12 +374,12 @@ def token_id(token: bytes) -> bytes:
     return hmac.digest(token, b"corolistener pull 1 token id", "sha256")[:TOKEN_ID_BYTES]
 
 
-def token_text(token: bytes) -> str:
+def format_token(token: bytes) -> str:
     """Return the token in human-readable form: 32 lower-case letters and digits."""
     return base64.b32encode(token).decode().lower()
 
 
-def token_of(text: str) -> bytes:
+def parse_token(text: str) -> bytes:
     """Parse a token that a user has entered. Spaces, dashes and case are ignored. Raises RequestRefused (bad-token)."""
     bare = "".join(text.split()).replace("-", "").upper()
     try:
@@ -393,7 +393,7 @@ def token_of(text: str) -> bytes:
     return token
 
 
-def decoded(decoder: msgspec.msgpack.Decoder[T], body: bytes) -> T:
+def decode_frame_part(decoder: msgspec.msgpack.Decoder[T], body: bytes) -> T:
     """Decode a part of a frame. Raises PeerError."""
     try:
         return decoder.decode(body)

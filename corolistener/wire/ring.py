@@ -108,28 +108,28 @@ _PROPOSAL = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
 _FORWARDED = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
 
 
-def _packed(value: object) -> bytes:
+def _encode_msgpack(value: object) -> bytes:
     """Encode as msgpack. Invalid Unicode in strings, which can come from files or program output, is replaced with `?`."""
     try:
         return _STRICT.encode(value)
     except UnicodeEncodeError:
-        return _STRICT.encode(_printable(msgspec.to_builtins(value, builtin_types=(bytes,))))
+        return _STRICT.encode(_with_valid_unicode(msgspec.to_builtins(value, builtin_types=(bytes,))))
 
 
-def _printable(value: Any) -> Any:
+def _with_valid_unicode(value: Any) -> Any:
     match value:
         case str():
-            return sendable(value)
+            return replace_invalid_unicode(value)
         case dict():
-            return {key: _printable(each) for key, each in value.items()}
+            return {key: _with_valid_unicode(each) for key, each in value.items()}
         case list() | tuple():
-            return [_printable(each) for each in value]
+            return [_with_valid_unicode(each) for each in value]
         case _:
             pass
     return value
 
 
-def sendable(text: str) -> str:
+def replace_invalid_unicode(text: str) -> str:
     """Return the text with `?` in place of everything that is not valid Unicode."""
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
 
@@ -137,20 +137,20 @@ def sendable(text: str) -> str:
 def encode(message: messages.Message) -> bytes:
     """Encode a message of any length. Raises a msgspec error if the message contains a value that cannot be encoded."""
 
-    def named(value: object) -> bytes:
-        return _packed(_CODECS[type(value)].plain(value))
+    def encode_fields(value: object) -> bytes:
+        return _encode_msgpack(_CODECS[type(value)].to_encodable(value))
 
     if isinstance(message, messages.Proposed):
         number = PROPOSED
         kind = _CHANGE_NUMBERS[type(message.change)]
-        body = _packed((message.request, kind, msgspec.Raw(named(message.change))))
+        body = _encode_msgpack((message.request, kind, msgspec.Raw(encode_fields(message.change))))
     elif isinstance(message, messages.RequestForwarded):
         number = FORWARDED
         kind = _REQUEST_NUMBERS[type(message.body)]
-        body = _packed((message.request, kind, msgspec.Raw(named(message.body)), message.by))
+        body = _encode_msgpack((message.request, kind, msgspec.Raw(encode_fields(message.body)), message.by))
     else:
         number = _NUMBERS[type(message)]
-        body = named(message)
+        body = encode_fields(message)
     return MAGIC + bytes((VERSION, number)) + body
 
 
@@ -190,43 +190,43 @@ def decode_unhidden(data: bytes, sender: NodeId) -> messages.Message | Part:
     if data[2] != VERSION:
         raise PeerError(sender, f"protocol version {data[2]}, this is {VERSION}")
     if data[3] == PART:
-        return parts.read(data[4:], sender)
+        return parts.decode_part(data[4:], sender)
     try:
         if data[3] == PROPOSED:
-            return _proposed(data[4:])
+            return _decode_proposed(data[4:])
         if data[3] == FORWARDED:
-            return _forwarded(data[4:])
+            return _decode_forwarded(data[4:])
         if data[3] not in TYPES:
             raise PeerError(sender, f"message type {data[3]} is unknown")
         message: messages.Message = _CODECS[TYPES[data[3]]].decode(data[4:])
-        return _shared(message) if isinstance(message, reports.Inventory) else message
+        return _intern_reports(message) if isinstance(message, reports.Inventory) else message
     except (msgspec.DecodeError, ValueError, RecursionError, OverflowError) as error:
         raise PeerError(sender, f"message type {data[3]}: {error}") from None
 
 
-def _shared(inventory: reports.Inventory) -> reports.Inventory:
+def _intern_reports(inventory: reports.Inventory) -> reports.Inventory:
     """Return the inventory with equal VM reports replaced by one shared object, to save memory.
 
     Most reports are duplicates: a node resends all its reports whenever one instance changes, and the journal keeps hundreds of
     inventories.
     """
-    return replace(inventory, instances=tuple(map(_known, inventory.instances)))
+    return replace(inventory, instances=tuple(map(_intern_report, inventory.instances)))
 
 
 @lru_cache(maxsize=4096)
-def _known(report: reports.Report) -> reports.Report:
+def _intern_report(report: reports.Report) -> reports.Report:
     """Return one shared object for all equal VM reports (interning)."""
     return report
 
 
-def _proposed(body: bytes) -> messages.Proposed:
+def _decode_proposed(body: bytes) -> messages.Proposed:
     request, kind, raw = _PROPOSAL.decode(body)
     if kind not in CHANGES:
         raise ValueError(f"change type {kind} is unknown")
     return messages.Proposed(request, _CODECS[CHANGES[kind]].decode(raw))
 
 
-def _forwarded(body: bytes) -> messages.RequestForwarded:
+def _decode_forwarded(body: bytes) -> messages.RequestForwarded:
     request, kind, raw, by = _FORWARDED.decode(body)
     if kind not in REQUESTS:
         raise ValueError(f"request type {kind} is unknown")

@@ -77,7 +77,7 @@ def decode(kind: str, key: str, text: str) -> Row:
     return row
 
 
-def present(rows: Rows) -> Iterator[Row]:
+def rows_to_write(rows: Rows) -> Iterator[Row]:
     """Yield the new and updated rows of a ledger change, or all rows of a whole ledger."""
     yield from rows.placed
     yield from rows.known
@@ -90,7 +90,7 @@ def present(rows: Rows) -> Iterator[Row]:
         yield Owner(rows.cluster, rows.owned)
 
 
-def absent(rows: Rows) -> Iterator[tuple[str, str]]:
+def keys_to_delete(rows: Rows) -> Iterator[tuple[str, str]]:
     """Yield (kind, key) for each row that a ledger change removes. Removals are applied before the change's new rows."""
     for name in rows.forgotten:
         yield "placed", name
@@ -106,7 +106,7 @@ def absent(rows: Rows) -> Iterator[tuple[str, str]]:
         yield "extra", key_of(extra)
 
 
-def whole(found: Iterable[Row]) -> tuple[Version, Rows]:
+def assemble_ledger(found: Iterable[Row]) -> tuple[Version, Rows]:
     """Assemble a ledger from rows, which may be in any order, and return the ledger's version and content."""
     version, panic, owner = Version(), None, Owner("")
     placed, known, proven, maintenance = list[Placed](), list[Known](), list[Proven](), list[Maintenance]()

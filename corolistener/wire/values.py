@@ -30,17 +30,17 @@ _LATER: dict[type, Callable[[Any], object]] = {Vm: later.OF_VM.decode, Placed: l
 
 
 @cache
-def _types() -> dict[str, type]:
+def _core_types_by_name() -> dict[str, type]:
     """Return the core's data types by name. The names are unique (tests/wire/test_values.py)."""
     found: dict[str, type] = {}
-    for module in modules():
+    for module in import_core_modules():
         for name, value in vars(module).items():
             if isinstance(value, type) and (dataclasses.is_dataclass(value) or issubclass(value, Enum)):
                 found[name] = value
     return found
 
 
-def modules() -> Iterator[ModuleType]:
+def import_core_modules() -> Iterator[ModuleType]:
     """Yield every module of the core."""
     for each in pkgutil.walk_packages(core.__path__, f"{core.__name__}."):
         yield importlib.import_module(each.name)
@@ -69,12 +69,12 @@ def pack(value: Any, brief: bool = False) -> Any:
         case dict():
             return {"!": "dict", "v": [[pack(key, brief), pack(each, brief)] for key, each in value.items()]}
         case _:
-            return _record(value, brief)
+            return _pack_dataclass(value, brief)
 
 
-def _record(value: Any, brief: bool) -> Any:
+def _pack_dataclass(value: Any, brief: bool) -> Any:
     if isinstance(value, VmLater | RowLater):
-        return pack(later.pairs_of(value))
+        return pack(later.to_stored_pairs(value))
     if not dataclasses.is_dataclass(value) or isinstance(value, type):
         raise TypeError(f"{type(value).__name__} is not a value of the core")
     fields = ((field, getattr(value, field.name)) for field in dataclasses.fields(value))
@@ -106,15 +106,15 @@ def unpack(data: Any) -> Any:
             return {unpack(key): unpack(each) for key, each in data["v"]}
         case _:
             pass
-    found = _types().get(name) if isinstance(name, str) else None
+    found = _core_types_by_name().get(name) if isinstance(name, str) else None
     if found is None:
         raise ValueError(f"{name!r} is not a type of the core")
     if issubclass(found, Enum):
         return found(data["v"])
-    return _built(found, data)
+    return _unpack_dataclass(found, data)
 
 
-def _built(found: type[Any], data: dict[str, Any]) -> Any:
+def _unpack_dataclass(found: type[Any], data: dict[str, Any]) -> Any:
     if other := data.keys() ^ {"!", *(field.name for field in dataclasses.fields(found))}:
         raise ValueError(f"{found.__name__} has other fields: {', '.join(sorted(other))}")  # a default would be a guess
     values = {key: unpack(each) for key, each in data.items() if key != "!"}
@@ -126,7 +126,7 @@ def _built(found: type[Any], data: dict[str, Any]) -> Any:
 def dump_line(value: Any, secrets: bool = True) -> str:
     """Encode a value as one line of JSON. If `secrets` is False, secrets are masked by wire.redact."""
     data = pack(value)
-    return json.dumps(data if secrets else redact.packed(data), separators=(",", ":"))
+    return json.dumps(data if secrets else redact.mask_packed_value(data), separators=(",", ":"))
 
 
 def load_line(text: str, path: str, line: int) -> Any:
@@ -136,19 +136,19 @@ def load_line(text: str, path: str, line: int) -> Any:
     """
     try:
         data = json.loads(text)
-        _check(data, DEPTH_MOST)
+        _validate_depth_and_bytes(data, DEPTH_MOST)
     except RecursionError:
         raise ConfigError(path, line, f"not a line of a journal: nested more than {DEPTH_MOST} levels deep") from None
     except (ValueError, TypeError) as error:
-        raise ConfigError(path, line, f"not a line of a journal: {error}", redact.text(text[:60])) from None
+        raise ConfigError(path, line, f"not a line of a journal: {error}", redact.mask_text(text[:60])) from None
     return data
 
 
-def _check(data: Any, depth: int) -> None:
+def _validate_depth_and_bytes(data: Any, depth: int) -> None:
     if not depth:
         raise RecursionError
     if isinstance(data, dict) and data.get("!") == "bytes":
         base64.b64decode(data.get("v", 0))
     for each in data.values() if isinstance(data, dict) else data if isinstance(data, list) else ():
         if isinstance(each, (dict, list)):
-            _check(each, depth - 1)
+            _validate_depth_and_bytes(each, depth - 1)

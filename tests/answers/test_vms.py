@@ -23,7 +23,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
 from corolistener.wire.control import frames as control
-from corolistener.wire.control.requests import plan_in, selection_in
+from corolistener.wire.control.requests import parse_plan_request, parse_vm_selection
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 
@@ -35,7 +35,7 @@ def cluster(*commands: str) -> Teller:
 
 
 def frame(teller: Teller, at: int = 1, **args: Any) -> dict[str, Any]:
-    return teller.w.daemons[NodeId(at)].pump.core.list_vms(selection_in(args), [("printer", "it is not marked")])
+    return teller.w.daemons[NodeId(at)].pump.core.list_vms(parse_vm_selection(args), [("printer", "it is not marked")])
 
 
 def told(teller: Teller, name: str, at: int = 1) -> dict[str, Any]:
@@ -131,7 +131,7 @@ def test_without_a_quorum_nothing_is_said_of_the_others() -> None:
     teller = cluster("vm create a on n1", "vm create b on n2", "settle", "cut n1 | n2 n3", "advance 20s")
     assert (told(teller, "a")["state"], told(teller, "b")["state"]) == ("suspended", "in-doubt")
     with pytest.raises(RequestRefused) as refused:
-        teller.w.daemons[N1].pump.core.forecast_placements(*plan_in({"lose": [2]}))
+        teller.w.daemons[N1].pump.core.forecast_placements(*parse_plan_request({"lose": [2]}))
     assert refused.value.code == "no-quorum"
 
 
@@ -176,7 +176,7 @@ def test_a_node_without_vms_has_no_hypervisor():
 
 
 def planned(teller: Teller, **args: Any) -> dict[str, Any]:
-    return teller.w.daemons[N1].pump.core.forecast_placements(*plan_in(args))
+    return teller.w.daemons[N1].pump.core.forecast_placements(*parse_plan_request(args))
 
 
 def test_a_plan_is_what_then_happens() -> None:

@@ -24,7 +24,7 @@ from corolistener.core.placement.layout import Layout
 from corolistener.core.placement.planner import Placement, Plan, plan_placements
 from corolistener.ids import NodeId, VmName
 from corolistener.text import tolerance
-from corolistener.wire.control.layout import packed
+from corolistener.wire.control.layout import encode_layout
 
 GIB = 1 << 20
 NODES, LOST, ROUNDS = 1000, 1000, 9
@@ -140,7 +140,7 @@ def pool(lists: bool, hosts: int = 32, count: int = 1000) -> Layout:
 def any_losses(lists: bool, rounds: int = ROUNDS) -> list[Figure]:
     """Return a figure for N = 1 to 4. Its note has the verdict, and whether the search was exhaustive."""
     layout, found = pool(lists), []
-    answer = {"data": packed(layout), "tolerate": 0, "bearable": 15, "lose": [], "gaps": [], "local_networks": []}
+    answer = {"data": encode_layout(layout), "tolerate": 0, "bearable": 15, "lose": [], "gaps": [], "local_networks": []}
     for count in range(1, 5):
         took = []
         for _ in range(rounds):

@@ -97,7 +97,7 @@ def test_no_setting_echoes_a_secret():
     ],
 )
 def test_advice_is_not_masked(text):
-    assert redact.message(text) == text
+    assert redact.mask_message(text) == text
 
 
 def test_only_our_own_escape_codes_reach_the_terminal(capsys, monkeypatch):

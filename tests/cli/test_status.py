@@ -14,7 +14,7 @@ from corolistener.core.model.lifecycle import Mode, Phase
 from corolistener.core.protocol.reasons import Reason
 from corolistener.diagnosis.problems import find_problems
 from corolistener.text import render
-from corolistener.wire.control.older import complete
+from corolistener.wire.control.older import complete_answer
 
 from .conftest import Type
 
@@ -48,7 +48,7 @@ def test_json_is_what_the_daemon_says(typed: Type, daemon: Told) -> None:
 def changed(**changes: Any) -> dict[str, str]:
     told = copy.deepcopy(STATUS)
     told.update(changes)
-    found = find_problems(complete("status", told))
+    found = find_problems(complete_answer("status", told))
     return dict(status.labelled_facts(told | {"problems": found})) | {each["code"]: each["text"] for each in found}
 
 

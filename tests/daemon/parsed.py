@@ -8,7 +8,7 @@ from corolistener.core.protocol.events import ChangeAsked
 from corolistener.daemon.control.sessions import Peer, Request, Session
 from corolistener.daemon.control.verbs import VERBS
 from corolistener.daemon.requests.operators import Operators
-from corolistener.wire.control.arguments import check
+from corolistener.wire.control.arguments import validate_arguments
 
 
 class _Taken(Exception):
@@ -24,7 +24,7 @@ def parsed(verb: str, args: dict[str, Any], nodes: int = 3) -> object:
     files = SimpleNamespace(nodes=[SimpleNamespace(id=node + 1, name="") for node in range(nodes)])
     core = SimpleNamespace(config_file_states=lambda: files, policy_contradiction=lambda request, also: "")
     node: Any = SimpleNamespace(process_events=_take, core=core, config=SimpleNamespace(me=1))
-    check(verb, args)
+    validate_arguments(verb, args)
     request = Request(verb, args, Session(Peer(1, 0, 0, "admin"), print, print), print)
     try:
         asyncio.run(VERBS[verb].method(Operators(node, None), request))  # type: ignore[arg-type]

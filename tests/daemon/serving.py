@@ -131,7 +131,7 @@ class Told:
         if request.verb != "status":
             return await self.request(request.verb, request.args, request.progress, request.session.peer)
         status: Any = self.status()
-        return listing.answer(status) if request.args.get("table") is True else status
+        return listing.table_answer(status) if request.args.get("table") is True else status
 
     def note(self, code: str, fields: Mapping[str, str]) -> None:
         self.notes.append((code, dict(fields)))

@@ -10,7 +10,7 @@ from corolistener.core.status.vms import Selection
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import vm_counts
 from corolistener.sim.runs.script import Teller
-from corolistener.wire.control.older import filled
+from corolistener.wire.control.older import fill_missing_keys
 
 NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
 DUTY = {"duty": "service", "state": "failed", "why": "it has died", "failures": 1}
@@ -43,7 +43,7 @@ def _healthy():
         "vms": vm_counts(core.list_vms(Selection(most=0))),
         "failover": core.failover_survey(),
     }
-    answers |= {"info": filled(Info, {}), "tolerance": tolerance}
+    answers |= {"info": fill_missing_keys(Info, {}), "tolerance": tolerance}
     for node in (*answers["nodes"], *answers["vms"]["nodes"], answers["node"]):
         node["name"] = NAMES[node["id"]]
     return json.loads(json.dumps([answers, core.list_vms(Selection())["vms"][0]]))
@@ -58,7 +58,7 @@ def mirror(first, second, **keys):
     well = {"state": "current", "disk": "up-to-date", "reported": True, "connected": True}
     copies = [well | {"node": node, "address": f"10.0.0.{node}"} | each for node, each in ((2, first), (3, second))]
     made = {"name": "web", "stage": "ready", "size": 1 << 30, "port": 7400, "owner": 2, "copies": copies}
-    return {"mirrors": [filled(MirroredDisk, made | keys)]}
+    return {"mirrors": [fill_missing_keys(MirroredDisk, made | keys)]}
 
 
 EXAMPLES = {

@@ -114,7 +114,7 @@ async def greeted(reader: asyncio.StreamReader) -> wire.Greeting:
 
 def request(secret: bytes, greeting: wire.Greeting, cluster: bytes = b"", token_id: bytes = b"") -> bytes:
     """Return the frame that asks for corosync.conf."""
-    return wire.frame(wire.client_channel(secret, greeting, token_id).seal_request(wire.GetFile(cluster)))
+    return wire.frame(wire.new_client_channel(secret, greeting, token_id).seal_request(wire.GetFile(cluster)))
 
 
 async def replied(reader: asyncio.StreamReader) -> wire.SealedReply | wire.Refusal:

@@ -302,7 +302,7 @@ def test_another_process_of_this_node_does_not_take_the_place_of_what_this_one_s
 
 def test_another_process_does_not_break_into_the_parts_of_its_nodes_daemon() -> None:
     speech = Speech(OTHER, pid=9)
-    frames = parts.cut(wire.encode(long(3000)), 1, wire.PART_HEAD)
+    frames = parts.compress_and_split(wire.encode(long(3000)), 1, wire.PART_HEAD)
     events = []
     for frame in frames:
         events.append(speech.receive(decode_delivery(ME, frame, 7), NOW))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from corolistener.client import connect_admin
-from corolistener.wire.control.frames import ADMIN, CLIENT, CLIENT_MOST, MOST, Decoder, FrameError, request_of
+from corolistener.wire.control.frames import ADMIN, CLIENT, CLIENT_MOST, MOST, Decoder, FrameError, parse_request
 
 from .model import Model, Sent
 
@@ -149,7 +149,7 @@ class Asker:
         line.since = time.monotonic() if not line.waits else line.since
         line.waits, line.ends, line.last = line.waits + sent.answered, sent.ends, sent.data
         with contextlib.suppress(FrameError):
-            line.open.update((request_of(frame)[0], sent.data) for frame in Decoder().feed(sent.data))
+            line.open.update((parse_request(frame)[0], sent.data) for frame in Decoder().feed(sent.data))
         line.torn = not sent.answered
         line.unsent = sent.data
         self._flush(line, sent)

@@ -14,16 +14,16 @@ from pathlib import Path
 from corolistener.daemon.programs.port_table import PortTable
 from corolistener.errors import RequestRefused
 from corolistener.wire import ports
-from corolistener.wire.control.arguments import check
-from corolistener.wire.control.frames import LENGTH, Decoder, FrameError, encode, json_of, request_of
-from corolistener.wire.control.programs import message_of
+from corolistener.wire.control.arguments import validate_arguments
+from corolistener.wire.control.frames import LENGTH, Decoder, FrameError, compact_json, encode, parse_request
+from corolistener.wire.control.programs import parse_port_message
 
 from .model import VALID
 
 ITEMS: list[ports.Item] = [ports.Messages(7, None, 0, [b"a"]), ports.Reached("b", 1, 0, (1,)), ports.Withdrawn("b")]
 SEEDS = (
-    *(json_of({"id": 1, "verb": verb, "args": args[0]}) for verb, args in VALID.items()),
-    json_of({"send": 7, "data": "YQ==", "node": 2}),
+    *(compact_json({"id": 1, "verb": verb, "args": args[0]}) for verb, args in VALID.items()),
+    compact_json({"send": 7, "data": "YQ==", "node": 2}),
     encode({"id": 1, "verb": "status"}) * 2,
     ports.encode(ports.Packet(0, True, b"\7", ITEMS)),
 )
@@ -39,7 +39,7 @@ def read(data: bytes, step: int) -> list[str]:
                 for frame in decoder.feed(piece):
                     found.append(str(list(frame)))
                     with contextlib.suppress(RequestRefused):
-                        message_of(frame) if "send" in frame else check(*request_of(frame)[1:])
+                        parse_port_message(frame) if "send" in frame else validate_arguments(*parse_request(frame)[1:])
                 break
             except FrameError as error:
                 found.append(str(error))
@@ -64,7 +64,9 @@ def holds(data: bytes) -> None:
 def main() -> None:
     import atheris
 
-    modules = {each.__module__ for each in (check, PortTable, message_of, ports.decode, Decoder, json.JSONDecoder)}
+    modules = {
+        each.__module__ for each in (validate_arguments, PortTable, parse_port_message, ports.decode, Decoder, json.JSONDecoder)
+    }
     for each in gc.get_objects():
         if inspect.isfunction(each) and each.__module__ in modules:
             atheris.instrument_func(each)

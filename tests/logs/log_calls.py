@@ -13,10 +13,6 @@ PACKAGE = Path(__file__).parents[2] / "corolistener"
 OUTER = ("daemon", "effects", "history", "host", "settings")
 TELLERS = {
     "say",
-    "note",
-    "tell",
-    "_say",
-    "_tell",
     "log",
     "log_note",
     "log_if_changed",

@@ -7,8 +7,8 @@ from corolistener.answers.members import Info
 from corolistener.cli import status
 from corolistener.core.status.vms import Selection
 from corolistener.diagnosis.problems import fetch_diagnosis
-from corolistener.wire.control.layout import layout_frame
-from corolistener.wire.control.older import filled
+from corolistener.wire.control.layout import build_layout_answer
+from corolistener.wire.control.older import fill_missing_keys
 
 from .events import Event
 from .room import TRY_MS, Room
@@ -31,9 +31,9 @@ def diagnosis_of(daemon):
     verbs = {
         "status": lambda: core.status(daemon.now()),
         "vms": lambda: core.list_vms(Selection(most=0)),
-        "info": lambda: filled(Info, {}),
+        "info": lambda: fill_missing_keys(Info, {}),
         "failover": core.failover_survey,
-        "layout": lambda: layout_frame(core),
+        "layout": lambda: build_layout_answer(core),
     }
     return fetch_diagnosis(lambda verb, _: verbs[verb]())
 

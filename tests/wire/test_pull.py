@@ -32,7 +32,7 @@ def body(message: msgspec.Struct) -> bytes:
 
 
 def test_what_is_framed_is_read_back() -> None:
-    greeting = pull.greeting()
+    greeting = pull.new_greeting()
     refusal = pull.Refusal("other-key", "this node has another key")
     assert len(body(greeting)) <= pull.GREETING_MOST
     assert pull.read_greeting(body(greeting)) == greeting
@@ -42,18 +42,18 @@ def test_what_is_framed_is_read_back() -> None:
 def test_the_length_in_front_is_that_of_the_body() -> None:
     framed = pull.frame(CHANNEL.seal_reply(REPLY))
     head, rest = framed[: pull.LENGTH_BYTES], framed[pull.LENGTH_BYTES :]
-    assert pull.length(head, pull.ANSWER_MOST) == len(rest)
+    assert pull.decode_length(head, pull.ANSWER_MOST) == len(rest)
 
 
 @pytest.mark.parametrize("head", [b"", b"\0\0\0", b"\0\0\0\0", b"\0\0\0\x41", b"\xff\xff\xff\xff", b"GET "])
 def test_a_length_that_is_none_or_too_long_is_refused_before_anything_is_read(head: bytes) -> None:
     with pytest.raises(PeerError):
-        pull.length(head, pull.GREETING_MOST)
+        pull.decode_length(head, pull.GREETING_MOST)
 
 
 @pytest.mark.parametrize("asked", REQUESTS, ids=lambda each: type(each).__name__)
 def test_a_request_opens_only_with_its_secret_in_its_connection(asked):
-    channel = pull.client_channel(SECRET, pull.greeting(), b"12345678")
+    channel = pull.new_client_channel(SECRET, pull.new_greeting(), b"12345678")
     sealed = channel.seal_request(asked)
     assert len(body(sealed)) <= pull.QUESTION_MOST
     assert msgspec.msgpack.encode(asked)[1:] not in body(sealed)
@@ -91,7 +91,7 @@ def test_no_changed_byte_of_an_answer_changes_what_is_believed(data: st.DataObje
 
 def mutations() -> st.SearchStrategy[bytes]:
     """Generate valid frames that are truncated, extended or overwritten, and random bytes."""
-    frames = (pull.greeting(), CHANNEL.seal_request(REQUESTS[0]), CHANNEL.seal_reply(REPLY), pull.Refusal("c", "w"))
+    frames = (pull.new_greeting(), CHANNEL.seal_request(REQUESTS[0]), CHANNEL.seal_reply(REPLY), pull.Refusal("c", "w"))
     honest = [body(message) for message in frames]
     cut = st.builds(lambda raw, size: raw[:size], st.sampled_from(honest), st.integers(0, 300))
     longer = st.builds(lambda raw, more: raw + more, st.sampled_from(honest), st.binary(max_size=40))
@@ -121,30 +121,30 @@ def test_no_bytes_raise_anything_but_peer_error(raw: bytes) -> None:
 @given(st.binary(max_size=200))
 def test_authentic_nonsense_is_a_peer_error_too(plain: bytes) -> None:
     """Even a peer that has our key cannot make the reader raise anything but PeerError."""
-    box = CHANNEL._cipher("reply").encrypt(pull.ONCE, plain, CHANNEL.token_id)
+    box = CHANNEL._derive_cipher("reply").encrypt(pull.ONCE, plain, CHANNEL.token_id)
     with contextlib.suppress(PeerError):
         CHANNEL.open_reply(body(pull.SealedReply(box)))
 
 
 @given(st.binary(min_size=pull.TOKEN_BYTES, max_size=pull.TOKEN_BYTES))
 def test_a_token_survives_being_copied_by_people(token: bytes) -> None:
-    text = pull.token_text(token)
+    text = pull.format_token(token)
     assert len(text) == 32
     assert text == text.lower()
-    assert pull.token_of(f" {text[:8]}-{text[8:16].upper()} {text[16:]}\n") == token
+    assert pull.parse_token(f" {text[:8]}-{text[8:16].upper()} {text[16:]}\n") == token
 
 
 @pytest.mark.parametrize("text", ["", "x", "a" * 31, "a" * 33, "1" * 32, "ä" * 32, "=" * 32, "a" * 40, "\0" * 32])
 def test_what_is_no_token_is_refused_as_the_operator_s_mistake(text: str) -> None:
     with pytest.raises(RequestRefused) as refused:
-        pull.token_of(text)
+        pull.parse_token(text)
     assert refused.value.code == "bad-token"
 
 
 @given(st.text(max_size=60))
 def test_no_text_raises_anything_but_request_refused(text: str) -> None:
     with contextlib.suppress(RequestRefused):
-        pull.token_of(text)
+        pull.parse_token(text)
 
 
 def test_a_token_s_name_does_not_tell_the_token() -> None:

@@ -36,14 +36,14 @@ XML = f"""<domain type='kvm'><devices>
     ],
 )
 def test_secrets_in_texts(text: str) -> None:
-    assert SECRET not in redact.text(text)
-    assert len(redact.text(text)) == len(text)
-    assert redact.text(redact.text(text)) == redact.text(text)
+    assert SECRET not in redact.mask_text(text)
+    assert len(redact.mask_text(text)) == len(text)
+    assert redact.mask_text(redact.mask_text(text)) == redact.mask_text(text)
 
 
 def test_a_join_token_is_one_without_a_word_before_it() -> None:
     token = "abcdefgh234567abcdefgh234567abcd"
-    assert redact.text(f"typed {token} there") == f"typed {'*' * 32} there"
+    assert redact.mask_text(f"typed {token} there") == f"typed {'*' * 32} there"
 
 
 @pytest.mark.parametrize(
@@ -62,26 +62,26 @@ def test_a_join_token_is_one_without_a_word_before_it() -> None:
     ],
 )
 def test_what_is_no_secret_stays(text: str) -> None:
-    assert redact.text(text) == text
+    assert redact.mask_text(text) == text
 
 
 def test_of_a_definition_nothing_stays_and_of_a_part_of_one_neither() -> None:
     for start in range(len(XML)):
         part = XML[start : start + 40].encode()
-        assert redact.content(part) == b"*" * len(part)
+        assert redact.mask_file_content(part) == b"*" * len(part)
 
 
 def test_corosync_conf_stays() -> None:
     for conf in (b"totem {\n\ttoken: 1000\n}\n", b"# ours\n\n#\ntotem {\n}\n", b"nodelist {\n\tnode {\n\t}\n}\n"):
-        assert redact.content(conf) == conf
+        assert redact.mask_file_content(conf) == conf
     for other in (b"totem {\n" + XML.encode(), b"password", b"", b"totem"):
-        assert redact.content(other) == b"*" * len(other)
+        assert redact.mask_file_content(other) == b"*" * len(other)
 
 
 def test_packed_values_keep_their_shape() -> None:
     event = Defined(VmName("web"), "0" * 64, XML.encode())
     packed = values.pack((event, TimePassed()))
-    hidden = redact.packed(packed)
+    hidden = redact.mask_packed_value(packed)
     said = json.dumps(hidden)
     assert SECRET not in said
     assert SECRET.encode() not in base64.b64decode(hidden[0]["text"]["v"])

@@ -24,10 +24,10 @@ from corolistener.wire.later import OF_ROW, OF_VM
 def test_a_ledger_in_any_order(change: Rows, version: Version, dice: random.Random) -> None:
     ledger = Ledger()
     ledger.apply_rows(change)
-    texts = [rows.encode(row) for row in (version, *rows.present(ledger.all_rows()))]
+    texts = [rows.encode(row) for row in (version, *rows.rows_to_write(ledger.all_rows()))]
     assert len({text[:2] for text in texts}) == len(texts), "kind and key tell all rows apart"
     dice.shuffle(texts)
-    assert rows.whole(rows.decode(*text) for text in texts) == (version, ledger.all_rows())
+    assert rows.assemble_ledger(rows.decode(*text) for text in texts) == (version, ledger.all_rows())
 
 
 @pytest.mark.parametrize(
@@ -56,14 +56,14 @@ def test_what_a_later_version_adds_is_kept_and_passed_on() -> None:
     assert heard == Append(Version(), change)
     ledger = Ledger()
     ledger.apply_rows(change)
-    read = rows.whole(rows.decode(*rows.encode(row)) for row in rows.present(ledger.all_rows()))
+    read = rows.assemble_ledger(rows.decode(*rows.encode(row)) for row in rows.rows_to_write(ledger.all_rows()))
     assert read == (Version(), ledger.all_rows())
     assert ledger.all_rows().proven[0].kind.value == "disk"
     assert ledger.proof_about(NodeId(2)) == proof, "whoever knew that kind has believed it"
     gone = Rows(extras=(Extra("reservation", "a"),))
     ledger.apply_rows(gone)
     assert not ledger.extras
-    assert list(rows.absent(gone)) == [("extra", "reservation a")]
+    assert list(rows.keys_to_delete(gone)) == [("extra", "reservation a")]
     assert Rows.merge([change, gone]).extras == gone.extras
 
 

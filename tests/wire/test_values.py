@@ -39,13 +39,13 @@ def test_messages(message: Any, sender: int) -> None:
 
 @pytest.mark.parametrize("kind", _vocabulary(), ids=lambda kind: kind.__name__)
 def test_every_type_of_the_vocabulary_is_known(kind: type[Any]) -> None:
-    assert values._types()[kind.__name__] is kind
+    assert values._core_types_by_name()[kind.__name__] is kind
 
 
 def test_names_are_unique() -> None:
     """A journal stores only the name of a type."""
     found: dict[str, type[Any]] = {}
-    for module in values.modules():
+    for module in values.import_core_modules():
         for name, value in vars(module).items():
             if isinstance(value, type) and (dataclasses.is_dataclass(value) or issubclass(value, Enum)):
                 assert found.setdefault(name, value) is value
@@ -108,7 +108,7 @@ _plain = st.recursive(
 )
 
 
-_names = st.sampled_from([*values._types(), "set", "dict", "bytes"])
+_names = st.sampled_from([*values._core_types_by_name(), "set", "dict", "bytes"])
 _named = st.builds(lambda name, v: {"!": name, "v": v}, _names, _plain)
 
 

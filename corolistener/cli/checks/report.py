@@ -15,7 +15,7 @@ from corolistener.core.model.findings import NodeFinding
 from corolistener.errors import CorolistenerError
 from corolistener.ids import NodeId
 from corolistener.settings import last_good, schema
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 from corolistener.wire.control.self_check import CheckReport
 
 
@@ -50,7 +50,7 @@ def _to_node_finding(finding: Finding) -> NodeFinding:
 
 
 def _shorten_to_one_line(text: str) -> str:
-    return one_line(text).encode()[: findings.TEXT_MOST].decode(errors="ignore")
+    return replace_control_characters(text).encode()[: findings.TEXT_MOST].decode(errors="ignore")
 
 
 def send_to_daemon(found: Sequence[Finding], config: str | None) -> bool:

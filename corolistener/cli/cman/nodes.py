@@ -11,16 +11,16 @@ from corolistener.cli.common import session
 from corolistener.cli.common.colour import GREEN, RED, YELLOW, colourize
 from corolistener.cli.common.parser import Parser, split_nonempty_list
 from corolistener.cli.common.printing import print_lines
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 HEAD = "Node  Sts   Inc   Joined               Name"
 LETTERS = {"member": "M", "leaving": "M", "joining": "J", "disallowed": "d", "dead": "X"}
 COLOURS = {"M": GREEN, "J": YELLOW, "d": YELLOW, "X": RED}
 FIELDS: dict[str, Callable[[Member], object]] = {
     "id": lambda node: node["id"],
-    "name": lambda node: one_line(node["name"] or next(iter(node["addresses"]), "-")),
+    "name": lambda node: replace_control_characters(node["name"] or next(iter(node["addresses"]), "-")),
     "type": lambda node: LETTERS.get(node["state"], "X"),
-    "addr": lambda node: one_line(",".join(node["addresses"])) or "-",
+    "addr": lambda node: replace_control_characters(",".join(node["addresses"])) or "-",
     "votes": lambda node: node["votes"],
     "exp": lambda node: node["expected"] or "-",
     "state": lambda node: node["state"],
@@ -77,4 +77,4 @@ def table_lines(nodes: Sequence[Member], addresses: bool) -> Iterator[str]:
         state = colourize(letter, COLOURS[letter])
         yield f"{node['id']:4}   {state}  {node['incarnation']:5}   {joined:19}  {FIELDS['name'](node)}"
         if addresses and node["addresses"]:
-            yield f"       Addresses: {one_line(' '.join(node['addresses']))}"
+            yield f"       Addresses: {replace_control_characters(' '.join(node['addresses']))}"

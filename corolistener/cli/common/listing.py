@@ -131,9 +131,9 @@ def _fetch_and_format_list(directory: str, as_json: bool) -> str:
         import json
 
         return json.dumps(status, indent=2) + "\n"
-    from corolistener.wire.listing import table
+    from corolistener.wire.listing import format_table
 
-    return table(status["nodes"])
+    return format_table(status["nodes"])
 
 
 def _fetch_status(directory: str, as_json: bool) -> "Listing":

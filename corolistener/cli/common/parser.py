@@ -146,7 +146,7 @@ def complain(message: object) -> None:
     """Print one line on stderr, unless the same line was already printed."""
     if str(message) not in _complaints:
         _complaints.add(str(message))
-        print(f"{PROGRAM}: {make_printable(redact.message(str(message)))}", file=sys.stderr)
+        print(f"{PROGRAM}: {make_printable(redact.mask_message(str(message)))}", file=sys.stderr)
 
 
 @contextlib.contextmanager

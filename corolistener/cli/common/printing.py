@@ -17,7 +17,7 @@ class _Filter:
         self.unfiltered = stream
 
     def write(self, text: str) -> int:
-        self.unfiltered.write(make_printable(redact.urls(text), "\n\t").replace(ESCAPE, "\033"))
+        self.unfiltered.write(make_printable(redact.mask_url_passwords(text), "\n\t").replace(ESCAPE, "\033"))
         return len(text)
 
     def __getattr__(self, name: str) -> Any:

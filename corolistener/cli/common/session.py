@@ -73,7 +73,7 @@ def request(config: str | None, verb: str, args: dict[str, Any], progress: bool 
     """
     with open_admin(config) as daemon:
         warn_of_panic(status := daemon.status())
-        older.check(status, verb, args)
+        older.check_arguments_supported(status, verb, args)
         return daemon.request(verb, args, render.Progress(vm_text.node_names(status["nodes"])) if progress else None)
 
 

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from corolistener.cli.common.printing import unfiltered_stream
 from corolistener.wire import redact
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 MAIL_COLUMNS = 78
 BAR_MOST, BAR_SHARE = 24, 5
@@ -43,7 +43,7 @@ def make_console() -> Console:
 
 def safe_text(text: str, style: str = "") -> Text:
     """Return text from a user or a daemon, without its control characters."""
-    return Text(one_line(redact.urls(text)), style)
+    return Text(replace_control_characters(redact.mask_url_passwords(text)), style)
 
 
 class Bar:

@@ -14,7 +14,7 @@ from corolistener.answers.vms import Accepted
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain, forbid_combination, parse_seconds
 from corolistener.client import Client
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 if TYPE_CHECKING:
     from corolistener.cli.common.terminal import Bar
@@ -209,5 +209,5 @@ class Progress:
         if self._bar is not None:
             self._bar.close()
         if self._draws and self.last:
-            print(one_line(self.last), flush=True)
+            print(replace_control_characters(self.last), flush=True)
         self._bar, self.last = None, ""

@@ -16,7 +16,7 @@ from corolistener.client import Client
 from corolistener.core.protocol.drill import DrillStep
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host.threads import start_thread
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 REPEAT_S = 0.5
 LOOK_S = 0.1
@@ -89,7 +89,7 @@ class Link:
             progress.finish()
 
     def store_trial(self, trial: Trial) -> None:
-        text = one_line(trial["text"])[:TEXT_MOST]
+        text = replace_control_characters(trial["text"])[:TEXT_MOST]
         result = {"node": self.node, "means": trial["means"], "passed": trial["passed"], "text": text}
         self.request_until_committed(
             "drill-result", result, lambda status: any(result.items() <= each.items() for each in status["drills"])

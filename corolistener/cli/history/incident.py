@@ -33,7 +33,7 @@ from corolistener.history.incidents import (
     group_incidents,
 )
 from corolistener.text import hold_text, incident_text, render, vm_text
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 SPARE_MS = 5000
 """A margin in ms that widens the time range of a query for an incident's events.
@@ -96,7 +96,7 @@ def run(args: argparse.Namespace) -> int:
         lines = incident_text.report_lines(frame, stores.names)
         if args.action == "last":
             lines = chain(lines, _earlier_incident_lines(found, stores.names))
-    print(json.dumps(frame) if args.json else "\n".join(map(one_line, lines)))
+    print(json.dumps(frame) if args.json else "\n".join(map(replace_control_characters, lines)))
     return 0
 
 

@@ -16,7 +16,7 @@ from corolistener.cli.common.parser import Parser, add_redact_options, complain
 from corolistener.engine import journal
 from corolistener.host import text_files
 from corolistener.wire import redact, values
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 SHA_SHOWN = 8
 BYTES_MOST = 32 << 20
@@ -61,15 +61,15 @@ def _print_steps(steps: Iterator[Step], args: argparse.Namespace) -> None:
         if args.json:
             print(_step_as_json(step, args.redact))
         else:
-            for line in map(redact.text if args.redact else str, _step_lines(step, before)):
-                print(line if line.isprintable() else one_line(line))
+            for line in map(redact.mask_text if args.redact else str, _step_lines(step, before)):
+                print(line if line.isprintable() else replace_control_characters(line))
         before = step.now
 
 
 def _replay_steps(segment: journal.Segment, brief: bool) -> Iterator[Step]:
     for entry, decided in journal.replay(segment):
         # The actions may differ only in a secret that was redacted in the journal.
-        same = decided == entry.actions or redact.packed(values.pack(decided)) == values.pack(entry.actions)
+        same = decided == entry.actions or redact.mask_packed_value(values.pack(decided)) == values.pack(entry.actions)
         yield Step(*values.pack((*entry, None if same else decided), brief))
 
 
@@ -77,7 +77,7 @@ def _step_as_json(step: Step, redacted: bool) -> str:
     frame: ReplayedStep = {"now_ms": step.now, "event": step.event, "actions": step.recorded}
     if step.decided is not None:
         frame |= {"actions": step.decided, "recorded": step.recorded}
-    return json.dumps(redact.packed(frame) if redacted else frame)
+    return json.dumps(redact.mask_packed_value(frame) if redacted else frame)
 
 
 def _step_lines(step: Step, before: int | None) -> Iterator[str]:

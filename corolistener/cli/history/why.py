@@ -21,7 +21,7 @@ from corolistener.history.overview import ClusterFacts, NodeFacts, cluster_and_n
 from corolistener.text import database_text, health_text, hold_text, render, vm_text, why_text
 from corolistener.text.history_text import format_time
 from corolistener.wire.control import older
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 
 class Facts(NamedTuple):
@@ -67,8 +67,13 @@ def run(args: argparse.Namespace) -> int:
     if args.at is not None:
         past, heading = why_past.fetch_state_at(Stores(session.load_settings(args.config)), args.at, vm)
         print(heading)
-        then = older.filled(Vm, past.vm) if past.vm is not None else None  # an older daemon may have stored the facts
-        facts = Facts(older.filled(ClusterFacts, past.cluster), [older.filled(NodeFacts, each) for each in past.nodes], then)
+        # an older daemon may have stored the facts
+        then = older.fill_missing_keys(Vm, past.vm) if past.vm is not None else None
+        facts = Facts(
+            older.fill_missing_keys(ClusterFacts, past.cluster),
+            [older.fill_missing_keys(NodeFacts, each) for each in past.nodes],
+            then,
+        )
     else:
         with session.open_reader(args.config) as daemon:
             cluster, nodes = cluster_and_node_facts(status := daemon.status(), session.fetch_vm_summary(daemon)["nodes"])
@@ -79,7 +84,7 @@ def run(args: argparse.Namespace) -> int:
     for line in chain(
         facts.alone, {"master": _explain_master, "vm": _explain_vm, "node": _explain_node}[args.about](args, facts)
     ):
-        print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
+        print(replace_control_characters(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0
 
 

@@ -14,7 +14,7 @@ from corolistener.cli.mirror.following import REPEAT, Follower, Late
 from corolistener.client import ClientError
 from corolistener.core.model.mirrors import DIRECTORY, NAME
 from corolistener.text import mirror_text, render
-from corolistener.wire.control.arguments import shown
+from corolistener.wire.control.arguments import format_for_error
 from corolistener.wire.control.mirrors import NAME_RULE
 
 CHANGES = {
@@ -75,7 +75,7 @@ def _add_change_parser(verbs: Any, action: str, text: str) -> argparse.ArgumentP
 def _parse_mirror_name(text: str) -> str:
     name = text.removeprefix(f"{DIRECTORY}/")
     if not NAME.fullmatch(name):
-        raise argparse.ArgumentTypeError(f"expected {NAME_RULE}, found {shown(text)}")
+        raise argparse.ArgumentTypeError(f"expected {NAME_RULE}, found {format_for_error(text)}")
     return name
 
 

@@ -18,7 +18,7 @@ from corolistener.cli.notify.texts import Message, truncate_with_note
 from corolistener.errors import EffectError
 from corolistener.host.threads import start_thread
 from corolistener.settings.notify import Notify
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 from corolistener.wire.notices import MAIL, Outcome
 
 LIMIT_S = 30.0
@@ -44,7 +44,7 @@ def deliver(channel: str, settings: Notify, message: Message) -> Outcome:
         )
     for secret in filter(None, (settings.smtp_password, urlsplit(settings.webhook or "").hostname if not server else "")):
         why = why.replace(secret, "...")
-    return Outcome(delivered, why and one_line(server + why)[:WHY_MOST])
+    return Outcome(delivered, why and replace_control_characters(server + why)[:WHY_MOST])
 
 
 def _describe_error(error: Exception) -> str:

@@ -19,7 +19,7 @@ from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import start_thread
 from corolistener.text import database_text, hold_text, render, vm_text
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, PROBLEM, PROBLEM_OVER, REPLICATION, VMS_WAIT, Job
 from corolistener.wire.pull import TEXT_MOST
 
@@ -46,7 +46,7 @@ class Message(NamedTuple):
 
 def build_message(job: Job, config: str | None) -> Message:
     """Return the notification for a job. Takes at most DETAILS_S and NAME_S."""
-    node = one_line(socket.gethostname())
+    node = replace_control_characters(socket.gethostname())
     brief, details, command = _topic_parts(job, node)
     problems, end = start_thread(lambda: _fetch_problem_lines(config)), time.monotonic() + DETAILS_S
     try:
@@ -62,9 +62,16 @@ def build_message(job: Job, config: str | None) -> Message:
     elif current:
         lines = [*lines, "", *current]
     cluster = _read_cluster_name(config)
-    body = truncate_with_note("\n".join(map(one_line, lines)), BODY_MOST)
+    body = truncate_with_note("\n".join(map(replace_control_characters, lines)), BODY_MOST)
     footer = f"\n\nSent by {node}. `corolistener {command}` shows the current state.\n"
-    return Message(job.id, job.topic, cluster, node, one_line(f"[{cluster}] {subject or brief}")[:SUBJECT_MOST], body + footer)
+    return Message(
+        job.id,
+        job.topic,
+        cluster,
+        node,
+        replace_control_characters(f"[{cluster}] {subject or brief}")[:SUBJECT_MOST],
+        body + footer,
+    )
 
 
 def _describe_error(error: Exception) -> str:
@@ -85,7 +92,7 @@ def _read_cluster_name(config: str | None) -> str:
         return read_facts(parse(files.read_limited(Path(path), TEXT_MOST)[0], path)).cluster_name
 
     try:
-        return one_line(start_thread(read_name).result(NAME_S) or "corolistener")
+        return replace_control_characters(start_thread(read_name).result(NAME_S) or "corolistener")
     except (CorolistenerError, OSError):
         return "corolistener"
 

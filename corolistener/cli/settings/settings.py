@@ -161,7 +161,7 @@ def _require_key_type(key: str) -> Kind:
     if key not in known:
         short = next((f"; did you mean {each!r}?" for each in known if each.partition(".")[2] == key), "")
         hint = short or did_you_mean(key, known) or "; corolistener.toml(5) lists them, and they are written as TABLE.KEY"
-        raise RequestRefused("bad-request", f"there is no setting {redact.message(repr(key))[:82]}{hint}")
+        raise RequestRefused("bad-request", f"there is no setting {redact.mask_message(repr(key))[:82]}{hint}")
     return known[key]
 
 
@@ -193,7 +193,7 @@ def _parse_value(key: str, kind: Kind, given: str) -> object:
         key, kind, json.dumps(read, ensure_ascii=False) if showing.is_secret(kind) else read or given
     )
     if value is None:
-        found = "something else" if kind.secret or read else redact.message(repr(given))[:200]
+        found = "something else" if kind.secret or read else redact.mask_message(repr(given))[:200]
         raise RequestRefused("bad-request", f"{key}: expected {kind.expected}, found {found}")
     return value
 

@@ -14,7 +14,7 @@ from corolistener.cli.common.printing import unfiltered_stream
 from corolistener.cli.common.run_directory import PATH
 from corolistener.coroconf.cman import convert
 from corolistener.host import text_files
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 BYTES_MOST = 1 << 22
 
@@ -37,11 +37,11 @@ def run(args: argparse.Namespace) -> int:
     elif args.only:
         print(getattr(converted, args.only), end="", file=exact)
         for note in converted.notes:
-            complain(one_line(note))
+            complain(replace_control_characters(note))
     else:
         print(f"# ---- /etc/corosync/corosync.conf\n{converted.corosync}")
         print(f"# ---- {PATH} (give it mode 0600 if it has passwords)\n{converted.settings}", file=exact)
-        print("\n# ".join(["# ---- notes", *map(one_line, converted.notes)]))
+        print("\n# ".join(["# ---- notes", *map(replace_control_characters, converted.notes)]))
     return 0
 
 

@@ -25,7 +25,7 @@ from corolistener.host.rawworker import CELL
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 BEATS = 3
 """For this number of beats, a command waits for a heartbeat to move."""
@@ -190,11 +190,19 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
     else:
         names = {slot["id"]: slot["name"] for slot in nodes if slot["name"]}
         rows = [_slot_row(slot, names) for slot in nodes]
-        print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
+        print(
+            replace_control_characters(
+                f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"
+            )
+        )
         print_lines(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *rows]))
         if any(cell.claim is not None for cell in cells):
             won, lost = (", ".join(vm_text.node_name(names, node) for node in half) for half in (winners, without))
-            print(one_line(f"arbiter: held by {won}, without {lost}") if winners else "arbiter: no half has the vote")
+            print(
+                replace_control_characters(f"arbiter: held by {won}, without {lost}")
+                if winners
+                else "arbiter: no half has the vote"
+            )
     if problem:
         complain(f"{path}: {problem}")
     return int(bool(problem))

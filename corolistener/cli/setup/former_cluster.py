@@ -19,7 +19,7 @@ from corolistener.host.rawdevice import RawDevice
 from corolistener.host.resolver import parse_ip_address
 from corolistener.ids import NodeId
 from corolistener.text import render
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 
 def refuse_if_listed(places: Iterable[str], address: str, first_step: str = "") -> None:
@@ -34,7 +34,7 @@ def refuse_if_listed(places: Iterable[str], address: str, first_step: str = "") 
             found, moved = survey.watch_heartbeats(device, LOOK_S)
             if moved and (slots := _slots_of_this_host(found, moved)):
                 remedy = _how_to_join(found, moved, slots, address, first_step)
-                raise RequestRefused("exists", one_line(f"{path}: {remedy}"))
+                raise RequestRefused("exists", replace_control_characters(f"{path}: {remedy}"))
 
 
 def _find_heartbeat_disks(places: Iterable[str]) -> Iterator[str]:

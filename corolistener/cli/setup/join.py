@@ -36,7 +36,7 @@ from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE
 from corolistener.text import render
-from corolistener.wire.pull import token_of
+from corolistener.wire.pull import parse_token
 
 ASK_S = ADMIT_S + 10
 """Timeout of the join request in seconds. It includes time for queueing, because concurrent joins are processed one by one."""
@@ -112,7 +112,7 @@ def _prepare_pull(args: argparse.Namespace, found: Settings, newcomer: Newcomer 
     """Read the join token, and return the parameters for fetching the cluster's files. Raises ConfigError, RequestRefused."""
     args.token = "" if args.token_file else "-"
     token = config.read_join_token(args)
-    token_of(token)  # reject a malformed token before anything is changed
+    parse_token(token)  # reject a malformed token before anything is changed
     return Pull(
         Path(found.cluster.corosync_conf),
         steps.key_paths(found),

@@ -13,7 +13,7 @@ from corolistener.core.model.need_texts import is_tie
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 from corolistener.text import hold_text, mirror_text, render, vm_text
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 
 def add_arguments(parser: Parser) -> None:
@@ -52,7 +52,7 @@ def _confirm_node_is_off(args: argparse.Namespace, node: int) -> int:
         load, waits = _describe_node_load(daemon, node)
     name = vm_text.node_name(vm_text.node_names(nodes), node)
     address = next((each["ip"] for each in nodes if each["id"] == node), "not in the nodelist")
-    print(one_line(f"{name} ({address}) {load}"), *waits, sep="\n", flush=True)
+    print(replace_control_characters(f"{name} ({address}) {load}"), *waits, sep="\n", flush=True)
     if not args.yes and session.is_interactive():
         print("If it still runs, its VMs and the service may run twice and destroy their data.")
         agreed = countdown.ask_yes_no(f"Is the power off on {name}, or was it reset after it was lost?")
@@ -84,7 +84,9 @@ def _describe_node_load(daemon: Client, node: int) -> tuple[str, list[str]]:
     if not vms:
         return "has no VMs", waits
     waits += [
-        one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied_to_its_node(vm)
+        replace_control_characters(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}")
+        for vm in vms
+        if _is_tied_to_its_node(vm)
     ]
     return f"has these VMs: {vm_text.join_words([vm['name'] for vm in vms])}", waits
 

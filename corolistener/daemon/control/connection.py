@@ -18,8 +18,8 @@ import msgspec
 from corolistener.daemon.control.budgets import Budget
 from corolistener.daemon.control.sessions import Frame, Peer, Request, Session, Sessions
 from corolistener.errors import CorolistenerError, RequestRefused
-from corolistener.wire.control.arguments import one_line
-from corolistener.wire.control.frames import LENGTH, QUEUED, Decoder, FrameError, answer_of, encode, request_of
+from corolistener.wire.control.arguments import replace_control_characters
+from corolistener.wire.control.frames import LENGTH, QUEUED, Decoder, FrameError, encode, parse_request, wrap_ok_answer
 
 REQUESTS = 16
 """Maximum number of unanswered requests per connection. Further requests are refused with the error `busy`."""
@@ -125,7 +125,7 @@ class Connection:
                 elif "cancel" in frame:
                     self._cancel_request(frame["cancel"])
                 elif not self._gone:
-                    self._start_request(*request_of(frame))
+                    self._start_request(*parse_request(frame))
             except FrameError as error:
                 self._log_about_client("control-bad-frame", why=str(error))
                 self._send_error(error.number, "bad-frame", str(error))
@@ -173,7 +173,7 @@ class Connection:
 
     async def _run_request(self, number: int, request: Request) -> None:
         try:
-            self._send_reply(*answer_of(number, await self._answer(request)))
+            self._send_reply(*wrap_ok_answer(number, await self._answer(request)))
         except FrameError as error:
             self._send_error(number, "too-big", str(error))
         except CorolistenerError as error:
@@ -190,7 +190,7 @@ class Connection:
     # Output to the client
 
     def _send_error(self, number: int | None, code: str, text: str) -> None:
-        self._send_reply(encode({"id": number, "error": {"code": code, "text": one_line(text)}}))
+        self._send_reply(encode({"id": number, "error": {"code": code, "text": replace_control_characters(text)}}))
 
     def _send_reply(self, *pieces: bytes) -> None:
         for data in pieces[:-1]:

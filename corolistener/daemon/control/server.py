@@ -22,8 +22,8 @@ from corolistener.daemon.control.connection import Connection
 from corolistener.daemon.control.sessions import Peer, Request, Sessions
 from corolistener.daemon.control.verbs import VERBS
 from corolistener.errors import ConfigError, EffectError, RequestRefused
-from corolistener.wire.control.arguments import check, shown
-from corolistener.wire.control.frames import ADMIN, CLIENT, encode, json_of
+from corolistener.wire.control.arguments import format_for_error, validate_arguments
+from corolistener.wire.control.frames import ADMIN, CLIENT, compact_json, encode
 
 BACKLOG = 128
 ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
@@ -164,18 +164,18 @@ class ControlServer:
         """Check a request, pass it to its handler, and return the answer as JSON. Raises what the handler raises."""
         name, peer = request.verb, request.session.peer
         if (handler := self.sessions.handlers.get(name)) is None:
-            raise RequestRefused("unknown-verb", f"this daemon does not know {shown(name)}")
+            raise RequestRefused("unknown-verb", f"this daemon does not know {format_for_error(name)}")
         verb = VERBS[name]
         if verb.socket == ADMIN and not peer.admin:
             raise RequestRefused("not-permitted", f"{name} requires root on the admin socket: use connect_admin()")
         if verb.exclusive and peer.socket != CLIENT:
             raise RequestRefused("not-permitted", f"{name} requires the client socket: use connect()")
-        check(name, request.args)
+        validate_arguments(name, request.args)
         if verb.audited:
             self._note("request", {"verb": name, "uid": str(peer.uid), "pid": str(peer.pid)})
 
         async def run_handler() -> bytes:
-            return json_of(await handler(request) or {})
+            return compact_json(await handler(request) or {})
 
         return await (
             self._snapshots.get_or_compute(name, request.args, run_handler)

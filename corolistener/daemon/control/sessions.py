@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 from corolistener.answers.programs import Program, Programs, Subscribed
 from corolistener.daemon.control.verbs import VERBS, verb
-from corolistener.wire.control.arguments import yes_in
+from corolistener.wire.control.arguments import parse_bool
 from corolistener.wire.control.frames import ADMIN, CLIENT
-from corolistener.wire.control.programs import name_in
+from corolistener.wire.control.programs import parse_name
 
 Frame = dict[str, Any]
 
@@ -115,9 +115,9 @@ class Sessions:
     async def _handle_subscribe(self, request: Request) -> Subscribed:
         """Send the events to this session. Optional: `name` of the program, and `voter`: false if it does not vote on
         shutdowns."""
-        session, voter = request.session, yes_in(request.args, "voter", True)
+        session, voter = request.session, parse_bool(request.args, "voter", True)
         if "name" in request.args:
-            session.name = name_in(request.args)
+            session.name = parse_name(request.args)
         if not session.subscribed:
             session.subscribed, session.voter = True, voter
             for callback in self.on_subscribe:

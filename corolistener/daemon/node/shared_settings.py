@@ -50,7 +50,7 @@ def settings_that_must_match(settings: Settings) -> tuple[tuple[str, str], ...]:
     said, usual = {"version": __version__}, Settings()
     for key in KNOWN.keys_with_traits(SAME):
         if (value := attrgetter(key)(settings)) != attrgetter(key)(usual):
-            said[key] = redact.urls(_format_value(value))
+            said[key] = redact.mask_url_passwords(_format_value(value))
     said |= {
         ANNOUNCED_AS.get(key, key): "yes"
         for key in KNOWN.keys_with_traits(ALL_OR_NONE)

@@ -136,7 +136,7 @@ class Log:
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
         """Log a line. The event store gets the line first, so that the store misses no logged line if the daemon is killed."""
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
-        fields = former.with_former_fields(code, tuple((name, redact.urls(value)) for name, value in fields))
+        fields = former.with_former_fields(code, tuple((name, redact.mask_url_passwords(value)) for name, value in fields))
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, mentioned_nodes(code, fields)))
         if self.shows(code, severity):

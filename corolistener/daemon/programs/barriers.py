@@ -13,7 +13,7 @@ from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed_e
 from corolistener.daemon.programs.port_table import BarrierEnded, Outcome
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import CLIENT
-from corolistener.wire.control.programs import barrier_in
+from corolistener.wire.control.programs import parse_barrier
 from corolistener.wire.ports import Reached, Withdrawn
 
 WAITING_MOST = 128
@@ -34,7 +34,7 @@ class Barriers:
     @verb("barrier", CLIENT)
     async def _handle_barrier(self, request: Request) -> NodeIds:
         """Wait at the barrier `name`. Optional: `count` of nodes (default: all members), and `timeout_ms`."""
-        name, count, limit_s = barrier_in(request.args)
+        name, count, limit_s = parse_barrier(request.args)
         try:
             async with asyncio.timeout(limit_s):
                 members = (await self._ring.await_settled_outlook()).members

@@ -12,7 +12,7 @@ from corolistener.daemon.programs.port_ring import ENTRY_COST, Entry, PortRing, 
 from corolistener.daemon.programs.port_table import Arrived, Outcome, PortChanged
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import CLIENT, RING_S
-from corolistener.wire.control.programs import message_of, name_in, port_in
+from corolistener.wire.control.programs import parse_name, parse_port, parse_port_message
 from corolistener.wire.ports import Messages
 
 AHEAD = 256 * 1024
@@ -53,9 +53,9 @@ class Ports:
     @verb("bind", CLIENT, exclusive=True)
     async def _handle_bind(self, request: Request) -> None:
         """Send the messages for `port` to this session. Optional: `name` of the program."""
-        session, port = request.session, port_in(request.args)
+        session, port = request.session, parse_port(request.args)
         if "name" in request.args:
-            session.name = name_in(request.args)
+            session.name = parse_name(request.args)
         if self._ring.me in (await self._ring.await_settled_outlook()).disallowed:
             raise disallowed_error()
         if (owner := self._owners.get(port)) is not None:
@@ -71,7 +71,7 @@ class Ports:
     @verb("unbind", CLIENT, exclusive=True)
     async def _handle_unbind(self, request: Request) -> None:
         """Stop listening on `port`."""
-        port = port_in(request.args)
+        port = parse_port(request.args)
         if port not in request.session.ports:
             raise RequestRefused("not-bound", f"this session has not bound port {port}")
         await _await_delivery(self._release_ports(request.session, {port}))
@@ -95,7 +95,7 @@ class Ports:
     @verb("listeners", CLIENT)
     async def _handle_listeners(self, request: Request) -> NodeIds:
         """List the members on which a program listens on `port`."""
-        port = port_in(request.args)
+        port = parse_port(request.args)
         members = (await self._ring.await_settled_outlook()).members
         return {"nodes": [node for node in members if self._ring.table.is_listening(node, port)]}
 
@@ -105,7 +105,7 @@ class Ports:
             return
         privileged = session.peer.privileged
         try:
-            message = message_of(frame)
+            message = parse_port_message(frame)
             if session.peer.socket != CLIENT:
                 raise RequestRefused("not-permitted", "sending messages requires the client socket: use connect()")
             if self._ahead[privileged] > AHEAD_MOST:

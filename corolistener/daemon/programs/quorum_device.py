@@ -19,8 +19,8 @@ from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import ThreadLimit
-from corolistener.wire.control.arguments import yes_in
-from corolistener.wire.control.programs import device_in
+from corolistener.wire.control.arguments import parse_bool
+from corolistener.wire.control.programs import parse_quorum_device
 
 CALL_S, AGAIN_S = 30.0, 0.02
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class QuorumDevice:
     @verb("quorum-device-register")
     async def _handle_register(self, request: Request) -> None:
         """Register this node's quorum device as `name`. Optional: `votes`, which must match corosync.conf."""
-        name, votes = device_in(request.args)
+        name, votes = parse_quorum_device(request.args)
 
         def register_device(handle: VoteQuorum) -> None:
             _refuse_if_arbiter()
@@ -75,7 +75,7 @@ class QuorumDevice:
     @verb("quorum-device-poll", polled=True)
     async def _handle_poll(self, request: Request) -> Counted:
         """Cast the device's votes if `alive` is true, else withhold them."""
-        alive = yes_in(request.args, "alive")
+        alive = parse_bool(request.args, "alive")
 
         def poll_device(handle: VoteQuorum) -> Counted:
             name = _require_device_name(handle)

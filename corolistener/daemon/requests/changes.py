@@ -15,7 +15,7 @@ from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import files
 from corolistener.host.threads import run_in_thread
 from corolistener.settings import shared
-from corolistener.wire.control.arguments import one_line
+from corolistener.wire.control.arguments import replace_control_characters
 
 TRIES = 8
 AGAIN_S = 0.25
@@ -51,7 +51,7 @@ async def stage_next_settings(local: Node, text: str, current: ConfigId) -> Conf
     """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
     try:
         offered = shared.add_version_header(
-            text, current.version + 1, one_line(local.core.nodes_and_votes().node_name(local.config.me))
+            text, current.version + 1, replace_control_characters(local.core.nodes_and_votes().node_name(local.config.me))
         )
         await run_in_thread(partial(local.shared.validate_and_stage, offered))
     except ConfigError as error:

@@ -17,7 +17,7 @@ from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
 from corolistener.logs.levels import LEVELS, ROOMS
 from corolistener.wire import values
-from corolistener.wire.control.arguments import choice_in
+from corolistener.wire.control.arguments import parse_choice
 
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
 TRACE_S = 0.2
@@ -39,7 +39,7 @@ class Debugging:
     @verb("debug")
     async def _handle_debug(self, request: Request) -> LogLevel:
         """Set the log level of `room` (core, daemon or corosync) to `level` (debug, info, warning or error)."""
-        room, level = choice_in(request.args, "room", list(ROOMS)), choice_in(request.args, "level", list(LEVELS))
+        room, level = parse_choice(request.args, "room", list(ROOMS)), parse_choice(request.args, "level", list(LEVELS))
         if room == "corosync":
             await run_in_thread(partial(_set_corosync_log_level, level))
         self._levels[room] = LEVELS[level]

@@ -16,7 +16,7 @@ from corolistener.daemon.process.clock import now
 from corolistener.daemon.requests.operators import Operators, utc_timestamp
 from corolistener.host.share_lock import HELD, ShareLock
 from corolistener.host.threads import run_in_thread
-from corolistener.wire.control.arguments import choice_in, line_in, node_in, yes_in
+from corolistener.wire.control.arguments import parse_bool, parse_choice, parse_line, parse_node_id
 
 
 class Drills:
@@ -30,24 +30,26 @@ class Drills:
     async def _handle_drill(self, request: Request) -> Prospect:
         """Report whether `node` may be drilled. With `step`, `token` and `boot`, also give or repeat the order of a drill."""
         args = request.args
-        node = node_in(args, "node")
+        node = parse_node_id(args, "node")
         if "step" in args:
-            step = DrillStep(choice_in(args, "step", [each.value for each in DrillStep]))
-            self._node.process_events([DrillAsked(DrillOrder(node, line_in(args, "token"), step, line_in(args, "boot")))])
+            step = DrillStep(parse_choice(args, "step", [each.value for each in DrillStep]))
+            self._node.process_events([DrillAsked(DrillOrder(node, parse_line(args, "token"), step, parse_line(args, "boot")))])
         return self._node.core.drill_prospect(node, now())
 
     @verb("drill-result")
     async def _handle_drill_result(self, request: Request) -> Accepted:
         """Store whether a `means` of `node` has `passed`, with a `text`."""
         args = request.args
-        means = choice_in(args, "means", list(MEANS))
-        result = DrillRequest(node_in(args, "node"), means, yes_in(args, "passed"), utc_timestamp(), line_in(args, "text"))
+        means = parse_choice(args, "means", list(MEANS))
+        result = DrillRequest(
+            parse_node_id(args, "node"), means, parse_bool(args, "passed"), utc_timestamp(), parse_line(args, "text")
+        )
         return await self._operators.submit_to_master(request, result)
 
     @verb("drill-clear")
     async def _handle_drill_clear(self, request: Request) -> Accepted:
         """Drop the failed results of `node`."""
-        return await self._operators.submit_to_master(request, DrillRequest(node_in(request.args, "node")))
+        return await self._operators.submit_to_master(request, DrillRequest(parse_node_id(request.args, "node")))
 
     async def run(self) -> None:
         """Keep this node prepared whenever the core prepares a drill. Runs until cancelled."""

@@ -20,7 +20,7 @@ from corolistener.history.incidents import ID, event_key
 from corolistener.host.programs import Programs, own_command_line
 from corolistener.host.threads import await_shielded, start_thread
 from corolistener.ids import VmName
-from corolistener.wire.control.arguments import node_in, shown
+from corolistener.wire.control.arguments import format_for_error, parse_node_id
 from corolistener.wire.control.frames import CLIENT, MOST
 
 EVENTS_MOST, CODES_MOST, FIELD_MOST = 100, 20, 500
@@ -49,7 +49,7 @@ class Past:
         less than `vms`. Optional: `since`, an earlier revision of this session."""
         since = request.args.get("since")
         if since is not None and type(since) is not int:
-            raise RequestRefused("bad-request", f"since: expected a revision, found {shown(since)}")
+            raise RequestRefused("bad-request", f"since: expected a revision, found {format_for_error(since)}")
         before, self._basis = self._basis, self._node.core.vm_change_key(self._basis)
         if before != self._basis:
             self._newest += 1
@@ -92,7 +92,7 @@ class Past:
         """Report the incident `id`, as `corolistener incident show --entries 400` does. This can take 20 s."""
         wanted = request.args.get("id")
         if not isinstance(wanted, str) or not re.fullmatch(ID, wanted):
-            raise RequestRefused("bad-request", f"id: expected an id such as 12.0, found {shown(wanted)}")
+            raise RequestRefused("bad-request", f"id: expected an id such as 12.0, found {format_for_error(wanted)}")
         found: Report = json.loads(
             await self._run_own_command("incident", "show", wanted, "--json", "--entries", str(ENTRIES_MOST))
         )
@@ -103,7 +103,7 @@ class Past:
         """Report the decision that placed `vm` on its node, as `corolistener why vm --decision` does. This can take 20 s."""
         name = request.args.get("vm")
         if not isinstance(name, str):
-            raise RequestRefused("bad-request", f"vm: expected a name, found {shown(name)}")
+            raise RequestRefused("bad-request", f"vm: expected a name, found {format_for_error(name)}")
         return {"lines": (await self._run_own_command("why", "vm", "--decision", "--", name)).splitlines()}
 
     async def _run_own_command(self, *words: str) -> str:
@@ -127,12 +127,14 @@ class Past:
 def _parse_events_query(args: dict[str, Any]) -> Newest:
     most, vm, codes = args.get("most", EVENTS_MOST), args.get("vm"), args.get("codes", [])
     if type(most) is not int or not 1 <= most <= EVENTS_MOST:
-        raise RequestRefused("bad-request", f"most: expected 1 to {EVENTS_MOST}, found {shown(most)}")
+        raise RequestRefused("bad-request", f"most: expected 1 to {EVENTS_MOST}, found {format_for_error(most)}")
     if vm is not None and not isinstance(vm, str):
-        raise RequestRefused("bad-request", f"vm: expected a name, found {shown(vm)}")
+        raise RequestRefused("bad-request", f"vm: expected a name, found {format_for_error(vm)}")
     if not isinstance(codes, list) or len(codes) > CODES_MOST or not all(isinstance(each, str) for each in codes):
-        raise RequestRefused("bad-request", f"codes: expected a list of at most {CODES_MOST} codes, found {shown(codes)}")
-    node = node_in(args, "node") if args.get("node") is not None else None
+        raise RequestRefused(
+            "bad-request", f"codes: expected a list of at most {CODES_MOST} codes, found {format_for_error(codes)}"
+        )
+    node = parse_node_id(args, "node") if args.get("node") is not None else None
     return Newest(Wanted(vm=vm, node=node, codes=tuple(codes)), most)
 
 

@@ -6,7 +6,7 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.requests.operators import Operators
 from corolistener.errors import RequestRefused
 from corolistener.wire.control import mirrors
-from corolistener.wire.control.arguments import yes_in
+from corolistener.wire.control.arguments import parse_bool
 
 
 class MirrorRequests:
@@ -25,8 +25,8 @@ class MirrorRequests:
         discard takes the `node` whose copy is destroyed, and offline the `node` whose copy is disconnected.
         With `dry_run`: true, only a refusal is reported. The answer precedes the commit, so follow `mirrors` in `status`."""
         node = self._operators.node
-        wanted = mirrors.request_in(request.args, node.config.me)
-        if yes_in(request.args, "dry_run", False):
+        wanted = mirrors.parse_mirror_request(request.args, node.config.me)
+        if parse_bool(request.args, "dry_run", False):
             if why := node.core.mirror_refusal(wanted):
                 raise RequestRefused("refused", why)
             return {"node": None}

@@ -76,9 +76,9 @@ from corolistener.host.threads import ThreadLimit
 from corolistener.ids import VmName
 from corolistener.wire import listing
 from corolistener.wire.control import requests
-from corolistener.wire.control.arguments import Frame, choice_in, node_in, nodes_in, number_in, yes_in
+from corolistener.wire.control.arguments import Frame, parse_bool, parse_choice, parse_node_id, parse_node_ids, parse_number
 from corolistener.wire.control.frames import CLIENT
-from corolistener.wire.control.layout import layout_frame
+from corolistener.wire.control.layout import build_layout_answer
 
 Progress = Callable[[Frame], None]
 FOUND_MOST = 200
@@ -133,23 +133,23 @@ class Operators:
     @verb("status", CLIENT, cached=True)
     async def _handle_status(self, request: Request) -> Status | Table:
         """Report the state of the cluster. With `table`: true, the answer is the text of `corolistener -l`."""
-        return listing.answer(self.status()) if request.args.get("table") is True else self.status()
+        return listing.table_answer(self.status()) if request.args.get("table") is True else self.status()
 
     @verb("vms", CLIENT, cached=True)
     async def _handle_vms(self, request: Request) -> Vms:
         """List the VMs: all, or those in `names`, those on `node`, those with names `after` this one, at most `most` (500).
         `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are empty unless `most` is 0."""
-        return self.node.core.list_vms(requests.selection_in(request.args), self.unmanaged())
+        return self.node.core.list_vms(requests.parse_vm_selection(request.args), self.unmanaged())
 
     @verb("plan", CLIENT, cached=True)
     async def _handle_plan(self, request: Request) -> Forecast:
         """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
-        return self.node.core.forecast_placements(*requests.plan_in(request.args))
+        return self.node.core.forecast_placements(*requests.parse_plan_request(request.args))
 
     @verb("balance-plan", CLIENT, cached=True)
     async def _handle_balance_plan(self, request: Request) -> Balance:
         """Report the moves that `balance` would make, with at most `most` (100) migrations, or those that it has left."""
-        return self.node.core.preview_balance(requests.whole_in(request.args, "most", MOVES_MOST, MOVES))
+        return self.node.core.preview_balance(requests.parse_whole_number(request.args, "most", MOVES_MOST, MOVES))
 
     @verb("failover", CLIENT, cached=True)
     async def _handle_failover(self, request: Request) -> Failover:
@@ -159,7 +159,7 @@ class Operators:
     @verb("layout", CLIENT, cached=True)
     async def _handle_layout(self, request: Request) -> Layout:
         """Report the snapshot from which `plan --any`, `status` and `check` compute how many nodes can be lost."""
-        return layout_frame(self.node.core)
+        return build_layout_answer(self.node.core)
 
     @verb("may-start", CLIENT)
     async def _handle_may_start(self, request: Request) -> MayStart:
@@ -169,7 +169,7 @@ class Operators:
         With `[vms] activation`, root's question on the VM's own node also activates its volumes.
         With `operation`: "migrate" and the `generation` in the VM's label, root's question asks for a move to this node.
         """
-        name, uuid, disks = requests.start_in(request.args)
+        name, uuid, disks = requests.parse_start_check(request.args)
         answer = await self._decide_may_start(request, name, uuid, disks)
         if not answer["may"] and request.session.peer.uid == 0:  # the hook runs as root, and other users could flood the log
             operation = request.args.get("operation", "prepare")
@@ -181,7 +181,7 @@ class Operators:
         if self.guarded is not None:
             self.guarded.on_hook_request(name)
             sharing = self.guarded.vms_writing_to(disks)
-        incoming = self.node.core.incoming_migration(name, uuid, requests.generation_in(request.args))
+        incoming = self.node.core.incoming_migration(name, uuid, requests.parse_generation(request.args))
         operation = request.args.get("operation") if request.session.peer.uid == 0 else None
         if operation == "migrate" and incoming.row is not None and outside.mark_of(incoming.row.vm):
             return await self._starts.answer_return(request, incoming.row.vm.name, uuid, sharing)
@@ -214,7 +214,7 @@ class Operators:
     @verb("xapi")
     async def _handle_xapi(self, request: Request) -> XapiReply:
         """Carry out a `call` of xapi: start, rejoin, stop, propose, disarm, invalidate or exclude."""
-        call, node = XapiCall(choice_in(request.args, "call", [each.value for each in XapiCall])), self.node
+        call, node = XapiCall(parse_choice(request.args, "call", [each.value for each in XapiCall])), self.node
         if node.config.xapi is None:
             return {
                 "exit": ExitCode.UNREADABLE_CONFIG.value,
@@ -238,47 +238,47 @@ class Operators:
         With `overcommit`: true, `[vms] tolerate` does not refuse the start. `blank_state`: true is like `force`, and also
         drops the copy of its firmware variables and TPM state."""
         args = request.args
-        node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
-        blank = yes_in(args, "blank_state", False)
-        overcommit = yes_in(args, "overcommit", False)
+        node, force = parse_node_id(args, "node", optional=True), parse_bool(args, "force", False)
+        blank = parse_bool(args, "blank_state", False)
+        overcommit = parse_bool(args, "overcommit", False)
         return await self.submit_to_master(
-            request, StartRequest(requests.name_in(args), node, force or blank, overcommit, blank)
+            request, StartRequest(requests.parse_vm_name(args), node, force or blank, overcommit, blank)
         )
 
     @verb("vm-stop")
     async def _handle_vm_stop(self, request: Request) -> Accepted:
         """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
         return await self.submit_to_master(
-            request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False))
+            request, StopRequest(requests.parse_vm_name(request.args), parse_bool(request.args, "force", False))
         )
 
     @verb("vm-stop-cancel")
     async def _handle_vm_stop_cancel(self, request: Request) -> Accepted:
         """Withdraw the stop of `vm`. A guest that shuts down all the same stays off. Optional: `wait_ms`."""
-        return await self.submit_to_master(request, CancelRequest(requests.name_in(request.args), stop=True))
+        return await self.submit_to_master(request, CancelRequest(requests.parse_vm_name(request.args), stop=True))
 
     @verb("vm-restart")
     async def _handle_vm_restart(self, request: Request) -> Accepted:
         """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `force`, `overcommit`."""
         args = request.args
-        force = yes_in(args, "force", False)
+        force = parse_bool(args, "force", False)
         return await self.submit_to_master(
-            request, RestartRequest(requests.name_in(args), force, yes_in(args, "overcommit", False))
+            request, RestartRequest(requests.parse_vm_name(args), force, parse_bool(args, "overcommit", False))
         )
 
     @verb("vm-move")
     async def _handle_vm_move(self, request: Request) -> Accepted:
         """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there."""
         args = request.args
-        to, live = node_in(args, "to", optional=True), yes_in(args, "live", True)
+        to, live = parse_node_id(args, "to", optional=True), parse_bool(args, "live", True)
         return await self.submit_to_master(
-            request, MoveRequest(requests.name_in(args), to, live, yes_in(args, "overcommit", False))
+            request, MoveRequest(requests.parse_vm_name(args), to, live, parse_bool(args, "overcommit", False))
         )
 
     @verb("vm-cancel")
     async def _handle_vm_cancel(self, request: Request) -> Accepted:
         """Abort the live migration of `vm`, so that it stays on its node. Optional: `wait_ms`."""
-        return await self.submit_to_master(request, CancelRequest(requests.name_in(request.args)))
+        return await self.submit_to_master(request, CancelRequest(requests.parse_vm_name(request.args)))
 
     @verb("vm-set")
     async def _handle_vm_set(self, request: Request) -> Accepted:
@@ -288,8 +288,8 @@ class Operators:
         The policy of an unmanaged VM on this node is written directly to the hypervisor.
         """
         nodelist = [entry.id for entry in self.node.core.config_file_states().nodes]
-        wanted = PolicyRequest(requests.name_in(request.args), requests.policy_in(request.args, nodelist))
-        if why := self.node.core.policy_contradiction(wanted, requests.also_in(request.args)):
+        wanted = PolicyRequest(requests.parse_vm_name(request.args), requests.parse_policy(request.args, nodelist))
+        if why := self.node.core.policy_contradiction(wanted, requests.parse_other_vm_names(request.args)):
             raise RequestRefused("contradiction", why)
         if self.edit is not None and wanted.name in dict(self.unmanaged()):
             await self.edit(wanted.name, wanted.policy)
@@ -299,12 +299,12 @@ class Operators:
     @verb("vm-forget")
     async def _handle_vm_forget(self, request: Request) -> Accepted:
         """Remove the record of `vm`, and free its name. Refused while the VM may run."""
-        return await self.submit_to_master(request, ForgetRequest(requests.name_in(request.args)))
+        return await self.submit_to_master(request, ForgetRequest(requests.parse_vm_name(request.args)))
 
     @verb("service-pause")
     async def _handle_service_pause(self, request: Request) -> Accepted:
         """Pause the repairs of the service and its database if `on` is true, else resume them."""
-        return await self.submit_to_master(request, ServiceRequest(yes_in(request.args, "on")))
+        return await self.submit_to_master(request, ServiceRequest(parse_bool(request.args, "on")))
 
     @verb("service-clear")
     async def _handle_service_clear(self, request: Request) -> Accepted:
@@ -320,21 +320,21 @@ class Operators:
     async def _handle_maintenance(self, request: Request) -> Accepted:
         """Turn the maintenance of `node` `on` (true) or off. Optional: `wait_ms`, `overcommit`, and `drain`: true to move its
         VMs off. With `stay`: true, they do not return."""
-        args, on = request.args, yes_in(request.args, "on")
-        drain, overcommit = on and yes_in(args, "drain", False), yes_in(args, "overcommit", False)
-        node, stay = node_in(args, "node"), yes_in(args, "stay", False)
+        args, on = request.args, parse_bool(request.args, "on")
+        drain, overcommit = on and parse_bool(args, "drain", False), parse_bool(args, "overcommit", False)
+        node, stay = parse_node_id(args, "node"), parse_bool(args, "stay", False)
         return await self.submit_to_master(request, MaintenanceRequest(node, on, drain, overcommit=overcommit, stay=stay))
 
     @verb("balance")
     async def _handle_balance(self, request: Request) -> Accepted:
         """Mend broken rules and even out memory. Optional: `wait_ms`, `overcommit`, and `most` (100) migrations; 0 cancels."""
-        most = requests.whole_in(request.args, "most", MOVES_MOST, MOVES)
-        return await self.submit_to_master(request, BalanceRequest(most, yes_in(request.args, "overcommit", False)))
+        most = requests.parse_whole_number(request.args, "most", MOVES_MOST, MOVES)
+        return await self.submit_to_master(request, BalanceRequest(most, parse_bool(request.args, "overcommit", False)))
 
     @verb("fence")
     async def _handle_fence(self, request: Request) -> Accepted:
         """Run the fence agents of the lost `node` now."""
-        return await self.submit_to_master(request, FenceRequest(node_in(request.args, "node")))
+        return await self.submit_to_master(request, FenceRequest(parse_node_id(request.args, "node")))
 
     async def submit_to_master(self, request: Request, order: OperatorRequest) -> Accepted:
         """Return the grant of a request or, with `wait_ms`, the result of its work (core/operators/results)."""
@@ -345,7 +345,7 @@ class Operators:
             if "warning" in fields:
                 accepted["warning"] = fields["warning"]
             return accepted
-        asked = partial(asked, wait_ms=number_in(request.args, "wait_ms", 0, WAIT_MOST_MS))
+        asked = partial(asked, wait_ms=parse_number(request.args, "wait_ms", 0, WAIT_MOST_MS))
         reporting = asyncio.create_task(_keep_reporting_waiting(request.progress))
         try:
             fields = await self._ask_core(asked, request.progress)
@@ -362,7 +362,8 @@ class Operators:
     async def _handle_fence_confirm(self, request: Request) -> Confirmed:
         """Confirm that the lost `node` runs nothing. Refused if the node is present."""
         told = await self._ask_core(
-            partial(ConfirmAsked, node=node_in(request.args, "node"), by=self._describe_requester(request)), request.progress
+            partial(ConfirmAsked, node=parse_node_id(request.args, "node"), by=self._describe_requester(request)),
+            request.progress,
         )
         return {"in_force": "pending" not in told, "wait_ms": int(told.get("wait_ms", 0))}
 
@@ -375,7 +376,10 @@ class Operators:
     async def _handle_recover_without(self, request: Request) -> Recovery:
         """Report what going on without the lost majority `nodes` would do. With `confirmed`: true, do it: the caller vouches
         that these nodes are off and stay off. Refused if one shows a sign of life."""
-        nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
+        nodes, confirmed = (
+            tuple(sorted(set(parse_node_ids(request.args, "nodes")))),
+            parse_bool(request.args, "confirmed", False),
+        )
         if confirmed and not (early := self.node.core.preview_recovery(nodes, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
         alive = await find_living_nodes(lambda: stale_config.ask_peers_for_config(self.node), self._link_queries)
@@ -397,7 +401,7 @@ class Operators:
     async def _handle_panic(self, request: Request) -> Committed:
         """Stop all decisions about VMs. `reason` is one line of text."""
         return await self._ask_core_to_commit(
-            request, partial(AlarmAsked, calm=False, reason=requests.reason_in(request.args), at=utc_timestamp())
+            request, partial(AlarmAsked, calm=False, reason=requests.parse_reason(request.args), at=utc_timestamp())
         )
 
     @verb("recover")
@@ -408,12 +412,12 @@ class Operators:
     @verb("disarm")
     async def _handle_disarm(self, request: Request) -> Followed:
         """Switch suspension, fencing, relocation and the watchdogs off. `reason` is one line of text."""
-        return await self._arm_or_disarm(request, calm=False, reason=requests.reason_in(request.args))
+        return await self._arm_or_disarm(request, calm=False, reason=requests.parse_reason(request.args))
 
     @verb("arm")
     async def _handle_arm(self, request: Request) -> Armed:
         """Compare what runs with the ledger, and end `disarm`. With `dry_run`: true, only compare."""
-        found, dry = self.node.core.compare_instances_with_ledger(), yes_in(request.args, "dry_run", False)
+        found, dry = self.node.core.compare_instances_with_ledger(), parse_bool(request.args, "dry_run", False)
         done: Followed = {"in_force": False, "late": []} if dry else await self._arm_or_disarm(request, calm=True, reason="")
         return {
             **done,
@@ -436,30 +440,30 @@ class Operators:
     @verb("config-push")
     async def _handle_config_push(self, request: Request) -> Changed:
         """Replace corosync.conf on all nodes. `text` is the file in base64."""
-        return await self.change_corosync_conf(requests.pushed_in(request.args), request.progress)
+        return await self.change_corosync_conf(requests.parse_config_push(request.args), request.progress)
 
     @verb("config-revert")
     async def _handle_config_revert(self, request: Request) -> Changed:
         """Restore the content that corosync.conf had in `version`, on all nodes."""
         return await self.change_corosync_conf(
-            RevertTo(requests.whole_in(request.args, "version", VERSION_MAX)), request.progress
+            RevertTo(requests.parse_whole_number(request.args, "version", VERSION_MAX)), request.progress
         )
 
     @verb("node-add")
     async def _handle_node_add(self, request: Request) -> Changed:
         """Add the node with `address` to the nodelist. Optional: `id`, `name`, `priority`, `replication` (on or off). Or add at
         most 16 `addresses`, all with the same `priority` and `replication`."""
-        return await self.change_corosync_conf(requests.added_in(request.args), request.progress)
+        return await self.change_corosync_conf(requests.parse_node_add(request.args), request.progress)
 
     @verb("node-edit")
     async def _handle_node_edit(self, request: Request) -> Changed:
         """Change the `name`, `priority` or `replication` of the node `id`."""
-        return await self.change_corosync_conf(requests.edit_in(request.args), request.progress)
+        return await self.change_corosync_conf(requests.parse_node_edit(request.args), request.progress)
 
     @verb("node-remove")
     async def _handle_node_remove(self, request: Request) -> Changed:
         """Remove the node `id` from the nodelist."""
-        return await self.change_corosync_conf(RemoveNode(requests.id_in(request.args)), request.progress)
+        return await self.change_corosync_conf(RemoveNode(requests.parse_nodelist_id(request.args)), request.progress)
 
     # This daemon
 
@@ -472,13 +476,13 @@ class Operators:
     @verb("journal-dump")
     async def _handle_journal_dump(self, request: Request) -> Dumped:
         """Save the journal. Optional: `secrets`: true to keep the passwords in the definitions of VMs."""
-        return {"path": self.node.save_journal("asked", secrets=yes_in(request.args, "secrets", False))}
+        return {"path": self.node.save_journal("asked", secrets=parse_bool(request.args, "secrets", False))}
 
     @verb("join-token")
     async def _handle_join_token(self, request: Request) -> JoinToken:
         """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list.
         `old_protocol` has no effect."""
-        adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
+        adds = requests.parse_whole_number(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: `corolistener config keygen`, then restart the daemon")
         token = self.pull.tokens.create_token(adds)

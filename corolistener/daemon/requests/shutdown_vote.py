@@ -9,7 +9,7 @@ from corolistener.daemon.control.sessions import Frame, Request, Session, Sessio
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.process.clock import now
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.cman import shutdown_reply_in
+from corolistener.wire.control.cman import parse_shutdown_reply
 from corolistener.wire.control.frames import CLIENT
 
 
@@ -64,7 +64,7 @@ class Ballot:
     async def _handle_reply_shutdown(self, request: Request) -> Counted:
         """Answer the event TRY_SHUTDOWN with `yes` (true or false) and a `reason`."""
         session = request.session
-        yes, reason = shutdown_reply_in(request.args)
+        yes, reason = parse_shutdown_reply(request.args)
         if not session.voter:
             raise RequestRefused("not-a-voter", "only a program that has subscribed as a voter may answer")
         counted = session in self._awaited

@@ -22,8 +22,8 @@ from corolistener.daemon.process.waiting import wait_until
 from corolistener.daemon.ring import membership
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
-from corolistener.wire.control.arguments import node_in, yes_in
-from corolistener.wire.control.cman import kill_reason_in, votes_in
+from corolistener.wire.control.arguments import parse_bool, parse_node_id
+from corolistener.wire.control.cman import parse_kill_reason, parse_votes
 
 WAIT_S = 25.0
 """Seconds that a request waits for the other nodes."""
@@ -107,13 +107,13 @@ class VoteRequests:
     @verb("votes")
     async def _handle_votes(self, request: Request) -> Changed:
         """Set the `votes` of `node` (default: this node)."""
-        node = node_in(request.args, "node", optional=True) or self._node.config.me
-        return await self.assign_votes({node: votes_in(request.args)}, request.progress)
+        node = parse_node_id(request.args, "node", optional=True) or self._node.config.me
+        return await self.assign_votes({node: parse_votes(request.args)}, request.progress)
 
     @verb("expected")
     async def _handle_expected(self, request: Request) -> Changed:
         """Set the expected `votes`, by taking votes from absent nodes or restoring them."""
-        votes = votes_in(request.args)
+        votes = parse_votes(request.args)
         answer = await self.assign_votes(
             vote_plans.votes_for_expected_total(self.require_changeable_roster(), votes), request.progress
         )
@@ -149,9 +149,9 @@ class VoteRequests:
     @verb("kill")
     async def _handle_kill(self, request: Request) -> None:
         """Terminate corosync on `node`. Optional: `reason`, and `forced`: proceed even if quorum would be lost."""
-        node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
+        node, reason = parse_node_id(request.args, "node"), parse_kill_reason(request.args, MOST_REASON)
         roster = self._node.core.nodes_and_votes()
-        vote_plans.check_kill(roster, node, yes_in(request.args, "forced", False))
+        vote_plans.check_kill(roster, node, parse_bool(request.args, "forced", False))
         ring = self._node.core.ring
         await _call_corosync(partial(membership.kill_corosync_on, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)

@@ -103,7 +103,7 @@ class LedgerFile:
         if os.path.exists(self.path) and not os.access(self.directory, os.W_OK):
             return self._read_ledger_from_copy()
         db = self._ensure_open()
-        self._version, content = rows.whole(_read_rows(db))
+        self._version, content = rows.assemble_ledger(_read_rows(db))
         found, heard = _read_metadata_table(db)
         self._serial = found.serial
         doubt = ""
@@ -171,8 +171,8 @@ class LedgerFile:
         if action.whole:
             db.execute("DELETE FROM ledger")
         _rename_first_kinds(db)
-        db.executemany("DELETE FROM ledger WHERE kind = ? AND key = ?", rows.absent(action.rows))
-        changed = [rows.encode(row) for row in (*rows.present(action.rows), action.version)]
+        db.executemany("DELETE FROM ledger WHERE kind = ? AND key = ?", rows.keys_to_delete(action.rows))
+        changed = [rows.encode(row) for row in (*rows.rows_to_write(action.rows), action.version)]
         db.executemany("INSERT OR REPLACE INTO ledger VALUES (?, ?, ?, ?)", [(*row, _row_checksum(*row)) for row in changed])
         self._write_metadata_table(db, action)
         db.execute("COMMIT")

@@ -75,7 +75,7 @@ class Tokens:
             del self._valid[next(iter(self._valid))]
         self._valid[wire.token_id(token)] = Token(token, self._clock_s() + TOKEN_S, adds or 1, adds > 0)
         self._save_to_file()
-        return wire.token_text(token)
+        return wire.format_token(token)
 
     def find_valid(self, token_id: bytes) -> Token | None:
         """The token with that id, None if it is unknown or expired."""

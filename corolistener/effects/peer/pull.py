@@ -261,7 +261,7 @@ def ask_removal(wanted: Pull, me: NodeId) -> None:
 
 def _collect_answers(wanted: Pull) -> tuple[PullResult, Local | None]:
     """Query the other nodes. Returns their answers and the local file. Raises the same errors as `pull_and_install`."""
-    secret = wire.token_of(wanted.token) if wanted.token else load_key(wanted.key_paths)
+    secret = wire.parse_token(wanted.token) if wanted.token else load_key(wanted.key_paths)
     local = _read_local_config(wanted)
     any_cluster = local is None or wanted.token or wanted.force
     cluster = b"" if local is None or any_cluster else encoded(local.facts.cluster_name)
@@ -351,7 +351,7 @@ async def _request_and_verify_answer(address: str, asker: Asker) -> Answered:
             raise PeerError(0, TOO_OLD)
         request = asker.wanted.build_request(asker.cluster, writer.get_extra_info("sockname")[0])
         token_id = wire.token_id(asker.secret) if asker.wanted.token else b""
-        channel = wire.client_channel(asker.secret, greeting, token_id)
+        channel = wire.new_client_channel(asker.secret, greeting, token_id)
         frame = wire.frame(channel.seal_request(request))
         asked = time.time()
         writer.write(frame)
@@ -423,7 +423,7 @@ async def receive_frame(reader: asyncio.StreamReader, most: int) -> bytes:
 
     Raises PeerError if the body exceeds `most` bytes, or EOFError or OSError.
     """
-    size = wire.length(await reader.readexactly(wire.LENGTH_BYTES), most)
+    size = wire.decode_length(await reader.readexactly(wire.LENGTH_BYTES), most)
     return await reader.readexactly(size)
 
 

@@ -164,7 +164,7 @@ class PullServer:
     async def _greet_and_answer(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, limit: asyncio.Timeout
     ) -> None:
-        greeting = wire.greeting()
+        greeting = wire.new_greeting()
         writer.write(wire.frame(greeting))
         sent = wire.read_sealed_request(await receive_frame(reader, wire.QUESTION_MOST))
         seal: Callable[[Any], msgspec.Struct] = lambda plain: plain  # noqa: E731

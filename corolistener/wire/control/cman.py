@@ -4,35 +4,42 @@ Each parser raises RequestRefused `bad-request` if an argument is invalid.
 """
 
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import Frame, one_line, shown, yes_in
+from corolistener.wire.control.arguments import Frame, format_for_error, parse_bool, replace_control_characters
 
 
-def votes_in(args: Frame) -> int:
+def parse_votes(args: Frame) -> int:
     """Return the number of votes in a `votes` or `expected` request."""
     votes = args.get("votes")
     if type(votes) is not int or votes < 0:
-        raise RequestRefused("bad-request", f"votes: expected a whole number from 0, found {shown(votes)}")
+        raise RequestRefused("bad-request", f"votes: expected a whole number from 0, found {format_for_error(votes)}")
     return votes
 
 
-def kill_reason_in(args: Frame, most: int) -> str:
+def parse_kill_reason(args: Frame, most: int) -> str:
     """Return the reason given in a `kill` request, or a default. `most` is corosync's length limit in bytes."""
     reason = args.get("reason")
     if reason in (None, ""):
         return "an operator asked for it"
     if not isinstance(reason, str) or not reason.isprintable() or len(reason.encode()) > most:
-        raise RequestRefused("bad-request", f"reason: expected one line of at most {most} bytes, found {shown(reason)}")
+        raise RequestRefused(
+            "bad-request", f"reason: expected one line of at most {most} bytes, found {format_for_error(reason)}"
+        )
     return reason
 
 
-def leave_in(args: Frame) -> tuple[bool, bool, bool, bool]:
+def parse_leave_options(args: Frame) -> tuple[bool, bool, bool, bool]:
     """Return the arguments `removed`, `forced`, `drain` and `wait` of a `leave` request."""
-    return yes_in(args, "removed"), yes_in(args, "forced"), yes_in(args, "drain", False), yes_in(args, "wait", True)
+    return (
+        parse_bool(args, "removed"),
+        parse_bool(args, "forced"),
+        parse_bool(args, "drain", False),
+        parse_bool(args, "wait", True),
+    )
 
 
-def shutdown_reply_in(args: Frame) -> tuple[bool, str]:
+def parse_shutdown_reply(args: Frame) -> tuple[bool, str]:
     """Return whether a local program agrees to the shutdown, and the program's reason as one printable line."""
-    yes, reason = yes_in(args, "yes"), args.get("reason") or "no reason given"
+    yes, reason = parse_bool(args, "yes"), args.get("reason") or "no reason given"
     if not isinstance(reason, str):
-        raise RequestRefused("bad-request", f"reason: expected text, found {shown(reason)}")
-    return yes, one_line(reason)
+        raise RequestRefused("bad-request", f"reason: expected text, found {format_for_error(reason)}")
+    return yes, replace_control_characters(reason)

@@ -85,20 +85,20 @@ class FrameError(CorolistenerError):
         super().__init__(why)
 
 
-def json_of(value: Mapping[str, Any]) -> bytes:
+def compact_json(value: Mapping[str, Any]) -> bytes:
     """The JSON of an object, without spaces."""
     return json.dumps(value, separators=(",", ":")).encode()
 
 
 def encode(frame: Mapping[str, Any]) -> bytes:
     """The bytes of a frame. Raises FrameError if it is longer than MOST."""
-    body = json_of(frame)
+    body = compact_json(frame)
     if len(body) > MOST:
         raise FrameError(f"a frame of {len(body)} bytes; at most {MOST} are allowed")
     return LENGTH.pack(len(body)) + body
 
 
-def answer_of(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
+def wrap_ok_answer(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
     """Wrap the already encoded JSON `ok` in a success frame. Returns three pieces: head, `ok` and tail. Raises FrameError if
     the frame is longer than MOST."""
     head, tail = b'{"id":%d,"ok":' % number, b"}"
@@ -132,10 +132,10 @@ class Decoder:
                 return
             body = bytes(self._held[LENGTH.size : end])
             del self._held[:end]
-            yield _object(body)
+            yield _parse_json_object(body)
 
 
-def _object(body: bytes) -> Frame:
+def _parse_json_object(body: bytes) -> Frame:
     try:
         value = _JSON.decode(body.decode())
     except (ValueError, RecursionError) as error:
@@ -145,16 +145,16 @@ def _object(body: bytes) -> Frame:
     return value
 
 
-def _whole(digits: str) -> int | float:
+def _parse_json_int(digits: str) -> int | float:
     """Parse a JSON integer. An integer with too many digits becomes infinity, so that parsing does not fail. The argument check
     then rejects the request."""
     return float("inf") if len(digits) > DIGITS_MOST else int(digits)
 
 
-_JSON = json.JSONDecoder(parse_int=_whole)
+_JSON = json.JSONDecoder(parse_int=_parse_json_int)
 
 
-def request_of(frame: Frame) -> tuple[int, str, Frame]:
+def parse_request(frame: Frame) -> tuple[int, str, Frame]:
     """Return (id, verb, args) of a request. Raises FrameError for a missing or mistyped field. Accepts unknown verbs."""
     number, verb, args = frame.get("id"), frame.get("verb"), frame.get("args", {})
     if type(number) is not int or not 0 <= number < 2**53:

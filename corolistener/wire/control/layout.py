@@ -21,13 +21,13 @@ VMS_MOST, DATA_MOST = 5000, MOST - 8192
 CODEC = Codec(Layout, msgspec.msgpack, VM_NAMES)
 
 
-def layout_frame(core: "Questions") -> answers.Layout:
+def build_layout_answer(core: "Questions") -> answers.Layout:
     """Return the answer to `layout`. Raises RequestRefused without quorum or an open ledger, or for too many VMs."""
     too_large = RequestRefused("refused", f"losses are planned for at most {VMS_MOST} VMs with at most 1 MiB of data")
     if len(core.version_and_placements()[1]) > VMS_MOST:
         raise too_large
     layout, bearable, tolerate = core.layout_snapshot()
-    data = packed(layout)
+    data = encode_layout(layout)
     local = core.local_networks()
     if len(data) + len(json.dumps(local)) > DATA_MOST:
         raise too_large
@@ -41,11 +41,11 @@ def layout_frame(core: "Questions") -> answers.Layout:
     }
 
 
-def packed(layout: Layout) -> str:
+def encode_layout(layout: Layout) -> str:
     """Return the key `data` of the answer."""
     return base64.b64encode(zlib.compress(CODEC.encode(layout), 1)).decode()
 
 
-def layout_in(answer: answers.Layout) -> Layout:
+def decode_layout(answer: answers.Layout) -> Layout:
     """Return the snapshot in an answer."""
     return CODEC.decode(zlib.decompress(base64.b64decode(answer["data"])))

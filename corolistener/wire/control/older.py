@@ -38,32 +38,32 @@ TYPES = {
 RESTART = "`systemctl restart corolistener` starts the installed version"
 
 
-def complete(verb: str, answer: Frame) -> Frame:
+def complete_answer(verb: str, answer: Frame) -> Frame:
     """Add the keys that an older daemon has not sent to its answer, and return the answer."""
     if verb not in TYPES or "table" in answer:  # `status` with `table` has no other key
         return answer
     for path, old, new in RENAMED.get(verb, ()):
-        for each in _objects(answer, path):
+        for each in _objects_at_path(answer, path):
             if (old in each) != (new in each):
                 each[old] = each[new] = each.get(new, each.get(old))
     module, _, name = TYPES[verb].partition(".")
-    filled(getattr(__import__(f"corolistener.answers.{module}", fromlist=[name]), name), answer)
+    fill_missing_keys(getattr(__import__(f"corolistener.answers.{module}", fromlist=[name]), name), answer)
     return answer
 
 
-def filled(kind: type[T], value: Any) -> T:
+def fill_missing_keys(kind: type[T], value: Any) -> T:
     """Add the missing keys to an object of the type `kind`, and to the objects in it. Returns the object."""
     for name, key in keys_of(kind).items():
         if key.required and name not in value:
             value[name] = None if key.nullable else key.kind()
         if key.nested is not None and (inner := value.get(name)) is not None:
             for each in inner if isinstance(inner, list) else [inner]:
-                filled(key.nested, each)
+                fill_missing_keys(key.nested, each)
     whole: T = value
     return whole
 
 
-def _objects(answer: Frame, path: str) -> list[Frame]:
+def _objects_at_path(answer: Frame, path: str) -> list[Frame]:
     found = [answer]
     for key in filter(None, path.split(".")):
         values = [each.get(key) for each in found]
@@ -71,24 +71,24 @@ def _objects(answer: Frame, path: str) -> list[Frame]:
     return found
 
 
-def refusal(code: str, text: str) -> RequestRefused:
+def refusal_error(code: str, text: str) -> RequestRefused:
     """Return the error for a refused request. If the daemon does not know the verb, the text names the likely cause."""
     if code == "unknown-verb":
         text = f"{text}; if the daemon is older than this command, {RESTART}"
     return RequestRefused(code, text)
 
 
-def check(status: Status, verb: str, args: Frame) -> None:
+def check_arguments_supported(status: Status, verb: str, args: Frame) -> None:
     """Raise RequestRefused if the daemon with this status knows the verb, but would ignore or misread an argument."""
     if status["protocol"] < 4 and verb == "vm-set" and args.keys() & {"prefer", "failback"}:
-        raise _too_old("knows no preferred nodes")
+        raise _daemon_too_old_error("knows no preferred nodes")
     if status["protocol"] != 1:
         return
     if verb == "journal-dump" and not args.get("secrets"):
-        raise _too_old("can save a journal only with its passwords (--no-redact)")
+        raise _daemon_too_old_error("can save a journal only with its passwords (--no-redact)")
     if verb == "node-add" and ("addresses" in args or "," in args["address"]):
-        raise _too_old("can add only one node with one address at a time")
+        raise _daemon_too_old_error("can add only one node with one address at a time")
 
 
-def _too_old(why: str) -> RequestRefused:
+def _daemon_too_old_error(why: str) -> RequestRefused:
     return RequestRefused("bad-request", f"the daemon is older than this command, and {why}; {RESTART}")

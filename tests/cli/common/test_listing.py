@@ -15,7 +15,7 @@ from corolistener.client import connect_admin
 from corolistener.settings import schema
 from corolistener.wire import listing as wire_listing
 from corolistener.wire.control import frames as control
-from corolistener.wire.listing import table
+from corolistener.wire.listing import format_table
 
 # The output of VMmanager's own corolistener, from its documentation.
 TABLE = """\
@@ -44,7 +44,7 @@ def test_the_daemon_sends_finished_text_unless_more_must_be_said(typed: Type, da
 
 
 def test_an_older_daemon_sends_its_status_instead(typed: Type, daemon: Told, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(wire_listing, "answer", lambda status: status)
+    monkeypatch.setattr(wire_listing, "table_answer", lambda status: status)
     assert typed("-l") == (0, TABLE, "")
 
 
@@ -66,7 +66,7 @@ def test_rows_are_by_id_and_who_left_has_no_role(typed: Type, daemon: Told) -> N
 def test_a_long_address_widens_its_column_for_all_rows() -> None:
     nodes = copy.deepcopy(STATUS["nodes"])
     nodes[1]["ip"] = "fd00:172:31:224::74"
-    assert table(nodes) == (
+    assert format_table(nodes) == (
         "VMmanager-cloud node list\n"
         "=============================================================\n"
         "        Id                  Ip    Status  Master/Slave  Priority\n"
@@ -78,7 +78,7 @@ def test_a_long_address_widens_its_column_for_all_rows() -> None:
 
 def test_no_field_touches_its_neighbour() -> None:
     node = {**STATUS["nodes"][0], "id": 2**32 - 1, "ip": "1" * 17, "priority": 2**31 - 1}
-    row = table([node]).splitlines()[-1]
+    row = format_table([node]).splitlines()[-1]
     assert row.split() == ["4294967295", "1" * 17, "joined", "M", "2147483647"]
 
 

@@ -29,7 +29,7 @@ from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
-from corolistener.wire.control.requests import selection_in
+from corolistener.wire.control.requests import parse_vm_selection
 
 WATCHED = "vms boots=never watchdog=off agents memory=16G"
 BEGIN = ("nodes 3", WATCHED, "boot", "settle", "vm create web priority=5 on n1", "vm create db memory=8G on n3", "settle")
@@ -148,7 +148,7 @@ def test_more_vms_than_one_answer_holds_are_all_listed(typed: Type, daemon: Told
     teller.play(["nodes 1", WATCHED, "boot", "settle", "vm create a b c on n1", "settle"])
 
     async def two_at_once(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
-        return teller.w.daemons[NodeId(1)].pump.core.list_vms(selection_in({**args, "most": 2}))
+        return teller.w.daemons[NodeId(1)].pump.core.list_vms(parse_vm_selection({**args, "most": 2}))
 
     daemon.answer = two_at_once
     told = json.loads(typed("vm", "list", "--json").out)

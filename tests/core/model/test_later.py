@@ -9,18 +9,21 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import NOTHING
 from corolistener.core.recovery import adoption
 from corolistener.ids import NodeId, VmName
-from corolistener.wire.later import OF_VM, pairs_of
+from corolistener.wire.later import OF_VM, to_stored_pairs
 
 UNKNOWN = ("zone", '"east"')
 WEB = Vm(
-    VmName("web"), 1024, 1, later=OF_VM.decode((*pairs_of(needs.build_vm_later(["its firmware variables"], "EPYC")), UNKNOWN))
+    VmName("web"),
+    1024,
+    1,
+    later=OF_VM.decode((*to_stored_pairs(needs.build_vm_later(["its firmware variables"], "EPYC")), UNKNOWN)),
 )
 
 
 def test_the_report_of_an_older_node_replaces_only_the_keys_that_it_knows() -> None:
     reported = replace(WEB, later=needs.build_vm_later(["bridge vmbr0"]))
     row = adoption._row_updated_from_report(Placed(WEB, NodeId(1), 1), NodeId(1), Report(reported, VmState.RUNNING, 1), True)
-    assert pairs_of(row.vm.later) == (*pairs_of(reported.later), UNKNOWN)
+    assert to_stored_pairs(row.vm.later) == (*to_stored_pairs(reported.later), UNKNOWN)
 
 
 def test_a_report_without_keys_changes_nothing() -> None:
@@ -28,4 +31,4 @@ def test_a_report_without_keys_changes_nothing() -> None:
 
 
 def test_a_migration_is_planned_with_the_unknown_keys() -> None:
-    assert pairs_of(needs.for_live_migration(WEB).later) == (*pairs_of(needs.build_vm_later([])), UNKNOWN)
+    assert to_stored_pairs(needs.for_live_migration(WEB).later) == (*to_stored_pairs(needs.build_vm_later([])), UNKNOWN)

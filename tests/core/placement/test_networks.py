@@ -6,7 +6,7 @@ from corolistener.core.model.vm import Network
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
 from corolistener.text import tolerance, vm_text
-from corolistener.wire.control.layout import layout_frame
+from corolistener.wire.control.layout import build_layout_answer
 
 LAN = "network lan"
 
@@ -49,7 +49,7 @@ def test_a_network_that_ends_at_the_target_is_named_and_forbids_nothing() -> Non
     assert (planned["gaps"], planned["owed"]) == ([], [])
     assert [(each["nodes"], each["vms"]) for each in planned["local_networks"]] == [([2], ["a"])]
     assert plan(teller, lost=2)["local_networks"] == []
-    *_, named, verdict = tolerance.report_lines(tolerance.evaluate_losses(layout_frame(core(teller)), 1), {2: "n2"})
+    *_, named, verdict = tolerance.report_lines(tolerance.evaluate_losses(build_layout_answer(core(teller)), 1), {2: "n2"})
     assert named.startswith("network lan ends at the host (NAT on n2)")
     assert verdict.startswith("yes: ")
 

@@ -14,7 +14,7 @@ from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.options import parse_vm
 from corolistener.text import render, tolerance, vm_text
-from corolistener.wire.control.layout import layout_frame
+from corolistener.wire.control.layout import build_layout_answer
 
 AGENTS, DOG, NOTHING = "agents watchdog=off", "watchdog=10s", "watchdog=off"
 
@@ -127,7 +127,7 @@ def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover(
     examine(teller, 3)
     asked, unknown = core(teller, 1), [{"why": "not-known-yet", "nodes": [3]}]
     assert asked.forecast_placements(frozenset([1]), False)["gaps"] == unknown
-    found = tolerance.evaluate_losses(layout_frame(asked), 1)
+    found = tolerance.evaluate_losses(build_layout_answer(asked), 1)
     assert (found["possible"], found["gaps"]) == (False, unknown)
     assert list(tolerance.report_lines(found, {}))[-1].startswith("not known yet: ")
     examine(teller, 3, "bridge vmbr1")

@@ -179,7 +179,7 @@ def saying(*words: bytes) -> Stranger:
 
 async def endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Announce an answer of the maximum length, and never stop sending."""
-    writer.write(wire.frame(wire.greeting()) + wire.ANSWER_MOST.to_bytes(4, "big"))
+    writer.write(wire.frame(wire.new_greeting()) + wire.ANSWER_MOST.to_bytes(4, "big"))
     while True:
         writer.write(b"x" * 65536)
         await writer.drain()
@@ -187,7 +187,7 @@ async def endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) ->
 
 async def trickling(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Send one byte at a time, so that the connection stays active but the answer never completes."""
-    writer.write(wire.frame(wire.greeting()) + wire.ANSWER_MOST.to_bytes(4, "big"))
+    writer.write(wire.frame(wire.new_greeting()) + wire.ANSWER_MOST.to_bytes(4, "big"))
     while True:
         writer.write(b"x")
         await writer.drain()
@@ -198,7 +198,7 @@ def with_key(file: wire.File, secret: bytes = KEY.secret) -> Stranger:
     """Return a server that follows the protocol, and sends this file."""
 
     async def behave(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        greeting = wire.greeting()
+        greeting = wire.new_greeting()
         writer.write(wire.frame(greeting))
         sent = wire.read_sealed_request(await receive_frame(reader, wire.QUESTION_MOST))
         writer.write(wire.frame(wire.Channel(secret, greeting.nonce, sent.nonce).seal_reply(wire.Reply(file))))
@@ -217,9 +217,9 @@ REFUSAL = wire.frame(wire.Refusal("x", "go\naway \x1b[31m"))
         (saying(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "not a frame of config pull: 1213486160 bytes announced"),
         (saying(wire.frame(wire.Greeting(bytes(wire.NONCE_BYTES)))), "it runs a release before 0.2.0"),
         (saying(b"\0\0\0\x02\xc0\xc0"), "not a frame of config pull"),
-        (saying(wire.frame(wire.greeting()), b"\xff\xff\xff\xff"), "not a frame of config pull"),
-        (saying(wire.frame(wire.greeting()), wire.frame(wire.greeting())), "not a frame of config pull"),
-        (saying(wire.frame(wire.greeting()), REFUSAL), "refused: go?away ?[31m"),
+        (saying(wire.frame(wire.new_greeting()), b"\xff\xff\xff\xff"), "not a frame of config pull"),
+        (saying(wire.frame(wire.new_greeting()), wire.frame(wire.new_greeting())), "not a frame of config pull"),
+        (saying(wire.frame(wire.new_greeting()), REFUSAL), "refused: go?away ?[31m"),
         (endless, "not a frame of config pull"),
         (with_key(wire.File(2, b"VMmanager", 99, text(99)), OTHER_KEY.secret), "the answer was not made with our key"),
         (with_key(wire.File(2, b"VMmanager", 99, text(7))), "the received file does not match the id in the answer"),
@@ -240,7 +240,7 @@ def test_a_stranger_is_not_believed_and_an_honest_node_is(asking: Asking, behave
     asking.run(scene)
 
 
-@pytest.mark.parametrize("behave", [silent, trickling, saying(wire.frame(wire.greeting())[:10])])
+@pytest.mark.parametrize("behave", [silent, trickling, saying(wire.frame(wire.new_greeting())[:10])])
 def test_who_does_not_finish_in_time_is_left_behind(asking: Asking, behave: Stranger) -> None:
     async def scene(asking: Asking) -> None:
         asking.conf.write_bytes(text(5, nodes=3))
@@ -370,7 +370,7 @@ def test_what_is_asked_says_nothing_of_the_key(asking: Asking) -> None:
     heard = bytearray()
 
     async def listening(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(wire.frame(wire.greeting()))
+        writer.write(wire.frame(wire.new_greeting()))
         heard.extend(await reader.read(4096))
 
     async def scene(asking: Asking) -> None:

@@ -111,7 +111,7 @@ def test_a_token_of_another_node_or_of_nobody_is_refused(asking: Asking) -> None
     async def scene(asking: Asking) -> None:
         await asking.node(2, text(6))
         other = PullServer(NodeId(3), (KEY,), lambda: text(6))
-        for token in (other.tokens.create_token(), wire.token_text(wire.new_token())):
+        for token in (other.tokens.create_token(), wire.format_token(wire.new_token())):
             result = await asking.pull(source=address(2), token=token)
             assert "this token is not known here" in result.failures[0][1]
         with pytest.raises(RequestRefused):

@@ -112,7 +112,7 @@ def test_a_wrong_guess_does_not_use_a_token_up(asking: Asking) -> None:
     async def scene(asking: Asking) -> None:
         server = await asking.node(2, FILE)
         token = server.tokens.create_token()
-        heard = wire.token_id(wire.token_of(token))
+        heard = wire.token_id(wire.parse_token(token))
         assert await refused_code(asking, OTHER_KEY.secret, heard) == "other-key"
         assert (await asking.pull(source=address(2), token=token)).result is Pulled.INSTALLED
 
@@ -272,7 +272,7 @@ def test_a_client_that_does_not_read_is_closed(station: Callable[[], Station], m
         b"\0\0\0\0",
         b"\0\0\0\x05hello",
         b"\0\0\x04\0" + b"\x91" * 1024,
-        pytest.param(wire.frame(wire.greeting()), id="greeting"),  # its nonce differs in every process
+        pytest.param(wire.frame(wire.new_greeting()), id="greeting"),  # its nonce differs in every process
     ],
 )
 def test_nonsense_ends_that_connection_only(asking: Asking, words: bytes) -> None:
@@ -407,7 +407,7 @@ def secret(tokens: Tokens, token: bytes) -> bytes | None:
 
 def test_a_token_that_adds_nodes_is_good_for_so_many() -> None:
     tokens = Tokens()
-    token = wire.token_of(tokens.create_token(adds=2))
+    token = wire.parse_token(tokens.create_token(adds=2))
     found = tokens.find_valid(wire.token_id(token))
     assert found is not None
     assert found.adds
@@ -435,7 +435,7 @@ def test_a_machine_that_joins_is_checked_before_it_gets_anything(asking: Asking)
                 assert result.result is Pulled.INSTALLED
             else:
                 assert result.failures == ((address(2), "refused: not in the nodelist"),)
-                assert server.tokens.find_valid(wire.token_id(wire.token_of(token))) is not None
+                assert server.tokens.find_valid(wire.token_id(wire.parse_token(token))) is not None
 
     asking.run(scene)
     assert [adds for _, adds in told] == [False, True]
@@ -482,7 +482,7 @@ def test_a_join_that_fails_is_undone_with_its_token(asking: Asking) -> None:
         wanted = Pull(asking.conf, (), asking.port, address(2), token, timeout_s=20)
         await run_in_thread(lambda: ask_removal(wanted, NodeId(1)))
         assert (member.counts.answered, member.counts.joined) == (1, 0)
-        found = member.tokens.find_valid(wire.token_id(wire.token_of(token)))
+        found = member.tokens.find_valid(wire.token_id(wire.parse_token(token)))
         assert found is not None
         assert found.uses == 1
 
@@ -493,7 +493,7 @@ def test_a_join_that_fails_is_undone_with_its_token(asking: Asking) -> None:
 def test_a_token_lives_an_hour_and_is_used_once() -> None:
     now = [1000.0]
     tokens = Tokens(lambda: now[0])
-    one, two = wire.token_of(tokens.create_token()), wire.token_of(tokens.create_token())
+    one, two = wire.parse_token(tokens.create_token()), wire.parse_token(tokens.create_token())
     now[0] += TOKEN_S - 1
     assert secret(tokens, one) == one
     assert tokens.spend(wire.token_id(one))
@@ -514,7 +514,7 @@ def test_a_token_survives_a_restart_but_not_its_use_its_hour_a_boot_or_the_key(t
         server.persist_tokens(path, boot)
         return server.tokens
 
-    once, twice = wire.token_of(started().create_token()), wire.token_of(started().create_token(adds=2))
+    once, twice = wire.parse_token(started().create_token()), wire.parse_token(started().create_token(adds=2))
     assert path.stat().st_mode & 0o777 == 0o600
     assert (secret(started(), once), secret(started(), twice)) == (once, twice)
     assert started(boot="second").find_valid(wire.token_id(once)) is None
@@ -523,11 +523,11 @@ def test_a_token_survives_a_restart_but_not_its_use_its_hour_a_boot_or_the_key(t
     assert [started().spend(wire.token_id(twice)) for _ in range(3)] == [True, True, False]
     assert not path.exists()
 
-    revoked = wire.token_of(started().create_token())
+    revoked = wire.parse_token(started().create_token())
     started().revoke_all()
     assert started().find_valid(wire.token_id(revoked)) is None
     path.write_bytes(b"\x92\xc4")  # cut by a crash
-    late = wire.token_of(started().create_token())
+    late = wire.parse_token(started().create_token())
     now[0] += TOKEN_S
     assert started().find_valid(wire.token_id(late)) is None
 
@@ -546,7 +546,7 @@ def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
 def test_a_token_serves_only_a_join(asking):
     async def scene(asking):
         server = await asking.node(2, FILE)
-        token = wire.token_of(server.tokens.create_token())
+        token = wire.parse_token(server.tokens.create_token())
         reader, writer = await connect(asking, 2)
         writer.write(request(token, await greeted(reader), b"", wire.token_id(token)))
         await replied(reader)
@@ -557,6 +557,6 @@ def test_a_token_serves_only_a_join(asking):
 
 def test_the_oldest_token_makes_way() -> None:
     tokens = Tokens()
-    made = [wire.token_of(tokens.create_token()) for _ in range(wire.TOKENS_MOST + 1)]
+    made = [wire.parse_token(tokens.create_token()) for _ in range(wire.TOKENS_MOST + 1)]
     assert tokens.find_valid(wire.token_id(made[0])) is None
     assert all(secret(tokens, token) == token for token in made[1:])

@@ -58,7 +58,7 @@ def values(value: object, renames: Mapping[str, str]) -> Iterator[str]:
     if isinstance(value, Enum):
         yield renames.get(str(value.value), str(value.value))
     elif isinstance(value, VmLater | RowLater):
-        yield from values(later.pairs_of(value), renames)
+        yield from values(later.to_stored_pairs(value), renames)
     elif isinstance(value, tuple | list):
         yield "["
         for each in value:

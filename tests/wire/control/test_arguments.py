@@ -8,8 +8,8 @@ from daemon.parsed import parsed
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import LIST_MOST, check, shown
-from corolistener.wire.control.requests import name_in
+from corolistener.wire.control.arguments import LIST_MOST, format_for_error, validate_arguments
+from corolistener.wire.control.requests import parse_vm_name
 
 HUGE = 99999999999999999999
 
@@ -89,11 +89,11 @@ def test_the_line_says_which_argument() -> None:
 
 
 def test_what_can_be_carried_is_let_through() -> None:
-    check("config-push", {"text": "AAAA" * 1000})
-    check("vm-set", {"vm": "仮想" * 30, "nodes": [1, 2], "together": ["a"], "managed": True, "order": None})
-    assert name_in({"vm": "仮" * 85}) == "仮" * 85
+    validate_arguments("config-push", {"text": "AAAA" * 1000})
+    validate_arguments("vm-set", {"vm": "仮想" * 30, "nodes": [1, 2], "together": ["a"], "managed": True, "order": None})
+    assert parse_vm_name({"vm": "仮" * 85}) == "仮" * 85
 
 
 def test_shown_is_short_and_printable() -> None:
-    assert shown("\ud800\n") == "'\\ud800\\n'"
-    assert len(shown("x" * 10_000)) < 80
+    assert format_for_error("\ud800\n") == "'\\ud800\\n'"
+    assert len(format_for_error("x" * 10_000)) < 80

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.wire.control.frames import LENGTH, MOST, Decoder, FrameError, encode, request_of
+from corolistener.wire.control.frames import LENGTH, MOST, Decoder, FrameError, encode, parse_request
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**60), 2**60) | st.text(),
@@ -95,14 +95,14 @@ def test_the_length_is_four_bytes_big_endian() -> None:
 )
 def test_what_is_no_request_is_refused(frame: dict[str, object]) -> None:
     with pytest.raises(FrameError):
-        request_of(frame)
+        parse_request(frame)
 
 
 @pytest.mark.parametrize("digits", ["9" * 31, "9" * 4299, "9" * 5000, "-" + "9" * 5000, "9" * 60_000])
 def test_a_number_of_any_length_is_read_as_none_that_a_verb_takes(digits: str) -> None:
     body = f'{{"id":1,"verb":"config-revert","args":{{"version":{digits}}}}}'.encode()
     (frame,) = Decoder().feed(LENGTH.pack(len(body)) + body)
-    assert request_of(frame) == (1, "config-revert", {"version": float("inf")})
+    assert parse_request(frame) == (1, "config-revert", {"version": float("inf")})
 
 
 def test_frames_after_one_that_cannot_be_read_are_read() -> None:
@@ -114,7 +114,7 @@ def test_frames_after_one_that_cannot_be_read_are_read() -> None:
 
 
 def test_a_request_may_leave_out_its_arguments() -> None:
-    assert request_of({"id": 7, "verb": "status"}) == (7, "status", {})
+    assert parse_request({"id": 7, "verb": "status"}) == (7, "status", {})
 
 
 def test_the_codec_costs_json_and_struct() -> None:

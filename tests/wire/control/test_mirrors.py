@@ -4,7 +4,7 @@ import pytest
 
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.mirrors import request_in
+from corolistener.wire.control.mirrors import parse_mirror_request
 
 LARGEST = {"action": "create", "name": "a" * 48, "id": "f" * 16, "size": 64 << 40, "peer": 2, "source": "/" * 500}
 BAD = {
@@ -19,11 +19,11 @@ BAD = {
 
 def test_a_mirror_is_created_for_the_node_that_is_asked():
     expected = MirrorRequest(MirrorVerb.CREATE, "a" * 48, "f" * 16, 64 << 40, 1, 2, "/" * 500)
-    assert request_in(LARGEST | {"node": 3}, 1) == expected
+    assert parse_mirror_request(LARGEST | {"node": 3}, 1) == expected
 
 
 @pytest.mark.parametrize("key", BAD)
 def test_a_bad_argument_is_named(key):
     for value in BAD[key]:
         with pytest.raises(RequestRefused, match=f"^{key}: "):
-            request_in(LARGEST | {key: value}, 1)
+            parse_mirror_request(LARGEST | {key: value}, 1)
