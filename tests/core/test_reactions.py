@@ -25,7 +25,7 @@ def test_no_facts_are_dropped() -> None:
     """A function that yields facts runs only when a caller iterates over it. So a plain call is a bug."""
     nodes = [node for source in SOURCES for node in ast.walk(source)]
     finders = {each.name for each in nodes if isinstance(each, ast.FunctionDef) and _shown(each.returns) == "Facts"}
-    assert {"end_lease", "choose", "ring_changed"} <= finders
+    assert {"end_lease", "run_election", "on_ring_changed"} <= finders
     called = [each.value.func for each in nodes if isinstance(each, ast.Expr) and isinstance(each.value, ast.Call)]
     assert not [name for each in called if (name := _shown(each).rpartition(".")[2]) in finders]
 

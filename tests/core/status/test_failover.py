@@ -146,7 +146,7 @@ def test_the_plan_names_what_a_vm_loses() -> None:
     teller.w.vm_world.create_vm_by_hand(replace(parse_vm("b", ()), later=later), NodeId(1))
     teller.play(["settle"])
     planned = core(teller, 1).forecast_placements(frozenset([1]), False)
-    assert list(vm_text.forecast_placements(planned, {1: "n1", 2: "n2"}, "if n1 were lost"))[3:] == [
+    assert list(vm_text.forecast_lines(planned, {1: "n1", 2: "n2"}, "if n1 were lost"))[3:] == [
         "b: its console would listen on another address, unless n2 has 192.0.2.7 too",
         "b: its drive would be empty, unless n2 has /var/lib/seed.iso too",
         "if n1 were lost, 2 of 2 VMs would go to other nodes",

@@ -195,7 +195,7 @@ def test_at_start_only_locks_of_this_boot_keep_their_names(tmp_path, occupy):
 
     async def story():
         async with opened(tmp_path) as effect:
-            return await effect.found(), dict(effect.cleared)
+            return await effect.find_own_locks(), dict(effect.cleared)
 
     found, cleared = asyncio.run(story())
     assert found == (Lock.RELOCATED,)
@@ -209,7 +209,7 @@ def test_a_former_process_is_found(tmp_path):
 
     async def story(**who):
         async with opened(tmp_path, **who) as effect:
-            return await effect.found(), effect.cleared
+            return await effect.find_own_locks(), effect.cleared
 
     assert asyncio.run(story()) == ((Lock.SERVICE, Lock.RELOCATED), ())
     found, cleared = asyncio.run(story(boot=EARLIER))
@@ -266,7 +266,7 @@ def test_a_directory_that_is_missing(tmp_path):
 
     async def story():
         async with opened(missing) as effect:
-            assert await effect.found() == ()
+            assert await effect.find_own_locks() == ()
             assert dict((await effect.perform(RELEASE)).facts) == {"absent": "yes"}
             with pytest.raises(EffectError, match=r"missing: No such file or directory: create it, or change the setting"):
                 await effect.perform(TAKE)
