@@ -76,7 +76,6 @@ class Allowance(StrEnum):
     TARGET_DISTURBED = "a fault or a restart has hit the target of a migration, which cannot say that the VM never ran there"
     TARGET_RESUMED = "the target of the cluster's migration has begun to resume the VM"
     ARRIVAL_GIVEN_UP = "the cluster gives its own migration up, and destroys what has arrived"
-    OLD_TARGET = "a daemon of an earlier release does not say whether it has resumed the VM"
     LOCK_TIMER = "the outage was longer than `check` states, and other nodes may wait for the image's lock"
     XAPI_OUTAGE = "in xapi mode, the outage has outlasted the watchdog, or xapi has excluded the host"
 

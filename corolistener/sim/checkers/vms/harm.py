@@ -14,7 +14,6 @@ from typing import NamedTuple
 from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.fencing.endurance import Means
 from corolistener.core.model.config import OnShutdown
-from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.migration import moves
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause
@@ -295,7 +294,6 @@ class HarmChecker(VmRule):
             Allowance.TARGET_DISTURBED.covers(not same)
             or Allowance.TARGET_RESUMED.covers(resumed_at is not None and resumed_at >= move.at - SLACK_MS)
             or Allowance.ARRIVAL_GIVEN_UP.covers(node == move.to)
-            or Allowance.OLD_TARGET.covers(any(machine.protocol < PROTOCOL for machine in self.world.machines.values()))
         )
 
     def _stopped_at(self, node: NodeId, instance: Instance) -> int:
