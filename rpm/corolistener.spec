@@ -64,12 +64,14 @@ refuse_to_skip_a_release() {
     esac
     echo "corolistener: not upgraded: $found, and this package works only beside 0.7.0 or later.
 To keep the VMs running, install 0.7.0 on all hosts, one after the other, also on a third machine without VMs.
-Then install this package. If other hosts have it already, take this way here, and do not stop the daemon: it would hang.
+Then install this package.
 Or make a cold upgrade, which shuts the VMs down. First repair the daemon of a held host: step 1 would reset it.
 In xapi mode, first disable HA. Finish each step on all hosts before the next:
   1. systemctl stop corolistener corosync
   2. install this package
-  3. systemctl start corosync corolistener" >&2
+  3. systemctl start corosync corolistener
+If other hosts run this package already, install 0.7.0 and then this package on this host only.
+In that case, make no cold upgrade, and do not stop the daemon: it would hang." >&2
     return 1
 }
 # rpm does not pass the installed version, and a scriptlet should not ask rpm.
