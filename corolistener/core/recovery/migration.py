@@ -21,6 +21,7 @@ from corolistener.core.model.wish import Goal
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.core.placement.planner import Placement, Plan
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes, restarts
 from corolistener.core.recovery.planning import REPORT_LAG_MS
@@ -168,7 +169,8 @@ def _is_paused_by_later_job(s: RecoveryScope, row: Placed, there: Report) -> boo
 def _abandon_move(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
     target = presence.node_name(s, row.to)
-    why = f"{target} must destroy its suspended instance"
+    destroy = commands.virsh_command("destroy", row.vm.name)
+    why = f"{target} must destroy its suspended instance; if that stays suspended, run `{destroy}` there"
     s.out.log(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     return moves.with_abandonment(row)
 
