@@ -1,28 +1,31 @@
-"""Show the status of this node's daemon."""
+"""Show whether all is well, what is wrong and what to do, and whether a node may fail."""
 
 import argparse
 import json
+from collections import defaultdict
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.losses import Tolerance
-from corolistener.answers.status import Address, Ledger, Status
+from corolistener.answers.status import Address, Arbiter, Ledger, Status
 from corolistener.cli.common import session
 from corolistener.cli.common.colour import RED, YELLOW, colourize
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.diagnosis.causes import group_by_cause
-from corolistener.diagnosis.problems import fetch_diagnosis, healthy_duties
-from corolistener.text import database_text, hold_text, mirror_text, render, vm_text, watchdog_text
+from corolistener.diagnosis.problems import fetch_diagnosis, healthy_duties, node_problem_level
+from corolistener.diagnosis.verdict import judge_cluster
+from corolistener.text import database_text, failover_time, hold_text, mirror_text, node_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import replace_control_characters
 
 LABEL = vm_text.LABEL
-COLOURS = {"error": RED, "warning": YELLOW, "note": 0}
+COLOURS = {"error": RED, "warning": YELLOW, "note": 0, "ok": 0}
 
 
 def add_arguments(parser: Parser) -> None:
-    """Add the argument --json."""
+    """Add the arguments --verbose and --json."""
+    parser.add_argument("--verbose", action="store_true", help="also show versions, votes, ring, lease, watchdog and ledger")
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
@@ -34,14 +37,15 @@ def run(args: argparse.Namespace) -> int:
         session.warn_of_state(status, True)
         print(json.dumps(status, indent=2))
     else:
-        print_lines(status_lines(status))
+        print_lines(status_lines(status, args.verbose))
     return 0
 
 
-def status_lines(status: Diagnosed) -> Iterator[str]:
-    """Yield the human-readable status: the problems, labelled lines about this node, and a table of all nodes."""
-    if status["panic"]:
-        yield from (render.panic_warning(status["panic"]), "")
+def status_lines(status: Diagnosed, verbose: bool = False) -> Iterator[str]:
+    """Yield the verdict, the problems, what an operator decides by, and the nodes. `verbose` appends the internals."""
+    verdict = judge_cluster(status)
+    yield colourize(replace_control_characters(verdict.text), COLOURS[verdict.level])
+    yield ""
     for group in group_by_cause(status["problems"]):
         first, *rest = map(replace_control_characters, group.text_lines())
         yield colourize(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
@@ -50,43 +54,84 @@ def status_lines(status: Diagnosed) -> Iterator[str]:
         yield ""
     if not status["quorate"]:
         yield render.NO_QUORUM
-    yield from vm_text.format_labelled_lines(labelled_facts(status))
+    yield from vm_text.format_labelled_lines(main_facts(status))
     yield ""
-    yield from node_table_lines(status)
+    yield from _node_state_lines(status)
+    if verbose:
+        yield ""
+        yield from vm_text.format_labelled_lines(internal_facts(status))
+        yield ""
+        yield from _node_detail_lines(status)
 
 
-def labelled_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
-    """Yield (label, text) for each status line about this node."""
-    node, lease, names = status["node"], status["lease"], vm_text.node_names(status["nodes"])
-    yield "version", _describe_version(status)
-    yield "node", f"{node['name'] or 'no name'}, id {node['id']}, {node['address']}"
+def main_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for what an operator decides by. A part that the cluster does not use has no line."""
+    yield "cluster", _describe_cluster(status)
     if reset := status.get("last_reset"):
         yield "last reset", hold_text.describe_reset(reset["at"], reset["why"])
-    yield "cluster", f"{status['cluster']}, " + ("quorate" if status["quorate"] else "NOT quorate")
+    yield from _vm_facts(status)
+    yield from _storage_facts(status)
+    if "mirrors" in status:
+        yield "mirrors", mirror_text.summarize_redundancy(status["mirrors"])
+    if "arbiter" in status:
+        yield "tie-breaker", _describe_tie_breaker(status["arbiter"], vm_text.node_names(status["nodes"]))
+    if "xapi" in status:
+        yield "xapi", render.describe(render.XAPI, status["xapi"])
+    if doing := render.describe(render.PHASE, status["phase"]):
+        yield "doing", doing
+    if status["address"] is not None:
+        yield "cloud IP", _describe_cloud_ip(status["address"])
+    if status["service"]["state"] != "none":
+        yield "service", _describe_service(status)
+    yield from (("health", f"{topic} {text}") for topic, text in healthy_duties(status))
+    yield from (("database", line) for line in database_text.status_lines(status, warnings=False))
+
+
+def internal_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
+    """Yield (label, text) for the lines that only --verbose shows."""
+    node = status["node"]
+    lease = status["lease"]
+    names = vm_text.node_names(status["nodes"])
+    yield "version", _describe_version(status)
+    yield "node", f"{node['name'] or 'no name'}, id {node['id']}, {node['address']}"
     yield from _membership_facts(status)
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
     yield from _disk_facts(status)
-    yield from _arbiter_facts(status, names)
-    if "xapi" in status:
-        yield "xapi", render.describe(render.XAPI, status["xapi"])
     yield "role", _describe_role(status, names)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
     if "watchdog" in status:
         yield "watchdog", watchdog_text.status_line(status["watchdog"])
     if "hold" in status:
         yield "hold", render.describe(hold_text.OWN, status["hold"])
-    if doing := render.describe(render.PHASE, status["phase"]):
-        yield "doing", doing
-    yield "cloud IP", _describe_cloud_ip(status["address"])
-    yield "service", _describe_service(status)
-    yield from (("health", f"{topic} {text}") for topic, text in healthy_duties(status))
-    yield from (("database", line) for line in database_text.status_lines(status, warnings=False))
+    if status["address"] is None:
+        yield "cloud IP", "none is configured"
+    if status["service"]["state"] == "none":
+        yield "service", "none is configured"
     yield "config", _describe_config(status)
     yield "ledger", _describe_ledger(status["ledger"], names)
-    yield from _vm_facts(status)
-    if "mirrors" in status:
-        yield "mirrors", mirror_text.summarize_redundancy(status["mirrors"])
     yield from _drill_facts(status, names)
+
+
+def _describe_cluster(status: Status) -> str:
+    quorum = "quorate" if status["quorate"] else "NOT quorate"
+    members = sum(node["member"] and "disallowed" not in node["why"] for node in status["nodes"])
+    return f"{status['cluster']}, {quorum}; {members} of {len(status['nodes'])} nodes are members"
+
+
+def _storage_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
+    """Yield the members that reach each shared storage. Storages that the same members reach share a line."""
+    names = vm_text.node_names(status["nodes"])
+    failed = {(each["node"], each["storage"]) for each in status["health"]["storages"]}
+    reached_by = defaultdict[str, list[str]](list)
+    for carrier in status["vms"]["nodes"] if "vms" in status else ():
+        for storage in carrier["storages"] or ():
+            if carrier["here"] and (carrier["id"], storage) not in failed:
+                reached_by[storage].append(vm_text.node_name(names, carrier["id"]))
+    storages_of = defaultdict[str, list[str]](list)
+    for storage, nodes in sorted(reached_by.items()):
+        storages_of[vm_text.join_words(nodes, vm_text.NAMED_MOST)].append(storage)
+    for members, storages in storages_of.items():
+        yield "storage", f"{vm_text.join_words(storages, vm_text.NAMED_MOST)}, reached by {members}"
 
 
 def _drill_facts(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
@@ -102,29 +147,22 @@ def _disk_facts(status: Status) -> Iterator[tuple[str, str]]:
         yield "disk", f"the heartbeats of {moving} of {len(beats)} nodes move"
 
 
-def _arbiter_facts(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
-    """Yield the state of the arbiter, and who has its vote."""
-    if "arbiter" not in status:
-        return
-    arbiter = status["arbiter"]
-    yield "arbiter", render.describe(render.ARBITER, arbiter["state"])
-    holders, without = (
-        ", ".join(vm_text.node_name(names, n) for n in each) for each in (arbiter["holders"], arbiter["without"])
-    )
-    if holders:
-        yield "arbiter", f"held by {holders}, without {without}"
+def _describe_tie_breaker(arbiter: Arbiter, names: dict[int, str]) -> str:
+    """Return the state of the heartbeat disk's vote, and which nodes have it."""
+    state = render.describe(render.ARBITER, arbiter["state"])
+    if not arbiter["holders"]:
+        return state
+    holders = ", ".join(vm_text.node_name(names, node) for node in arbiter["holders"])
+    without = ", ".join(vm_text.node_name(names, node) for node in arbiter["without"])
+    return f"{state}; held by {holders}, without {without}"
 
 
-def _describe_cloud_ip(address: Address | None) -> str:
-    if address is None:
-        return "none is configured"
+def _describe_cloud_ip(address: Address) -> str:
     return f"{address['ip']}/{address['prefix']} on {address['device']}, {render.describe(render.STATE, address['state'])}"
 
 
 def _describe_service(status: Status) -> str:
     """Return the state of the service and its lock files."""
-    if status["service"]["state"] == "none":
-        return "none is configured"
     taken = [name for name in ("service", "relocated") if status["locks"][name]]
     return f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
 
@@ -179,7 +217,7 @@ def _describe_ledger(ledger: Ledger, names: dict[int, str]) -> str:
 
 
 def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
-    """Yield the numbers of VMs by state, and the losses that they survive."""
+    """Yield the numbers of VMs by state, the losses that they survive, and how long a failover takes."""
     if "vms" in status and (states := status["vms"]["states"]):
         yield "VMs", ", ".join(f"{number} {state}" for state, number in sorted(states.items()))
     if "vms" in status and (count := status["vms"]["unprotected"]):
@@ -191,6 +229,9 @@ def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
         yield "tolerates", describe_tolerance(found)
         if found["load_percent"] is not None:
             yield "load", f"{found['load_percent']} % of the memory without the biggest node"
+        times = status["failover"]["endurance"] if "failover" in status else None
+        if times is not None and found["any"] and found["covered"]:
+            yield "failover", f"the VMs of a dead node are restarted {failover_time.describe_restart_time(times)}"
 
 
 def describe_tolerance(found: Tolerance) -> str:
@@ -204,8 +245,24 @@ def describe_tolerance(found: Tolerance) -> str:
     return f"{format_loss_of(found['any'])}, except for {vm_text.format_count(len(found['pinned']))} that cannot fail over"
 
 
-def node_table_lines(status: Status) -> Iterator[str]:
-    """Yield a table of the nodes. The last column gives the reasons why a node cannot be master."""
+def _node_state_lines(status: Diagnosed) -> Iterator[str]:
+    """Yield a table of the nodes with their states, and the numbers of the VMs that should run there."""
+    names = vm_text.node_names(status["nodes"])
+    counts = {each["id"]: str(each["vms"]) for each in status["vms"]["nodes"]} if "vms" in status else {}
+    rows = [("node", "address", "state", "managed VMs", "")]
+    for node in status["nodes"]:
+        remarks = []
+        if node["id"] == status["master"]:
+            remarks.append("master")
+        if node["id"] == status["node"]["id"]:
+            remarks.append("this node")
+        state = node_text.describe_state(node, status, node_problem_level(status["problems"], node["id"]))
+        rows.append((vm_text.node_name(names, node["id"]), node["ip"], state, counts.get(node["id"], "-"), ", ".join(remarks)))
+    return render.table(rows)
+
+
+def _node_detail_lines(status: Status) -> Iterator[str]:
+    """Yield a table of the nodes as corosync.conf lists them. The last column gives the reasons why a node cannot be master."""
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:
         why = "; ".join(render.describe_master_obstacle(node, code) for code in node["why"])

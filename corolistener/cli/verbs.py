@@ -164,7 +164,8 @@ def _run_status_with_fallback(args: argparse.Namespace) -> int:
         with contextlib.suppress(Exception):  # the first error is the one to repair
             from corolistener.cli.common import daemonless
 
-            _, config = listing.parse_options(args.rest) or (False, None)  # the verb's own parser may be broken
+            words = [word for word in args.rest if word not in ("--verbose", "--watch")]
+            _, config = listing.parse_options(words) or (False, None)  # the verb's own parser may be broken
             for line in daemonless.status_lines(config or args.config):
                 complain(line)
         raise

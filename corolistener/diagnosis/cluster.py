@@ -214,7 +214,7 @@ def _arming_incomplete(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("arbiter-not-ready", WARNING)
 def _arbiter_not_ready(answers: Answers, names: Names) -> Iterator[Fault]:
     if "arbiter" in answers and answers["arbiter"]["state"] in ("off", "not-ready", "bidding"):
-        text = f"the arbiter is not ready: {health_text.describe_arbiter(answers['arbiter'])}"
+        text = f"the tie-breaker is not ready: {health_text.describe_arbiter(answers['arbiter'])}"
         yield Fault(text, "if that lasts, see `corolistener disk status` on each node")
 
 

@@ -101,8 +101,8 @@ XAPI = {
 """The text for each stage of a host in xapi mode (core/model/xapi)."""
 ARBITER = {
     "off": "not yet in corosync.conf",
-    "ready": "either half can win a split",
-    "not-ready": "not every half can win a split",
+    "ready": "the heartbeat disk is ready: if half of the nodes fail or are cut off, one half goes on",
+    "not-ready": "the loss of half of the nodes might stop the other half too",
     "bidding": "this half is bidding for the vote",
     "won": "this half has the vote",
     "refused": "this half does not get the vote",

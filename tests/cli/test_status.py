@@ -19,14 +19,23 @@ from corolistener.wire.control.older import complete_answer
 from .conftest import Type
 
 SETTLED = """\
+No fault, but this node cannot tell whether the VMs would fail over
+
+cluster:      VMmanager, quorate; 3 of 3 nodes are members
+cloud IP:     172.31.224.70/32 on vmbr0, held here
+service:      running, lock files: service, relocated
+
+node  address        state   managed VMs
+n7    172.31.224.72  online  -            master, this node
+n9    172.31.224.74  online  -
+n13   172.31.224.80  online  -
+"""
+INTERNALS = """
 version:      0.1.0, protocol level 2, running for 1 d 2 h
 node:         n7, id 7, 172.31.224.72
-cluster:      VMmanager, quorate
 ring:         7.24, epoch 24.0
 role:         master
 lease:        valid for 4.2 s
-cloud IP:     172.31.224.70/32 on vmbr0, held here
-service:      running, lock files: service, relocated
 config:       version 3 (9f9f9f9f) is in force
 ledger:       version 24.1.7, 12 VMs placed
 
@@ -39,6 +48,7 @@ node  name  address        status  role  priority  config
 
 def test_a_settled_master(typed: Type, daemon: Told) -> None:
     assert typed("status") == (0, SETTLED, "")
+    assert typed("status", "--verbose") == (0, SETTLED + INTERNALS, "")
 
 
 def test_json_is_what_the_daemon_says(typed: Type, daemon: Told) -> None:
@@ -49,7 +59,8 @@ def changed(**changes: Any) -> dict[str, str]:
     told = copy.deepcopy(STATUS)
     told.update(changes)
     found = find_problems(complete_answer("status", told))
-    return dict(status.labelled_facts(told | {"problems": found})) | {each["code"]: each["text"] for each in found}
+    told["problems"] = found
+    return dict([*status.main_facts(told), *status.internal_facts(told)]) | {each["code"]: each["text"] for each in found}
 
 
 def test_what_is_not_as_it_should_be_is_said() -> None:
@@ -67,7 +78,7 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
         config={"version": 3, "sha256": "9f" * 32, "rewriting": "offered"},
         bad_messages=4,
     )
-    assert facts["cluster"] == "VMmanager, NOT quorate"
+    assert facts["cluster"] == "VMmanager, NOT quorate; 3 of 3 nodes are members"
     assert (facts["role"], facts["ring"], facts["lease"]) == ("no master", "none, epoch 24.0", "none")
     assert "stopped making decisions" in facts["daemon-broken"]
     assert (facts["cloud IP"], facts["service"]) == ("none is configured", "in-doubt, lock files: none")
@@ -96,7 +107,7 @@ def test_a_master_that_waits_says_for_whom() -> None:
 def test_a_node_that_cannot_be_master_says_why(daemon: Told, typed: Type) -> None:
     daemon.reply = copy.deepcopy(STATUS)
     daemon.reply["nodes"][1].update(eligible=False, why=["config-differs", "replication-off"], config_version=None)
-    row = typed("status").out.splitlines()[-2]
+    row = typed("status", "--verbose").out.splitlines()[-2]
     assert "; it has no database replica" in row
     assert row.split()[6] == "-"
 
@@ -105,13 +116,13 @@ def test_what_a_node_cannot_do_and_old_settings_are_told(daemon: Told, typed: Ty
     daemon.reply = copy.deepcopy(STATUS)
     daemon.reply["unusable"] = "corolistener.toml:3: not TOML"
     daemon.reply["nodes"][1].update(eligible=False, why=["cannot-serve"], unable="lock directory /tmp: Read-only file system")
-    lines = typed("status").out.splitlines()
+    lines = typed("status", "--verbose").out.splitlines()
     assert lines[-2].endswith("it cannot perform the master's duties: lock directory /tmp: Read-only file system")
     assert (
         "warning:      the daemon runs with the last good settings: corolistener.toml:3: not TOML [settings-unusable]" in lines
     )
     del daemon.reply["nodes"][1]["unable"]  # a daemon of an older version
-    assert typed("status").out.splitlines()[-2].endswith("it cannot perform the master's duties")
+    assert typed("status", "--verbose").out.splitlines()[-2].endswith("it cannot perform the master's duties")
 
 
 def test_every_code_of_the_core_has_words() -> None:

@@ -42,7 +42,7 @@ def read(room: Room, host: int) -> Reading:
     found = diagnosis_of(room.world.daemons[host])
     if not found["problems"]:
         return Reading(host, "", "")
-    problem, advice, *_ = status.status_lines(found)
+    _verdict, _blank, problem, advice, *_ = status.status_lines(found)
     return Reading(host, problem, advice.strip())
 
 

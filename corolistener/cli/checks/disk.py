@@ -62,7 +62,7 @@ def check_slots(found: Found) -> Iterator[Finding]:
 def arbiter_findings(status: "Status") -> Iterator[Finding]:
     """Report an arbiter that works."""
     if "arbiter" in status and status["arbiter"]["state"] in ("ready", "won"):
-        yield Finding(OK, TOPIC, f"arbiter: {health_text.describe_arbiter(status['arbiter'])}")
+        yield Finding(OK, TOPIC, f"tie-breaker: {health_text.describe_arbiter(status['arbiter'])}")
 
 
 def check_ballot_time(found: Found, status: "Status") -> Iterator[Finding]:

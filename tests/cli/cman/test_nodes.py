@@ -37,7 +37,7 @@ def test_colour(monkeypatch: pytest.MonkeyPatch, terminal: bool, no_color: str, 
 def test_the_quorum_device_is_node_0(typed: Type, root: Path) -> None:
     with simulated(str(root / "run"), "nodes 2 device=1", "boot", "settle"):
         assert typed("nodes", "-F", "id,type,votes").out == "0 M 1\n1 M 1\n2 M 1\n"
-        assert "3 of 3 expected, this node has 1, quorum 2\n" in typed("status").out
+        assert "3 of 3 expected, this node has 1, quorum 2\n" in typed("status", "--verbose").out
 
 
 def test_status_says_what_a_disallowed_node_waits_for(typed: Type, root: Path) -> None:

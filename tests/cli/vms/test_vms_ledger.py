@@ -135,7 +135,8 @@ def test_a_daemon_that_knows_no_panic_has_none(typed: Type, daemon: Told) -> Non
 
 
 def facts(**changes: Any) -> dict[str, str]:
-    return dict(status.labelled_facts({**copy.deepcopy(STATUS), "problems": [], **changes}))
+    told = {**copy.deepcopy(STATUS), "problems": [], **changes}
+    return dict([*status.main_facts(told), *status.internal_facts(told)])
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def frame(teller, node):
 def lines(teller, node):
     told = frame(teller, node)
     found = [each["text"] for each in find_problems(told) if "disk" in each["text"]]
-    return [text for label, text in status_verb.labelled_facts(told | {"problems": []}) if label == "disk"] + found
+    return [text for label, text in status_verb.internal_facts(told | {"problems": []}) if label == "disk"] + found
 
 
 def test_a_heartbeat_from_before_the_promise_gives_no_lease():

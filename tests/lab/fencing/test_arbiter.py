@@ -87,7 +87,7 @@ def test_a_split_has_one_winner_that_suspends_nothing():
     """The loser must answer on the disk before its watchdog resets it, even if the lab's machine stalls that disk."""
     with pair(fencing={"watchdog_timeout_ms": 30_000}) as made:
         n1, n2 = made.cluster.nodes
-        assert "arbiter: either half can win a split" in n2.cli("check", check=False).stdout
+        assert "tie-breaker: the heartbeat disk is ready" in n2.cli("check", check=False).stdout
         n2.cut()
         goes_on(made, n1)
         assert (made.proofs(n2), noted(n1, "lease-ended")) == ({"disk"}, [])
@@ -225,7 +225,7 @@ def test_the_loss_of_the_disk_stops_neither_two_nodes_nor_a_winner():
         disk.set(Manner.FAILS, n1)
         disk.set(Manner.HANGS, n2)
         wait_for(lambda: state(n1) == state(n2) == "not-ready", "both say that no half could win")
-        assert "arbiter is not ready: not every half can win a split" in n1.cli("check", check=False).stdout
+        assert "the tie-breaker is not ready: the loss of half" in n1.cli("check", check=False).stdout
         stays(lambda: [made.witness.running_on(name) for name in BOTH] == [["n1"], ["n2"]], "the VMs stay", seconds)
         disk.set(Manner.WORKS, n1, n2)
         ready(n1, n2)

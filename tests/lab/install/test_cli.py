@@ -117,8 +117,8 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
         ["left", "-", "99"],
         ["joined", "S", "98"],
     ]
-    text = n4.cli("status").stdout
-    assert text.startswith("error:")
+    text = n4.cli("status", "--verbose").stdout
+    assert text.startswith("In trouble: ")
     assert "\nthis node has no quorum: what follows is what it last knew\n" in text
     assert "NOT quorate" in text
     assert "no master" in text
@@ -139,14 +139,14 @@ def test_status_shows_the_prefix_that_the_cloud_ip_has(make_cluster) -> None:
 def test_status(seed: Cluster) -> None:
     """The text output agrees with the JSON output."""
     n4, n8 = seed.node(4), seed.node(8)
-    text = n4.cli("status").stdout
+    text = n4.cli("status", "--verbose").stdout
     assert re.search(r"^node: +no name, id 4, 172\.31\.223\.47$", text, re.MULTILINE)
-    assert re.search(r"^cluster: +VMmanager, quorate$", text, re.MULTILINE)
+    assert re.search(r"^cluster: +VMmanager, quorate; 3 of 3 nodes are members$", text, re.MULTILINE)
     assert re.search(r"^role: +master$", text, re.MULTILINE)
     assert re.search(r"^cloud IP: +172\.31\.223\.100/24 on vmbr0, held here$", text, re.MULTILINE)
     assert re.search(r"^service: +running, lock files: service, relocated$", text, re.MULTILINE)
     assert re.search(r"^config: +version 1 \([0-9a-f]{8}\) is in force$", text, re.MULTILINE)
-    text = n8.cli("status").stdout
+    text = n8.cli("status", "--verbose").stdout
     assert re.search(r"^role: +slave, the master is node 4$", text, re.MULTILINE)
     assert "not held here" in text
     found = status(n4)
@@ -372,7 +372,7 @@ def test_the_group_may_read(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster, settings={**FENCING, "control": {"group": "nogroup"}})
     node = cluster.node(8)
     assert node.run([*NOBODY, *daemon_argv("-l")]).stdout == LIST
-    assert "the master is node 4" in node.run([*NOBODY, *daemon_argv("status")]).stdout
+    assert "the master is node 4" in node.run([*NOBODY, *daemon_argv("status", "--verbose")]).stdout
     node.path(SETTINGS).chmod(0o600)  # as `check` advises if there are passwords of fence agents in it
     for words in (["-l"], ["status"]):
         assert "172.31.223.48" in node.run([*NOBODY, *daemon_argv(*words)]).stdout

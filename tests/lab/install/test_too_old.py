@@ -91,7 +91,7 @@ def test_a_downgraded_node_is_named_and_joins_after_its_upgrade(machine_can: Non
         await_members(n1, n2)
         n1.cli("vm", "migrate", "web", "--to", "n2", timeout=120)
         stays(lambda: not has_lease(n3), "n3 gets no lease", 8, every=0.5)
-        shown = n1.cli("status", check=False).stdout
+        shown = n1.cli("status", "--verbose", check=False).stdout
         print(shown)
         assert "n3 runs a release before 0.7.0" in shown
         assert shown.rstrip().endswith("its release is too old")

@@ -192,7 +192,7 @@ def test_a_member_that_cannot_store(make_cluster: MakeCluster) -> None:
         wait_for(lambda each=each: obstacles(each, n8) == ["config-differs"], f"{each.name} knows it")  # type: ignore[misc]
     wait_for(lambda: has(n8), "n8 has logged why")
     assert everything(n4)
-    assert "its corosync.conf differs from the cluster's" in n2.cli("status").stdout
+    assert "its corosync.conf differs from the cluster's" in n2.cli("status", "--verbose").stdout
 
     shell(n8, "rm /etc/corosync/fill")
     wait_for(lambda: not any(obstacles(each, n8) for each in cluster.nodes), "n8 catches up by itself", limit=120)

@@ -38,7 +38,7 @@ def test_a_converted_cluster_starts_and_is_administered(make_cluster: MakeCluste
     n1.start_corosync()
     n1.start_daemon()
     assert n1.cli("wait").stdout.endswith("this node is a member of alpha, which has no quorum: 1 of 4 votes\n")
-    assert "1 of 4 expected, this node has 1, quorum 3, Activity blocked" in n1.cli("status").stdout
+    assert "1 of 4 expected, this node has 1, quorum 3, Activity blocked" in n1.cli("status", "--verbose").stdout
     assert "only a part with quorum may change votes" in refused(n1, "expected", "1")
     assert "permission denied" in refused(n1, "wait", user="nobody")
     assert quorate.poll() is None

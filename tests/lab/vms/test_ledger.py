@@ -157,7 +157,7 @@ def test_a_full_disk_acknowledges_nothing_and_catches_up_when_there_is_room(clus
     here, there = status(n8)["ledger"], status(n2)["ledger"]
     assert (here["version"], here["committed"], there["committed"]) == (there["version"], True, True)
     assert here["stored"] == ".".join(map(str, before))
-    assert f"on this node's disk is version {here['stored']}" in n8.cli("status").stdout
+    assert f"on this node's disk is version {here['stored']}" in n8.cli("status", "--verbose").stdout
     n8.run(["rm", "/var/lib/corolistener/fill"])
     agreed(cluster.nodes, before)
     assert status(n8)["ledger"]["stored"] == there["version"]

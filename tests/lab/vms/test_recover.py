@@ -60,7 +60,7 @@ def test_one_of_three_nodes_goes_on_by_the_operators_word() -> None:
         wait_for(lambda: not status(n1)["quorate"], "the survivor has no quorum")
         assert recover(n1, n2, n3)["vms"] == ["web"]
         serves(made, n1, "web")
-        assert "recovered without n2 and n3" in n1.cli("status").stdout
+        assert "recovered without n2 and n3" in n1.cli("status", "--verbose").stdout
         made.power.switch_on(n2)
         wait_for(lambda: without(n1) == without(n2) == [3], "n2 has its vote back")
         assert noted(n1, "disallowed", node=2)

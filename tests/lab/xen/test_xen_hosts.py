@@ -138,7 +138,7 @@ def live_migration(story):
 def loss_of_quorum(story):
     """Before the cut, libvirt is made to believe that the guest is paused. It would answer a suspend without doing anything."""
     x1, x2 = story.x1, story.x2
-    story.until(lambda: "either half can win" in x1.attempt("corolistener status")[1], "the disk is the arbiter")
+    story.until(lambda: "the heartbeat disk is ready" in x1.attempt("corolistener status")[1], "the disk is the arbiter")
     x2.run("virsh suspend web; xl unpause web")
     story.counts(2)
     for host, other in ((x1, x2), (x2, x1)):
