@@ -23,10 +23,10 @@ from corolistener.cli.common.parser import (
     Parser,
     _complaints,
     complain,
-    did_you_mean,
     interruptible,
 )
 from corolistener.cli.common.printing import filtered_output
+from corolistener.cli.common.suggestions import suggest_verb
 from corolistener.errors import ConfigError, CorolistenerError
 
 ABOUT = """\
@@ -40,7 +40,7 @@ corolistener(8)."""
 
 GROUPS = {
     "everyday": {
-        "status": "show what is wrong and what to do, and the state of this node",
+        "status": "show whether all is well, what is wrong, and what to do",
         "top": "show nodes, service, VMs with problems and the last events on one screen",
         "vm": "list, show, start, stop, migrate or relocate VMs; set the policy of a VM",
         "mirror": "disks with a copy on two hosts: list, create, grow, remove, repair, discard",
@@ -145,7 +145,7 @@ def _dispatch_command(args: argparse.Namespace) -> int:
         complain(f"a verb is missing: {OVERVIEW}")
         return EX_USAGE
     if args.verb not in VERBS:
-        complain(f"unknown verb {args.verb!r}" + (did_you_mean(args.verb, LISTED) or f"; {OVERVIEW}"))
+        complain(f"unknown verb {args.verb!r}" + (suggest_verb("", args.verb, LISTED) or f"; {OVERVIEW}"))
         return EX_USAGE
     if args.verb == "status":
         return _run_status_with_fallback(args)

@@ -27,7 +27,7 @@ PROGRAM = Path(sys.executable).with_name("corolistener")
         (["statsu"], "unknown verb 'statsu'; did you mean 'status'?"),
         (["xyzzy"], "unknown verb 'xyzzy'; `corolistener --help` lists the verbs"),
         (["--jsno"], "unknown option '--jsno'; did you mean '--json'?"),
-        (["-x"], "unknown option '-x'\n"),
+        (["-x"], "unknown option '-x'; see `corolistener --help`\n"),
         (["status", "--jso"], "unknown option '--jso'; did you mean '--json'?"),
         (["status", "now"], "unknown word 'now'"),
         (["config", "pish"], "unknown verb 'pish'; did you mean 'push'?"),

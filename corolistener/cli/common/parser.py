@@ -6,10 +6,13 @@ import difflib
 import re
 import signal
 import sys
+import textwrap
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NoReturn
 
+from corolistener.cli.common import suggestions
+from corolistener.cli.common.help_texts import HELP
 from corolistener.cli.common.printing import make_printable
 from corolistener.cli.common.run_directory import PATH
 from corolistener.settings.words import means_no_value, parse_duration, parse_list
@@ -17,16 +20,42 @@ from corolistener.wire import redact
 
 EX_USAGE, EX_CONFIG = 2, 78
 PROGRAM = "corolistener"
+EXAMPLES = "examples:"
 CONFIG = "--config"
 """The --config option may be repeated, because both a wrapper script and its user may pass it. Other options with a
 value may be given only once."""
+
+
+class _Paragraphs(argparse.HelpFormatter):
+    """Wraps each paragraph of a description by itself, and leaves examples as they are."""
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:
+        if text.startswith(EXAMPLES):
+            return text
+        paragraphs = (" ".join(paragraph.split()) for paragraph in text.split("\n\n"))
+        return "\n\n".join(textwrap.fill(paragraph, width, break_on_hyphens=False) for paragraph in paragraphs)
+
+
+class _Subcommands(argparse._SubParsersAction):  # type: ignore[type-arg]
+    """Subcommands whose line in their verb's help is also their own description."""
+
+    def add_parser(self, name: str, **options: Any) -> Any:
+        if summary := options.get("description") or options.get("help"):
+            options["description"] = f"{summary[0].upper()}{summary[1:].removesuffix('.')}."
+        return super().add_parser(name, **options)
 
 
 class Parser(argparse.ArgumentParser):
     """An ArgumentParser that reports an error in one line, and suggests a similar valid word for a typo."""
 
     def __init__(self, prog: str, **options: Any) -> None:
+        options.setdefault("formatter_class", _Paragraphs)
         super().__init__(prog=prog, allow_abbrev=False, **options)
+        self.register("action", "parsers", _Subcommands)
+        self.command = prog.removeprefix(PROGRAM).strip()
+        if more := HELP.get(self.command):
+            self.description = f"{self.description}\n\n{more.guests}"
+            self.epilog = "\n".join([EXAMPLES, *(f"  {PROGRAM} {example}" for example in more.examples)])
         self.add_argument(
             CONFIG, metavar="FILE", default=argparse.SUPPRESS, help=f"read the settings from FILE instead of {PATH}"
         )
@@ -56,12 +85,27 @@ class Parser(argparse.ArgumentParser):
         if twice := next((name for name in self.option_strings(valued=True) if given[name] > 1 and name != CONFIG), None):
             self.error(f"{twice} is given twice")
         if unknown:
-            known = self.option_strings()
-            late = "--" in words and unknown[0].partition("=")[0] in known
-            mend = "; options must be before --" if late else did_you_mean(unknown[0], known)
-            kind = "option" if unknown[0].startswith("-") else "word"
-            self.error(f"unknown {kind} {unknown[0]!r}{mend}")
+            self._chosen_subcommand(args)._refuse_word(unknown[0], after_dashes="--" in words)
         return args
+
+    def _chosen_subcommand(self, args: argparse.Namespace) -> "Parser":
+        """Return the parser of the subcommand that was typed, or this parser if there is none."""
+        for action in self._actions:
+            if isinstance(action, _Subcommands) and (name := getattr(args, action.dest, None)):
+                chosen: Parser = action.choices[name]
+                return chosen._chosen_subcommand(args)
+        return self
+
+    def _refuse_word(self, word: str, after_dashes: bool) -> NoReturn:
+        """Exit with an error about a word that this command does not take. Suggest only its own options."""
+        known = list(self._option_string_actions)
+        see_help = f"; see `{self.prog} --help`"
+        if not word.startswith("-"):
+            self.error(f"unknown word {word!r}{see_help}")
+        if word.partition("=")[0] in known:
+            place = "before --" if after_dashes else f"after `{self.command}`"
+            self.error(f"unknown option {word!r}; options must be {place}")
+        self.error(f"unknown option {word!r}{suggestions.suggest_option(word, known) or see_help}")
 
     def option_strings(self, valued: bool = False) -> list[str]:
         """Return all options of this parser and its subcommands. If `valued` is set, return only the
@@ -76,7 +120,11 @@ class Parser(argparse.ArgumentParser):
         if action.choices is not None and value not in action.choices:
             known = [str(choice) for choice in action.choices]
             what = "verb" if isinstance(action, argparse._SubParsersAction) else "/".join(action.option_strings) or action.dest
-            self.error(f"unknown {what} {value!r}" + (did_you_mean(str(value), known) or f"; one of {', '.join(known)}"))
+            if what == "verb":
+                guess = suggestions.suggest_verb(self.command, str(value), known)
+            else:
+                guess = suggestions.suggest_spelling(str(value), known)
+            self.error(f"unknown {what} {value!r}" + (guess or f"; one of {', '.join(known)}"))
 
 
 def forbid_combination(parser: argparse.ArgumentParser, one: argparse.Action, *others: argparse.Action) -> None:
