@@ -1,6 +1,6 @@
 """What a client computes from the answer to `layout`."""
 
-from corolistener.answers.typed import Annotated, TypedDict
+from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 from corolistener.answers.vms import FromNode, Gap, LocalNetwork, Loss, Refusal, Unplaced
 
 
@@ -22,6 +22,13 @@ class Tolerance(TypedDict):
     short: Annotated[list[Shortfall], "The single losses after which VMs would not fit, the worst first."]
     blocked: Annotated[
         list[Loss], "A single loss after which the VMs might not start although they fit. Empty if none is known."
+    ]
+    one_more: NotRequired[
+        Annotated[
+            str,
+            "What `plan --any` says about one node more than `any`: no, not-known-yet or not-proven. "
+            "Missing if `any` is at least 1 and at least `tolerate`.",
+        ]
     ]
 
 

@@ -237,7 +237,7 @@ def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
 def describe_tolerance(found: Tolerance) -> str:
     """Return the losses that the cluster survives."""
     if not found["any"]:
-        return "perhaps not even the loss of one node; see `corolistener plan --any 1`"
+        return f"{render.describe_unmet_tolerance(found, 'the loss of a node')}; see `corolistener plan --any 1`"
     if not found["pinned"]:
         return format_loss_of(found["any"])
     if not found["covered"]:

@@ -164,7 +164,8 @@ def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
     held = names.join(hold_text.held_nodes(answers))
     for each in failover_obstacles(answers, names):
         remedy = f"repair the daemon on {held} first" if held else each.remedy
-        yield Fault(f"a failover is not certain: {each.text}", remedy, kind=each.kind)
+        headline = "a failover is not confirmed yet" if each.kind == "not-known-yet" else "a failover is blocked"
+        yield Fault(f"{headline}: {each.text}", remedy, kind=each.kind)
 
 
 def failover_obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -199,7 +200,8 @@ def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
     if mirrors.are_reports_awaited(answers):
         return
     if "tolerance" in answers and answers["tolerance"]["any"] < (wanted := answers["tolerance"]["tolerate"]):
-        text = f"the reserve is too small: it is not certain that all VMs survive {format_loss_of(wanted)} ([vms] tolerate)"
+        unmet = render.describe_unmet_tolerance(answers["tolerance"], format_loss_of(wanted))
+        text = f"the reserve is too small: {unmet} ([vms] tolerate)"
         yield Fault(text, f"see `corolistener plan --any {wanted}`")
 
 

@@ -6,6 +6,7 @@ from typing import Any
 from unicodedata import category, east_asian_width, normalize
 
 from corolistener.answers.changes import Changed
+from corolistener.answers.losses import Tolerance
 from corolistener.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
 from corolistener.wire.control.arguments import replace_control_characters
 
@@ -172,6 +173,12 @@ GAPS = {
     "mirror-behind": "VMs would have no disk, because a mirror has no current copy apart from that on NODES",
 }
 """What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
+NOT_SURVIVED = {
+    "no": "not all VMs would survive",
+    "not-known-yet": "it is not known yet whether all VMs would survive",
+    "not-proven": "it is not proven that all VMs would survive",
+}
+"""The start of a sentence for each `one_more` of a tolerance (text/tolerance). The loss follows."""
 THIRD_NODE = "corolistener join ADDRESS --vms none"
 GAP_REMEDIES = {
     "disarmed": "run `corolistener arm`",
@@ -234,6 +241,11 @@ AWAITS = {
 def describe(words: dict[str, str], code: object) -> str:
     """Return the description of a code. An unknown code, such as one from a newer daemon, is returned unchanged."""
     return words.get(str(code), str(code))
+
+
+def describe_unmet_tolerance(found: Tolerance, loss: str) -> str:
+    """Return that the VMs do not survive `loss`, as definitely as `plan --any` says it."""
+    return f"{NOT_SURVIVED[found.get('one_more', 'not-proven')]} {loss}"
 
 
 def describe_master_obstacle(node: Node, code: str) -> str:

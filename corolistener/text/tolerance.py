@@ -19,7 +19,7 @@ def compute_summary(answer: Layout) -> Tolerance:
     pinned = layout.pinned_vms()
     survived = losses.count_survivable_losses(layout, pinned, answer["bearable"], WORK)
     short = {} if survived else losses.shortfalls_by_node(layout, pinned)
-    return {
+    summary: Tolerance = {
         "any": survived,
         "tolerate": answer["tolerate"],
         "load_percent": layout.load_without_biggest_percent(pinned),
@@ -28,6 +28,19 @@ def compute_summary(answer: Layout) -> Tolerance:
         "blocked": [] if answer["bearable"] else [{"lose": answer["lose"], "gaps": answer["gaps"]}],
         "short": [{"node": node, "vms": short[node]} for node in sorted(short, key=lambda node: (-short[node], node))],
     }
+    if survived < max(1, answer["tolerate"]):
+        summary["one_more"] = _classify_refusal(evaluate_losses(answer, survived + 1))
+    return summary
+
+
+def _classify_refusal(found: AnyLosses) -> str:
+    """Return how definite it is that the VMs do not survive these losses. `plan` and `status` both ask this."""
+    gaps = [each["why"] for each in found["gaps"]]
+    if found["fits"] and gaps == ["not-known-yet"]:
+        return "not-known-yet"
+    if gaps or found["owed"] or found["waiting"]:
+        return "no"
+    return "not-proven"
 
 
 def evaluate_losses(answer: Layout, count: int) -> AnyLosses:
@@ -94,9 +107,10 @@ def _verdict_line(found: AnyLosses) -> str:
     if found["possible"]:
         how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
         return f"yes: the {'other ' * bool(found['pinned'])}VMs survive {loss} ({how})"
-    if found["fits"] and [each["why"] for each in found["gaps"]] == ["not-known-yet"]:
+    refusal = _classify_refusal(found)
+    if refusal == "not-known-yet":
         return f"not known yet: the cluster may not survive {loss} (a node has not yet examined what the VMs need)"
-    if found["gaps"] or found["owed"] or found["waiting"]:
+    if refusal == "no":
         return f"no: the cluster does not survive {loss} (the search was {'not ' * (not found['exhaustive'])}exhaustive)"
     return f"not proven: the cluster may not survive {loss} (no bad case was found, but the search was not exhaustive)"
 

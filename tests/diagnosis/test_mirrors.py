@@ -66,7 +66,7 @@ def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
     teller.play(["kill n2", "advance 30s"])
     (group,) = group_by_cause(diagnosis_of(teller.w.daemons[1])["problems"])
     assert [each["code"] for each in group.consequences].count("failover-blocked") == 2
-    assert list(group.text_lines()).count("- a failover is not certain [failover-blocked]") == 1
+    assert list(group.text_lines()).count("- a failover is blocked [failover-blocked]") == 1
 
 
 @pytest.mark.parametrize("delay", ["1s", "4s"])

@@ -34,7 +34,7 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             cluster.play("agent n1 fails", "kill n1", "advance 10s")
             web.shows("/", "is lost", "2 VMs are down", "no proof yet", "ongoing")
             web.shows("/vm?name=web", "waiting for proof", "corolistener fence --confirm n1")
-            web.shows("/plan", "Choose one or more nodes", "a failover is not certain")
+            web.shows("/plan", "Choose one or more nodes", "a failover is blocked")
             assert "big" not in web.shows("/vms?state=troubled", "web", "db").text
             assert "web" not in web.shows("/vms?name=BI", "big").text
             cluster.play("fence --confirm n1 at n2", "advance 30s")

@@ -50,7 +50,9 @@ def test_no_view_promises_a_failover_that_no_node_could_serve(typed: Type, scene
     assert typed("plan", "--lose", "1").status == 0
     scene.play("fault read-only n2", "fault read-only n3", "advance 15s")
     assert (typed("plan", "--lose", "1").status, typed("plan", "--any", "1").status) == (1, 1)
-    assert "[failover-blocked]" in typed("status").out
+    shown = typed("status").out
+    assert "a failover is blocked" in shown
+    assert "tolerates:    not all VMs would survive the loss of a node" in shown
 
 
 def test_the_plan_asks_again_while_the_answer_is_not_known_yet(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -66,6 +68,7 @@ def test_a_search_that_is_too_large_says_so(typed: Type, scene: Scene, monkeypat
     monkeypatch.setattr(tolerance, "WORK", 0)
     done = typed("plan", "--any", "1")
     assert (done.status, done.out.splitlines()[-1].startswith("not proven: ")) == (1, True)
+    assert "tolerates:    it is not proven that all VMs would survive" in typed("status").out
 
 
 def test_a_start_is_refused_until_the_operator_overrides(typed: Type, scene: Scene, root: Path) -> None:
@@ -78,7 +81,7 @@ def test_a_start_is_refused_until_the_operator_overrides(typed: Type, scene: Sce
         assert hook.request("may-start", {"vm": "spare"})["why"].startswith(LOSES)
     done = typed("vm", "start", "spare", "--overcommit")
     assert (done.status, done.err) == (0, f"corolistener: warning: {LOSES}\n")
-    assert "[reserve-too-small]" in typed("status").out
+    assert "not all VMs would survive the loss of any node ([vms] tolerate) [reserve-too-small]" in typed("status").out
     assert checked(typed) == ["warning"]
     done = typed("plan", "--any", "1")
     assert (done.status, "spare  n1    not enough memory (2 nodes)" in done.out) == (1, True)
@@ -97,6 +100,7 @@ def test_each_command_has_the_override(typed: Type, scene: Scene) -> None:
 def test_vms_of_a_lost_node_count_against_the_answer(typed: Type, scene: Scene) -> None:
     scene.play("kill n3", "advance 5s")
     assert "still on a node that is lost already: web\n" in typed("plan", "--any", "1").out
+    assert "tolerates:    not all VMs would survive" in typed("status").out
     scene.play("kill n2", "advance 10s")
     assert "nothing can be planned" in typed("plan", "--any", "1").err
     assert "tolerates" not in typed("status").out

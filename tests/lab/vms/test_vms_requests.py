@@ -90,7 +90,7 @@ def test_a_vm_is_relocated_stopped_and_started() -> None:
         n1.cli("maintenance", "n2", "on")
         assert "--overcommit does it anyway" in refused(n2, "maintenance", "n3", "on"), "web would have no node left"
         assert "warning: " in n2.cli("maintenance", "n3", "on", "--overcommit").stderr
-        assert "not certain that all VMs survive" in n2.cli("check", check=False).stdout
+        assert "not all VMs would survive" in n2.cli("check", check=False).stdout
         for node in (n2, n3):
             n1.cli("maintenance", node.name, "off")
 
