@@ -223,7 +223,7 @@ def _xapi_no_disk(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers.get("xapi_diskless"):
         text = "there is no heartbeat disk: the state file has no room for it, so a lost host cannot give the proof `disk`"
         if len(answers["nodes"]) % 2 == 0:
-            text += ", and the disk is no arbiter between equal halves"
+            text += ", and the disk is no tie-breaker between equal halves"
         yield Fault(text, "to get one, enable HA with a heartbeat SR on LVM, or set [disk] device")
 
 

@@ -321,7 +321,7 @@ CATALOGUE: dict[str, Entry] = {
         "Stop any other quorum device, such as corosync-qdevice, and restart corosync on this node.",
         fields=("why",),
     ),
-    "arbiter-free": Entry(INFO, "The nodes that this node had left out are in sync again. Either half can win the next split."),
+    "arbiter-free": Entry(INFO, "The nodes that this node had left out are in sync again. The tie-breaker is ready again."),
     "arbiter-refused": Entry(
         WARNING,
         "The members are half of the cluster, and the heartbeat disk does not give them its vote. They have no quorum.",

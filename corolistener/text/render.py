@@ -94,7 +94,7 @@ XAPI = {
     "offline": "offline: xapi has not started HA on this host",
     "starting": "starting: this host waits to join the liveset",
     "online": "online: this host is in the liveset",
-    "disarmed": "disarmed: this host is never fenced, so its VMs are not restarted if it fails",
+    "disarmed": "disarmed: this host is never fenced, so its VMs do not fail over",
     "fencing": "fencing: this host is about to be reset",
     "stopped": "stopped: xapi has ended HA on this host",
     "excluded": "excluded: xapi has taken this host out of the liveset",
@@ -147,7 +147,7 @@ DISARMED = {
 }
 """The text for each step of a node after `disarm` (core/model/arming)."""
 GAPS = {
-    "disarmed": "nothing would be restarted, because the cluster is disarmed and protects no VM",
+    "disarmed": "no VM would fail over, because the cluster is disarmed and protects no VM",
     "no-quorum": "the nodes that are left would have no quorum, and nothing would be started",
     "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES",
     "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote",
@@ -155,8 +155,8 @@ GAPS = {
     "state-disk": "no VM might start, because NODES cannot write to the state directory",
     "old-release": "half of the nodes could not go on alone",
     "not-in-sync": "the ledger would not let NODES go on alone yet",
-    "link-dead": "nothing would be taken over, because NODES cannot tell a lost node from its own dead public link",
-    "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node",
+    "link-dead": "nothing would fail over, because NODES cannot tell a lost node from its own dead public link",
+    "no-agent": "nothing would fail over without an operator, because no timeout is a proof with two_node",
     "no-proof": "the failover would wait for an operator, because nothing could prove that a lost node is off",
     "no-replica": "the service would stay down, because no other node has the database",
     "no-standby": "the database's commits would hang until a standby is back",
@@ -167,7 +167,7 @@ GAPS = {
     "no-definition": "a VM might not start, because its stored definition is missing on NODES",
     "finding": "the failover might fail, because `check` has found a fault on NODES",
     "not-known-yet": "it is not known yet whether the VMs could start on NODES",
-    "panic": "no VM would be restarted, because the cluster is in a panic",
+    "panic": "no VM would fail over, because the cluster is in a panic",
     "no-master": "the service would stay down, because no node that is left (NODES) could run it as master",
     "hold-ends": "the hold of NODES would end, and a watchdog would stop the VMs there too",
     "mirror-behind": "VMs would have no disk, because a mirror has no current copy apart from that on NODES",

@@ -178,12 +178,12 @@ def _node_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
 def _relocation_problems(vm: Vm) -> Iterator[str]:
     """Yield the reasons why the VM, as currently defined, cannot start on another node."""
     if unkept := vm["unkept"]:
-        elsewhere = "another node would start it from an older definition" if vm["definition"] else "not relocatable"
+        elsewhere = "another node would start it from an older definition" if vm["definition"] else "cannot fail over"
         yield f"{elsewhere}: its definition cannot be stored: {unkept}"
     if bound := vm["bound"]:
-        yield f"not relocatable: no other node has {bound}"
+        yield f"cannot fail over: no other node has {bound}"
     if vm["local"]:
-        yield "not relocatable: no other node can access " + ", ".join(vm["local"])
+        yield "cannot fail over: no other node can access " + ", ".join(vm["local"])
 
 
 def explain_why_down(vm: Vm) -> str:

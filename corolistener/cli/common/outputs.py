@@ -140,7 +140,7 @@ class Disk(TypedDict):
     slots: Annotated[int, "Number of all slots."]
     problem: Annotated[str, "Why this node must not use the disk, or an empty string."]
     nodes: Annotated[list[DiskSlot], "The slots in use."]
-    holders: Annotated[list[int], "The nodes that have won the arbiter's vote."]
+    holders: Annotated[list[int], "The nodes that have won the heartbeat disk's vote."]
     without: Annotated[list[int], "The nodes that they leave out. These cannot go on alone."]
 
 

@@ -139,7 +139,7 @@ def _choose_heartbeat_share(storages: Iterable[str]) -> tuple[Formatting | None,
         try:
             formatting.require_formattable(force=False)
         except (RequestRefused, EffectError) as error:
-            lines.append(f"make no heartbeat file in {directory}: {error.why}")
+            lines.append(f"make no heartbeat disk in {directory}: {error.why}")
         else:
             return formatting, [f"{describe_formatting(formatting)}; `--disk none` makes none"]
     return None, [*lines, "  `corolistener disk format DIRECTORY` adds one later"] if lines else []
@@ -154,7 +154,7 @@ def _unconfirmed_error(formatting: Formatting) -> RequestRefused:
 def describe_formatting(formatting: Formatting) -> str:
     """Return what formatting will do, for the question to the user."""
     if formatting.new:
-        return f"create the heartbeat file {formatting.path}"
+        return f"create the heartbeat disk {formatting.path}"
     lost = f", and destroy what it holds: {formatting.found}" if formatting.found else ""
     return f"format {formatting.path} as the heartbeat disk{lost}"
 
@@ -199,9 +199,9 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
         if any(cell.claim is not None for cell in cells):
             won, lost = (", ".join(vm_text.node_name(names, node) for node in half) for half in (winners, without))
             print(
-                replace_control_characters(f"arbiter: held by {won}, without {lost}")
+                replace_control_characters(f"tie-breaker: held by {won}, without {lost}")
                 if winners
-                else "arbiter: no half has the vote"
+                else "tie-breaker: no half has the vote"
             )
     if problem:
         complain(f"{path}: {problem}")

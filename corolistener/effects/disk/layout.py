@@ -143,7 +143,7 @@ def decode_slot_table(image: Image, layout: Layout, path: str) -> Table:
         raise EffectError(path, "its table of slots is damaged: `corolistener disk format DEVICE --force` makes a new one")
     if image.inode and table.inode not in (0, image.inode):  # on a copy, each half could win the arbiter's vote
         mend = "mount the share, or make this file the heartbeat disk with `corolistener disk format DEVICE --force`"
-        raise EffectError(path, f"it is a copy of the heartbeat file, or was restored: {mend}")
+        raise EffectError(path, f"it is a copy of the heartbeat disk, or was restored: {mend}")
     return table
 
 

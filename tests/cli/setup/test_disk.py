@@ -159,11 +159,11 @@ def init_on(typed, storages, *more):
 
 def test_init_plans_a_heartbeat_file_on_the_first_share_unless_told_not_to(typed, root, share):
     got = init_on(typed, f"/dev/vg0,rbd,{root},{share}", "--dry-run")
-    assert f"create the heartbeat file {share}/.corolistener/heartbeat-" in got.out
+    assert f"create the heartbeat disk {share}/.corolistener/heartbeat-" in got.out
     assert f"device {share}/.corolistener/heartbeat-" in got.out
     assert ".corolistener/" not in init_on(typed, str(share), "--dry-run", "--disk", "none").out
     got = init_on(typed, str(root), "--dry-run")
-    assert (got.status, f"make no heartbeat file in {root}: {root} is a local directory" in got.out) == (0, True)
+    assert (got.status, f"make no heartbeat disk in {root}: {root} is a local directory" in got.out) == (0, True)
     assert not list(share.iterdir())
 
 

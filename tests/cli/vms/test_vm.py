@@ -510,13 +510,13 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     scene.play("lacks n2 bridge:vmbr9", "vm create big needs=bridge:vmbr9 memory=1G on n1", "settle")
     shown = typed("vm", "show", "big").out
     assert "cannot start: on n2 without bridge vmbr9\n" in shown
-    assert "not relocatable" not in shown
+    assert "cannot fail over" not in shown
     done = typed("vm", "migrate", "big", "--to", "n2")
     assert done.err == "corolistener: big does not fit on n2: missing there: bridge vmbr9\n"
     scene.play("lacks n3 bridge:vmbr9", "advance 2s")
-    assert "not relocatable: no other node has bridge vmbr9" in typed("vm", "list").out
+    assert "cannot fail over: no other node has bridge vmbr9" in typed("vm", "list").out
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
-    assert "warning:      big on n1 is not protected: not relocatable: no other node has" in typed("status").out
+    assert "warning:      big on n1 is not protected: cannot fail over: no other node has" in typed("status").out
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
     with connect_admin(str(root / "run")) as daemon:
         (found,) = vms.check_vm_requirements(Found(Settings(), None, None, None, fetch_diagnosis(daemon.request)))

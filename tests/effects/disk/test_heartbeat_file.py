@@ -81,7 +81,7 @@ def test_a_copy_is_not_written_until_it_is_formatted(tmp_path, beat):
     beat(1), beat(2)
     os.replace(shutil.copy(path, tmp_path / "copy"), path)
     before = path.read_bytes()
-    with pytest.raises(EffectError, match="it is a copy of the heartbeat file"):
+    with pytest.raises(EffectError, match="it is a copy of the heartbeat disk"):
         beat(1)
     assert path.read_bytes() == before
     formatted(path)

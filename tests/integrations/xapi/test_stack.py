@@ -103,7 +103,7 @@ def test_a_pool_does_without_the_disk_and_its_arbiter_while_the_state_file_has_n
             status = json.loads(typed("status", "--json").out)
             assert (status["xapi"], [each["code"] for each in status["problems"]]) == ("online", ["xapi-no-disk"] * diskless)
             assert ("arbiter" in status, "disk" in status["nodes"][0]) == (not diskless, not diskless)
-            assert ("no arbiter between equal halves" in typed("check").out) == diskless
+            assert ("no tie-breaker between equal halves" in typed("check").out) == diskless
 
 
 @pytest.mark.parametrize(("restart", "code"), [(False, "xapi-unchecked"), (True, "xapi-not-restarted")])
