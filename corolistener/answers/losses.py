@@ -1,7 +1,7 @@
 """What a client computes from the answer to `layout`."""
 
 from corolistener.answers.typed import Annotated, NotRequired, TypedDict
-from corolistener.answers.vms import FromNode, Gap, LocalNetwork, Loss, Refusal, Unplaced
+from corolistener.answers.vms import FromNode, Gap, LocalNetwork, Loss, Refusal, Unplaced, Unprotected
 
 
 class Shortfall(TypedDict):
@@ -60,3 +60,4 @@ class AnyLosses(TypedDict):
     waiting: Annotated[list[str], "VMs whose node is lost already."]
     pinned: Annotated[list[Pinned], "VMs that cannot fail over. They only count as load on their nodes."]
     local_networks: Annotated[list[LocalNetwork], "The networks of VMs that end at the host. They do not change `possible`."]
+    unprotected_by_node: Annotated[list[Unprotected], "The members' running unmanaged VMs. They do not change `possible`."]

@@ -203,12 +203,29 @@ class Unmanaged(TypedDict):
     node: Annotated[int | None, "Id of the VM's node. Null if this is the local node."]
 
 
+class UnprotectedVm(TypedDict):
+    """A running VM that the cluster neither restarts nor moves."""
+
+    name: Annotated[str, "Name of the VM."]
+    why: Annotated[str, "Why the VM is not managed."]
+
+
+class Unprotected(TypedDict):
+    """The running VMs of one node that are not managed. A node that certainly has no such VM has no entry."""
+
+    node: Annotated[int, "Id of the node."]
+    count: Annotated[int, "Number of these VMs, as far as they are known."]
+    vms: Annotated[list[UnprotectedVm], "The first 20 of them. A node with 0.7.0 may name fewer."]
+    unknown: Annotated[str, "Why the node may run more of them, or an empty string.", "text.vm_text.UNKNOWN_VMS"]
+
+
 class VmList(TypedDict):
     """The VMs of the cluster."""
 
     vms: Annotated[list[Vm], "The managed VMs, sorted by name."]
     nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
     unmanaged: Annotated[list[Unmanaged], "Unmanaged VMs on this node, and VMs that other nodes have stopped managing."]
+    unprotected_by_node: Annotated[list[Unprotected], "The running VMs of each node that are not managed."]
 
 
 class Notable(TypedDict):
@@ -226,6 +243,7 @@ class VmCounts(TypedDict):
     owed: Annotated[dict[str, int], "Number of VMs by problem.", "text.render.OWED"]
     misplaced: Annotated[int, "Number of VMs that run against `nodes`, `together` or `apart`."]
     unprotected: Annotated[int, "Number of VMs that run on the members and are not managed."]
+    unprotected_by_node: Annotated[list[Unprotected], "The running VMs of each node that are not managed."]
     notable: Annotated[list[Notable], "The VMs that need attention, by kind."]
     nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
 
@@ -323,6 +341,7 @@ class Layout(TypedDict):
     lose: Annotated[list[int], "A loss of one member more, for which they are not. Empty if the search reached its limit."]
     gaps: Annotated[list[Gap], "What would prevent or spoil the failover after that loss."]
     local_networks: Annotated[list[LocalNetwork], "The networks of VMs that end at the host."]
+    unprotected_by_node: Annotated[list[Unprotected], "The running VMs of each member that are not managed."]
 
 
 class Stall(TypedDict):
@@ -343,6 +362,7 @@ class Plan(TypedDict):
     gaps: Annotated[list[Gap], "What would keep the other nodes from carrying out the plan by themselves."]
     endurance: Annotated[Endurance | None, "The figures for these nodes and their VMs. Null for a drain, or without a VM."]
     local_networks: Annotated[list[LocalNetwork], "The networks that end at the host, and that a VM would leave or enter."]
+    unprotected_by_node: Annotated[list[Unprotected], "The unmanaged VMs that would be left. They change no exit status."]
     stall: NotRequired[Annotated[Stall, "For a loss: the VMs whose writes would be frozen. Missing if there are none."]]
 
 

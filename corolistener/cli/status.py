@@ -16,6 +16,7 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import fetch_diagnosis, healthy_duties, node_problem_level
 from corolistener.diagnosis.verdict import judge_cluster
+from corolistener.diagnosis.vms import count_unprotected, unknown_vm_lines
 from corolistener.text import database_text, failover_time, hold_text, mirror_text, node_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import replace_control_characters
 
@@ -221,12 +222,10 @@ def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     if "vms" in status and (states := status["vms"]["states"]):
         yield "VMs", ", ".join(f"{number} {state}" for state, number in sorted(states.items()))
     if "vms" in status and (count := status["vms"]["unprotected"]):
-        yield (
-            "not protected",
-            f"{vm_text.format_count(count)}, running but unmanaged; `corolistener vm list` on its node says why",
-        )
+        yield "unmanaged", f"{vm_text.format_count(count)}, running and not protected"
+    yield from (("unmanaged", line) for line in unknown_vm_lines(status))
     if (found := status.get("tolerance")) is not None:
-        yield "tolerates", describe_tolerance(found)
+        yield "tolerates", describe_tolerance(found, count_unprotected(status))
         if found["load_percent"] is not None:
             yield "load", f"{found['load_percent']} % of the memory without the biggest node"
         times = status["failover"]["endurance"] if "failover" in status else None
@@ -234,15 +233,15 @@ def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
             yield "failover", f"the VMs of a dead node are restarted {failover_time.describe_restart_time(times)}"
 
 
-def describe_tolerance(found: Tolerance) -> str:
-    """Return the losses that the cluster survives."""
+def describe_tolerance(found: Tolerance, unprotected: int) -> str:
+    """Return the losses that the cluster survives. `unprotected`: the number of VMs that no other node would start."""
     if not found["any"]:
         return f"{render.describe_unmet_tolerance(found, 'the loss of a node')}; see `corolistener plan --any 1`"
-    if not found["pinned"]:
+    if not unprotected:
         return format_loss_of(found["any"])
     if not found["covered"]:
         return "no loss of a node with VMs: no VM can fail over"
-    return f"{format_loss_of(found['any'])}, except for {vm_text.format_count(len(found['pinned']))} that cannot fail over"
+    return f"{format_loss_of(found['any'])}, except for {vm_text.format_count(unprotected)} that cannot fail over"
 
 
 def _node_state_lines(status: Diagnosed) -> Iterator[str]:

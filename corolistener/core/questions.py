@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from corolistener.answers.drill import Prospect
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Balance, Failover, Forecast, LocalNetwork, Vms
+from corolistener.answers.vms import Balance, Failover, Forecast, LocalNetwork, Unprotected, Vms
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
 from corolistener.core.drill import orders as drill_orders
@@ -24,7 +24,7 @@ from corolistener.core.protocol.messages import SettingsReport
 from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
-from corolistener.core.status import rules, tolerance
+from corolistener.core.status import rules, tolerance, unprotected
 from corolistener.core.status.comparison import Comparison, compare_instances_with_ledger
 from corolistener.core.status.database import nodes_needing_operator
 from corolistener.core.status.failover import Bearable, survey_losses
@@ -261,6 +261,10 @@ class Questions:
     def layout_snapshot(self) -> tuple[Layout, Bearable, int]:
         """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""
         return *tolerance.snapshot_for_loss_search(self.state), self.state.config.vms.tolerate
+
+    def unprotected_vms(self) -> list[Unprotected]:
+        """Return the members' running VMs that are not managed."""
+        return unprotected.describe_nodes(self.state, self.state.group.present)
 
     def local_networks(self) -> list[LocalNetwork]:
         """Return the networks of VMs that end at the host."""

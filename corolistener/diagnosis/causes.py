@@ -30,9 +30,8 @@ class Circumstance(StrEnum):
 NO_ROOM = {"no-room-for-failover", "reserve-too-small"}
 NO_ARBITER = {"arbiter-not-ready", "failover-blocked/no-arbiter"}
 NO_SUCCESSOR = {"failover-blocked/no-master"}
-NO_TARGET = NO_ROOM | {"vms-unprotected/bound"}
 FEWER_NODES = {
-    *NO_TARGET,
+    *NO_ROOM,
     *NO_ARBITER,
     *NO_SUCCESSOR,
     "failover-blocked/no-quorum",
@@ -68,9 +67,7 @@ CAUSES = {
         NO_HEARTBEAT | {"storage-failed", "storage-slow", "vms-cut-off", "uplink-down", "cannot-be-master"},
     ),
     "no-quorum": Effects(NO_QUORUM),
-    "state-disk-failed": Effects(
-        NO_TARGET | {"failover-blocked/state-disk", "needs-operator/state-disk"}, {"cannot-be-master"}
-    ),
+    "state-disk-failed": Effects(NO_ROOM | {"failover-blocked/state-disk", "needs-operator/state-disk"}, {"cannot-be-master"}),
     "proof-missing": Effects(FEWER_NODES | TAKEOVER | {"vms-down/no-proof"}, OF_ABSENT_NODE),
     "node-absent": Effects(FEWER_NODES | TAKEOVER, OF_ABSENT_NODE),
     "no-lease": Effects(NO_LEASE),
@@ -78,14 +75,14 @@ CAUSES = {
     "mirror-disk-failed": Effects(ONE_COPY, {"mirror-frozen", "mirror-unusable", "mirror-apart", "storage-failed/mirrors"}),
     "storage-failed/mirrors": Effects(on_node={"mirror-apart"}),
     "storage-failed/everywhere": Effects(on_subject={"storage-failed"}),
-    "storage-failed": Effects(NO_TARGET, NO_HEARTBEAT | {"vms-down/storage", "vms-suspended/storage"}),
+    "storage-failed": Effects(NO_ROOM, NO_HEARTBEAT | {"vms-down/storage", "vms-suspended/storage"}),
     "heartbeat-disk-lost": Effects(NO_ARBITER, NO_HEARTBEAT),
-    "node-takes-no-vms/disk-lost": Effects(NO_TARGET, {"heartbeat-missing"}),
-    "node-takes-no-vms/hypervisor-silent": Effects(NO_TARGET, {"vms-in-doubt"}),
+    "node-takes-no-vms/disk-lost": Effects(NO_ROOM, {"heartbeat-missing"}),
+    "node-takes-no-vms/hypervisor-silent": Effects(NO_ROOM, {"vms-in-doubt"}),
     "storage-slow/heartbeat": Effects(NO_ARBITER, {"heartbeat-missing"}, {"storage-slow"}),
     "heartbeat-missing": Effects(NO_ARBITER),
     "arbiter-not-ready": Effects(NO_ARBITER),
-    "vms-cut-off": Effects(NO_TARGET),
+    "vms-cut-off": Effects(NO_ROOM),
     "cannot-be-master": Effects(NO_SUCCESSOR | {"no-master"}),
     "mirror-old-member": Effects({"mirror-frozen"}),
     "mirror-unreadable": Effects(ONE_COPY | {"mirror-missing"}),
@@ -99,7 +96,7 @@ CAUSES = {
     "mirror-behind": Effects(ONE_COPY),
     "disk-unusable": Effects({"failover-blocked/finding"}),
     "maintenance/leaving": Effects(on_node={"daemon-changing"}),
-    "maintenance": Effects(NO_TARGET),
+    "maintenance": Effects(NO_ROOM),
     Circumstance.ABSENCE: Effects(
         {
             "node-absent",

@@ -70,6 +70,7 @@ def vm_counts(told: Vms) -> VmCounts:
         "states": told["states"],
         "owed": told["owed"],
         "unprotected": told["unprotected"],
+        "unprotected_by_node": told["unprotected_by_node"],
         "misplaced": told["misplaced"],
         "nodes": told["nodes"],
         "notable": told["notable"],

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.diagnosis.causes import Folded, group_by_cause
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING
+from corolistener.diagnosis.vms import unknown_vm_lines
 from corolistener.text import render, vm_text
 
 OK = "ok"
@@ -60,8 +61,7 @@ def _reservations(status: Diagnosed, notes: list[Folded]) -> Iterator[str]:
     if "vms" not in status or "failover" not in status:
         yield "this node cannot tell whether the VMs would fail over"
         return
-    if count := status["vms"]["unprotected"]:
-        yield f"{vm_text.format_count(count)} {'is' if count == 1 else 'are'} not protected"
+    yield from unknown_vm_lines(status)
     if len(status["nodes"]) == 1:
         yield "a single node cannot fail over"
     elif status["vms"]["states"] and not ("tolerance" in status and status["tolerance"]["any"]):

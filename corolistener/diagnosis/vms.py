@@ -211,6 +211,36 @@ def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
         yield _group_fault(group, names, "starting")
 
 
+def count_unprotected(answers: Answers) -> int:
+    """Return how many VMs no other node would start: the running unmanaged VMs, and the pinned VMs."""
+    unmanaged = answers["vms"]["unprotected"] if "vms" in answers else 0
+    pinned = answers["tolerance"]["pinned"] if "tolerance" in answers else []
+    return unmanaged + len(pinned)
+
+
+def unknown_vm_lines(answers: Answers) -> list[str]:
+    """Return where `count_unprotected` may miss VMs. That is no problem of its own: the absent or silent node has one."""
+    found = answers["vms"]["unprotected_by_node"] if "vms" in answers else []
+    return list(vm_text.unknown_vm_lines(found, Names(answers).by_id))
+
+
+@rule("vms-unmanaged", NOTE)
+def _vms_unmanaged(answers: Answers, names: Names) -> Iterator[Fault]:
+    """A note, because a user may want such a VM, and a warning would send mails and raise alerts for ever."""
+    if "vms" not in answers or not (count := answers["vms"]["unprotected"]):
+        return
+    found = answers["vms"]["unprotected_by_node"]
+    headline = vm_text.describe_unprotected(found, names.by_id)
+    if not headline:  # an older daemon only counts them
+        headline = f"{vm_text.format_count(count)} {'is' if count == 1 else 'are'} not protected"
+    named = [vm for each in found for vm in each["vms"]]
+    text = f"{headline}: the cluster neither restarts nor moves an unmanaged VM"
+    if count == len(named) == 1:
+        text += f" ({named[0]['why']})"
+    remedy = LIST if count == len(named) else f"{LIST} on each node"
+    yield Fault(text, remedy, subject=vm_text.format_count(count))
+
+
 @rule("vms-pinned", NOTE)
 def _vms_pinned(answers: Answers, names: Names) -> Iterator[Fault]:
     if pinned := answers["tolerance"]["pinned"] if "tolerance" in answers else []:

@@ -81,6 +81,8 @@ def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
 
 def problem_link(problem: Problem, snapshot: Snapshot) -> str:
     """Return the address of the page that has more about a problem, or ''."""
+    if problem["code"] == "vms-unmanaged":
+        return "vms"
     if problem["code"].startswith("vms-") and problem["node"] is None:
         return f"vm?{urlencode({'name': problem['subject']})}" if problem["subject"] in snapshot.vms else "vms?state=troubled"
     if problem["node"] is not None and problem["node"] in snapshot.carriers:

@@ -60,6 +60,7 @@ GAUGES = {
     "node_memory_bytes": ("node", "Memory of the node."),
     "node_memory_free_bytes": ("node", "Memory that is free for more VMs. Negative if the node is overcommitted."),
     "node_vms": ("node", "VMs that should run on the node."),
+    "node_vms_unmanaged": ("node", "VMs that run on the node, and that the cluster neither restarts nor moves."),
     "node_mirror_copies": ("node state", "The node's copies of finished mirrors."),
     "node_mirror_resync_seconds": ("node", "The time that the slowest resync to the node still needs."),
     "mirror_verified_timestamp_seconds": ("mirror", "The day of the mirror's last complete scrub, as Unix time."),
@@ -326,7 +327,15 @@ def _carrier_samples(snapshot: Snapshot, names: Mapping[int, str]) -> Iterator[S
         yield "node_vms", label, each["vms"]
 
 
+def _unmanaged_samples(snapshot: Snapshot) -> Iterator[Sample]:
+    """A node whose VMs are unknown has no sample, because 0 would be a claim."""
+    counts = {each["node"]: None if each["unknown"] else each["count"] for each in snapshot.unprotected_by_node}
+    for node, name in vm_text.node_names(snapshot.carriers.values()).items():
+        yield "node_vms_unmanaged", [name], counts.get(node, 0)
+
+
 def _vm_samples(snapshot: Snapshot) -> Iterator[Sample]:
+    yield from _unmanaged_samples(snapshot)
     yield from (("vms", [state], snapshot.states.get(state, 0)) for state in dict.fromkeys((*STATES, *snapshot.states)))
     ages = snapshot.statistics["waiting_ms"] if snapshot.statistics is not None else {}
     waiting = defaultdict[str, list[int]](list, {reason: [] for reason in REASONS})

@@ -14,6 +14,8 @@ from corolistener.answers.history import Event, Incident
 from corolistener.answers.status import Status
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import healthy_duties
+from corolistener.diagnosis.verdict import judge_cluster
+from corolistener.diagnosis.vms import count_unprotected
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
@@ -151,7 +153,8 @@ class View:
         for each in answer.get("placements", ()):
             gains[each["to"]] = gains.get(each["to"], 0) + 1
         rows = [*answer.get("owed", ()), *answer.get("frozen", ()), *answer.get("placements", ())]
-        return {"lose": lose, "plan": plan, "gains": gains, "paged": self._paginate(rows)}
+        unmanaged = sum(each["count"] for each in answer.get("unprotected_by_node", ()))
+        return {"lose": lose, "plan": plan, "gains": gains, "unmanaged": unmanaged, "paged": self._paginate(rows)}
 
 
 PAGES: dict[str, Callable[[View], Awaitable[Data]]] = {
@@ -206,6 +209,7 @@ class Pages:
         texts = (database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text, cluster)
         self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in texts}
         self._templates.globals |= {"edition": edition, "Picture": Picture}
+        self._templates.globals |= {"count_unprotected": count_unprotected, "judge_cluster": judge_cluster}
         self._templates.filters |= {
             "said": _mark_up_commands,
             "ago": _format_age,

@@ -20,7 +20,7 @@ from corolistener.answers.losses import Tolerance
 from corolistener.answers.members import Info
 from corolistener.answers.statistics import Statistics
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Carrier, Failover, Unmanaged, Vm, VmCounts
+from corolistener.answers.vms import Carrier, Failover, Unmanaged, Unprotected, Vm, VmCounts
 from corolistener.client import ClientError, aio
 from corolistener.diagnosis.problems import find_problems, vm_counts
 from corolistener.effects.store.record import FAILURE, LOSS, OVER
@@ -87,6 +87,10 @@ class Snapshot:
         parts = {"info": self.info, "vms": self.summary, "tolerance": self.tolerance, "failover": self.failover}
         answers = cast(Answers, status | {key: part for key, part in parts.items() if part is not None})
         return {**answers, "problems": find_problems(answers)}
+
+    @property
+    def unprotected_by_node(self) -> Sequence[Unprotected]:
+        return self.summary["unprotected_by_node"] if self.summary is not None else ()
 
     @property
     def age_s(self) -> float:
@@ -198,7 +202,8 @@ class Watcher:
         standing = (status["quorate"], status["panic"], status.get("arbiter"), failed, nodes, time.monotonic() // RENEW_S)
         everything = self._record_basis("_refresh_vms", (debts, standing))
         if self._record_basis("ledger", self._revision) or everything:
-            await self._fetch_vm_list(daemon, None if everything else self._outdated_vms(news.get("changed")))
+            outdated = None if everything else self._outdated_vms(news.get("changed"))
+            await self._fetch_vm_list(daemon, outdated, status["node"]["id"])
 
     def _outdated_vms(self, changed: list[str] | None) -> set[str] | None:
         """Return the VMs to fetch, or None for all. Why a VM does not run can depend on any other VM."""
@@ -206,7 +211,7 @@ class Watcher:
         names = {*(changed or ()), *unwell}
         return names if changed is not None and len(names) <= NAMES_MOST else None
 
-    async def _fetch_vm_list(self, daemon: aio.Client, names: set[str] | None) -> None:
+    async def _fetch_vm_list(self, daemon: aio.Client, names: set[str] | None, me: int) -> None:
         # The daemon ignores `revision`. It keeps a cached answer from before the change from being returned.
         asked: dict[str, object] = {"most": PAGE, "revision": self._revision}
         vms, before = dict[str, Vm](), self.snapshot.vms
@@ -230,7 +235,7 @@ class Watcher:
             listed=True,
             vms=dict(sorted(vms.items())),
             carriers={each["id"]: each for each in summary["nodes"]},
-            unmanaged=summary["unmanaged"],
+            unmanaged=vm_text.list_unmanaged(summary["unmanaged"], summary["unprotected_by_node"], me),
             states=Counter(map(vm_text.state_word, vms.values())),
             revision=self.snapshot.revision + 1,
         )

@@ -68,6 +68,7 @@ def evaluate_losses(answer: Layout, count: int) -> AnyLosses:
             for name, why in sorted(pinned.items())
         ],
         "local_networks": answer["local_networks"],
+        "unprotected_by_node": answer["unprotected_by_node"],
     }
 
 
@@ -99,14 +100,16 @@ def report_lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
     if found["waiting"]:
         yield f"still on a node that is lost already: {vm_text.join_words(found['waiting'], vm_text.NAMED_MOST)}"
     yield from (vm_text.local_network_warning(each, names) for each in found["local_networks"])
-    yield _verdict_line(found)
+    yield "; ".join([_verdict_line(found), *vm_text.unprotected_lines(found["unprotected_by_node"], names)])
 
 
 def _verdict_line(found: AnyLosses) -> str:
     loss = format_loss_of(found["any"])
     if found["possible"]:
         how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
-        return f"yes: the {'other ' * bool(found['pinned'])}VMs survive {loss} ({how})"
+        other = "other " if found["pinned"] else ""
+        managed = "managed " if found["unprotected_by_node"] else ""
+        return f"yes: the {other}{managed}VMs survive {loss} ({how})"
     refusal = _classify_refusal(found)
     if refusal == "not-known-yet":
         return f"not known yet: the cluster may not survive {loss} (a node has not yet examined what the VMs need)"

@@ -14,6 +14,8 @@ from corolistener.answers.vms import (
     Placement,
     Refusal,
     Stall,
+    Unmanaged,
+    Unprotected,
     Vm,
     VmList,
 )
@@ -202,6 +204,65 @@ def status_line(vm: Vm, names: dict[int, str]) -> str:
     return f"{vm['name']} is {display_state(vm)} on {node_name(names, vm['node'])}" + (f"; {told}" if told else "")
 
 
+UNKNOWN_VMS = {"absent": "not a member", "unlisted": "no current list from the hypervisor"}
+"""The text for each reason why the unmanaged VMs of a node are unknown."""
+
+
+def join_unprotected(found: Unprotected, most: int = NAMED_MOST) -> str:
+    """Return a node's unmanaged VMs as `a and b` or `a, b and 3 more`, or as `2 VMs` if the node has not named them."""
+    shown = [each["name"] for each in found["vms"][:most]]
+    if not shown:
+        return format_count(found["count"])
+    if rest := found["count"] - len(shown):
+        shown.append(f"{rest} more")
+    return join_words(shown, len(shown))
+
+
+def describe_unprotected(found: Sequence[Unprotected], names: dict[int, str]) -> str:
+    """Return `a on n1 is not protected`, or `3 VMs are not protected (a and b on n1; c on n2)`; '' if no such VM is known."""
+    places = [f"{join_unprotected(each)} on {node_name(names, each['node'])}" for each in found if each["count"]]
+    count = sum(each["count"] for each in found)
+    if len(places) > 1:
+        more = "; ..." if len(places) > NAMED_MOST else ""
+        return f"{format_count(count)} are not protected ({'; '.join(places[:NAMED_MOST])}{more})"
+    if places:
+        return f"{places[0]} {'is' if count == 1 else 'are'} not protected"
+    return ""
+
+
+def unknown_vm_lines(found: Sequence[Unprotected], names: dict[int, str]) -> Iterator[str]:
+    """Yield on which nodes unmanaged VMs may run unseen, in one line for each reason."""
+    for why in sorted({each["unknown"] for each in found} - {""}):
+        nodes = join_words([node_name(names, each["node"]) for each in found if each["unknown"] == why], NAMED_MOST)
+        yield f"it is unknown which unmanaged VMs run on {nodes} ({render.describe(UNKNOWN_VMS, why)})"
+
+
+def unprotected_lines(found: Sequence[Unprotected], names: dict[int, str]) -> Iterator[str]:
+    """Yield what a verdict about these nodes must add."""
+    if known := describe_unprotected(found, names):
+        yield known
+    yield from unknown_vm_lines(found, names)
+
+
+def list_unmanaged(unmanaged: Sequence[Unmanaged], found: Sequence[Unprotected], me: int) -> list[Unmanaged]:
+    """Return the unmanaged VMs of the whole cluster, each once. `me` is the node that has answered."""
+    listed = {(each["node"] or me, each["name"]) for each in unmanaged}
+    rows = list(unmanaged)
+    for each in found:
+        node = each["node"]
+        rows += [Unmanaged(name=vm["name"], why=vm["why"], node=node) for vm in each["vms"] if (node, vm["name"]) not in listed]
+    return rows
+
+
+def unlisted_vm_lines(found: Sequence[Unprotected], names: dict[int, str], me: int) -> Iterator[str]:
+    """Yield which unmanaged VMs are missing from `list_unmanaged`."""
+    for each in found:
+        if each["node"] != me and (rest := each["count"] - len(each["vms"])):
+            node = node_name(names, each["node"])
+            yield f"not listed, and not protected: {format_count(rest)} on {node}; run `corolistener vm list` there"
+    yield from unknown_vm_lines(found, names)
+
+
 def table_lines(answer: VmList) -> Iterator[str]:
     """Yield one line per managed VM, then one line per unmanaged VM."""
     names = node_names(answer["nodes"])
@@ -328,13 +389,15 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     yield from (local_network_warning(each, names) for each in answer["local_networks"])
     stay = [(each["vm"], node_name(names, each["from"]), describe_refusals(each["refusals"])) for each in answer["owed"]]
     stay += [(each["vm"], node_name(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
+    for left in answer["unprotected_by_node"]:
+        stay += [(each["name"], node_name(names, left["node"]), f"unmanaged: {each['why']}") for each in left["vms"]]
     if stay:
         if len(rows) > 1:
             yield ""
         yield "would not be placed:"
         yield from render.table([("vm", "from", "why"), *stay])
     yield from mirror_forecast_lines(answer)
-    yield _forecast_verdict(answer, gaps, without)
+    yield "; ".join([_forecast_verdict(answer, gaps, without), *unprotected_lines(answer["unprotected_by_node"], names)])
 
 
 def _forecast_verdict(answer: Forecast, gaps: list[Gap], without: str) -> str:
@@ -344,8 +407,11 @@ def _forecast_verdict(answer: Forecast, gaps: list[Gap], without: str) -> str:
     if gaps and not stale:
         without = "once that is mended"
     placed = len(answer["placements"])
-    if every := placed + len(answer["owed"]) + len(answer["frozen"]):
+    unprotected = sum(each["count"] for each in answer["unprotected_by_node"])
+    if every := placed + len(answer["owed"]) + len(answer["frozen"]) + unprotected:
         return f"{without}, {placed} of {format_count(every)} would go to other nodes"
+    if answer["unprotected_by_node"]:
+        return f"{without}, no VM would move"
     if stale or any(mirror_forecast_lines(answer)):
         return f"{without}, no VM would move: no VM runs there"
     return f"{without}, nothing would happen: no VM runs there"

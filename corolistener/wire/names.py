@@ -52,7 +52,7 @@ NAMES: dict[type, str | Shape] = {
     mirrors.MirrorRequest: "verb name id size node peer source degraded? snapshots?",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
-        "belongings? unprotected? unresumed? requested? tpm_kept? forced?"
+        "belongings? unprotected? unresumed? requested? tpm_kept? forced? unprotected_named?"
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: (

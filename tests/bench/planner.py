@@ -140,7 +140,15 @@ def pool(lists: bool, hosts: int = 32, count: int = 1000) -> Layout:
 def any_losses(lists: bool, rounds: int = ROUNDS) -> list[Figure]:
     """Return a figure for N = 1 to 4. Its note has the verdict, and whether the search was exhaustive."""
     layout, found = pool(lists), []
-    answer = {"data": encode_layout(layout), "tolerate": 0, "bearable": 15, "lose": [], "gaps": [], "local_networks": []}
+    answer = {
+        "data": encode_layout(layout),
+        "tolerate": 0,
+        "bearable": 15,
+        "lose": [],
+        "gaps": [],
+        "local_networks": [],
+        "unprotected_by_node": [],
+    }
     for count in range(1, 5):
         took = []
         for _ in range(rounds):

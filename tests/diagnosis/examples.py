@@ -28,6 +28,7 @@ DEBT = {
     "agent_said": "no route",
 }
 FINDING = {"node": 3, "subject": "web", "text": "/srv/vms/web.qcow2: it cannot be opened"}
+UNMANAGED = {"node": 3, "count": 1, "vms": [{"name": "shop", "why": "its disk is local"}], "unknown": ""}
 HELD = {"nodes.2.member": False, "nodes.2.held": True}
 AWAY = {"nodes.2.member": False, "nodes.2.status": "left"}
 
@@ -161,6 +162,7 @@ EXAMPLES = {
     "no-room-for-failover": {"tolerance.short": [{"node": 3, "vms": 1}]},
     "reserve-too-small": {"tolerance.any": 0},
     "vms-starting": vms("starting"),
+    "vms-unmanaged": {"vms.unprotected": 1, "vms.unprotected_by_node": [UNMANAGED]},
     "vms-pinned": {"tolerance.pinned": ["web"]},
 }
 

@@ -45,6 +45,12 @@ def test_a_problem_with_another_reason_or_on_another_node_stands_alone(cause, co
     assert codes(answers(cause, code)) == [[cause], [code]]
 
 
+@pytest.mark.parametrize("code", ["vms-unprotected", "vms-unmanaged", "vms-pinned"])
+def test_an_unprotected_vm_is_the_consequence_of_no_other_problem(code):
+    found = find_problems(answers(*(each for each in EXAMPLES if not each.startswith("vms-")), code))
+    assert [each["cause"] for each in found if each["code"] == code] == [None]
+
+
 def test_a_consequence_that_is_worse_than_its_cause_keeps_its_level_and_its_remedy():
     (group,) = group_by_cause(find_problems(answers("maintenance", "no-room-for-failover")))
     assert (group.cause["code"], group.level) == ("maintenance", "warning")

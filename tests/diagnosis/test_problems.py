@@ -130,7 +130,7 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
         assert (line.startswith(problem["level"]), problem["remedy"] in text) == (True, True), name
     for part in (*problem["text"].split(": ", 1), problem["remedy"]):
         assert part.replace("`", "") in page
-    assert ("All is well" in page) == (problem["level"] == "note")
+    assert "All is well" not in page
     series = f'corolistener_problems{{cluster="{given["cluster"]}",code="{code}",level="{problem["level"]}"}} 1.0'
     assert series in Metrics(watcher).scrape()[0].decode()
     assert not re.search(r"\bnodes? [0-9]|(?<!any) [1-3]`", f"{problem['text']} {problem['remedy']}"), "nodes have names"
@@ -145,8 +145,8 @@ def test_each_code_has_its_remedy_in_the_manual():
 
 def test_no_loss_is_tolerated_if_no_vm_can_fail_over():
     given = answers("vms-pinned")["tolerance"]
-    assert status.describe_tolerance(given) == "the loss of any node, except for 1 VM that cannot fail over"
-    assert status.describe_tolerance(given | {"covered": 0}).startswith("no loss")
+    assert status.describe_tolerance(given, 1) == "the loss of any node, except for 1 VM that cannot fail over"
+    assert status.describe_tolerance(given | {"covered": 0}, 1).startswith("no loss")
 
 
 @pytest.mark.parametrize("code", [code for code, example in EXAMPLES.items() if "vms.notable" in example])

@@ -11,7 +11,7 @@ from corolistener.cli import status as status_verb
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import describe_problem, healthy_duties, node_problem_level
-from corolistener.diagnosis.vms import level_of_vm
+from corolistener.diagnosis.vms import count_unprotected, level_of_vm, unknown_vm_lines
 from corolistener.history.overview import is_waiting_to_run
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import database_text, event_text, health_text, history_text, incident_text, node_text, render, vm_text
@@ -80,6 +80,8 @@ def _summary_line(snapshot: Snapshot, status: Status, names: Names) -> str:
     elif snapshot.vms:
         states = ", ".join(f"{number} {state}" for state, number in Counter(snapshot.states).most_common())
         parts.append(f"{vm_text.format_count(len(snapshot.vms))}: {states}")
+    if snapshot.summary is not None and (count := snapshot.summary["unprotected"]):
+        parts.append(f"{vm_text.format_count(count)} unmanaged")
     return "; ".join(parts)
 
 
@@ -143,7 +145,8 @@ def _health_rows(status: Diagnosed) -> Iterator[Row]:
     yield from (Row([topic], text) for topic, text in healthy_duties(status))
     yield from (Row(["replicas"], text) for text in database_text.status_lines(status, warnings=False))
     if "tolerance" in status:
-        yield Row(["tolerates"], status_verb.describe_tolerance(status["tolerance"]))
+        yield Row(["tolerates"], status_verb.describe_tolerance(status["tolerance"], count_unprotected(status)))
+    yield from (Row(["unmanaged"], text) for text in unknown_vm_lines(status))
 
 
 # -- VMs

@@ -199,6 +199,15 @@ class Draining:
         return owed + [f"{each['vm']}: frozen: it {each['why']}" for each in planned["frozen"]]
 
     def describe_result(self, daemon: Client, node: int) -> str:
-        off = sum(not vm["on"] for vm in session.fetch_vms(daemon, node=node)["vms"])
+        answer = session.fetch_vms(daemon, node=node)
+        off = sum(not vm["on"] for vm in answer["vms"])
         rest = f"; {vm_text.format_count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
-        return f"{self.name} is in maintenance, and no VM runs there{rest}"
+        left = next((each for each in answer["unprotected_by_node"] if each["node"] == node), None)
+        if left is None:
+            return f"{self.name} is in maintenance, and no VM runs there{rest}"
+        parts = list(vm_text.unknown_vm_lines([left], self.names))
+        if left["count"]:
+            runs, it = ("runs", "it") if left["count"] == 1 else ("run", "them")
+            vms = vm_text.join_unprotected(left, len(left["vms"]))
+            parts.insert(0, f"{vms} still {runs} there, unmanaged and not protected: shut {it} down before a reboot")
+        return f"{self.name} is in maintenance, but {'; '.join(parts)}{rest}"

@@ -7,7 +7,7 @@ from typing import Any
 
 from corolistener.answers.vms import Vm, VmList
 from corolistener.cli.common import session, waiting
-from corolistener.cli.common.parser import Parser, forbid_combination, parse_list_argument, parse_node_list
+from corolistener.cli.common.parser import Parser, complain, forbid_combination, parse_list_argument, parse_node_list
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.core.model.preferences import SCORE_MOST
@@ -135,16 +135,24 @@ def run(args: argparse.Namespace) -> int:
 def _run_list(args: argparse.Namespace) -> int:
     which = {"node": session.resolve_node(args.config, args.node)} if args.node is not None else {}
     with session.open_reader(args.config) as daemon:
-        session.warn_of_state(daemon.status(), args.json or args.names)
+        status = daemon.status()
+        session.warn_of_state(status, args.json or args.names)
         answer = session.fetch_vms(daemon, **which)
+    unprotected = answer["unprotected_by_node"]
     if which:
         answer["unmanaged"] = []
+        unprotected = [each for each in unprotected if each["node"] == which["node"]]
+    listed = VmList(vms=answer["vms"], nodes=answer["nodes"], unmanaged=answer["unmanaged"], unprotected_by_node=unprotected)
     if args.json:
-        print(json.dumps(VmList(vms=answer["vms"], nodes=answer["nodes"], unmanaged=answer["unmanaged"]), indent=2))
+        print(json.dumps(listed, indent=2))
     elif args.names:
         print("".join(f"{each['name']}\n" for each in answer["vms"] + answer["unmanaged"]), end="")
     else:
-        print_lines(vm_text.table_lines(answer))
+        me = status["node"]["id"]
+        listed["unmanaged"] = vm_text.list_unmanaged(answer["unmanaged"], unprotected, me)
+        print_lines(vm_text.table_lines(listed))
+        for line in vm_text.unlisted_vm_lines(unprotected, vm_text.node_names(answer["nodes"]), me):
+            complain(line)
     return 0
 
 

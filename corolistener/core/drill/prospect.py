@@ -7,7 +7,7 @@ from corolistener.core.fencing.drill_results import AGENT, WATCHDOG
 from corolistener.core.mastership import database_hosts
 from corolistener.core.membership import presence, waiver
 from corolistener.core.model.config import ProofKind
-from corolistener.core.status import failover, outages
+from corolistener.core.status import failover, outages, unprotected
 from corolistener.core.status.failover import Lack
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
@@ -22,11 +22,14 @@ def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
         return "there is no quorum, or the ledger is not open"
     if node not in s.group.present:
         return f"{name} is no member"
-    peer = s.group.peers[node]
-    if peer.hypervisor and not peer.inventory.complete:
+    left = unprotected.describe_node(s, node)
+    if left["unknown"]:
         return f"the VMs of {name} are unknown, because its hypervisor does not answer"
-    if peer.inventory.unprotected:
-        return f"unmanaged VMs would be left on {name}: shut them down; `corolistener vm list` there names them"
+    if left["count"]:
+        which = ", ".join(each["name"] for each in left["vms"])
+        if left["count"] > len(left["vms"]):
+            which = "`corolistener vm list` there names them"
+        return f"unmanaged VMs would be left on {name}: shut them down ({which})"
     if s.elected.master == node and (not s.config.serving.absent or database_hosts.has_cluster_a_database(s)):
         return f"{name} is master, and would take the service with it: `corolistener why master` shows how to move that"
     return ""

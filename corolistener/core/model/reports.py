@@ -136,6 +136,11 @@ class Trouble:
     locked: bool = False
 
 
+UNPROTECTED_NAMED_MOST = 20
+UNPROTECTED_WHY_MOST = 200
+"""The limits of `Inventory.unprotected_named`, in VMs and in characters of a reason. Each inventory of the node repeats it."""
+
+
 @dataclass(frozen=True)
 class Inventory:
     """A member's report about all VMs on its node.
@@ -159,6 +164,7 @@ class Inventory:
     - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
+    `unprotected_named` has the first of them, each with the reason. 0.7.0 does not send it, and no decision reads it.
     `requested` names the VMs of any node whose stored definitions the node lacks.
     `forced` names the VMs whose last shutdown on the node has ended with a cut of their power, each with its generation.
     `number` counts the inventories of one process. It is 0 if no `InventoryChange` may follow, and MISSED after a gap.
@@ -183,6 +189,7 @@ class Inventory:
     requested: tuple[VmName, ...] = ()
     tpm_kept: tuple[VmName, ...] = ()
     forced: tuple[tuple[VmName, int], ...] = ()
+    unprotected_named: tuple[tuple[VmName, str], ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

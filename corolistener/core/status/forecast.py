@@ -15,7 +15,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.placement import inputs, networks, planner
 from corolistener.core.placement.inputs import plan_for_loss_or_drain
 from corolistener.core.placement.obstacles import Obstacle, Refusal, refusals_as_answers
-from corolistener.core.status import failover, outages
+from corolistener.core.status import failover, outages, unprotected
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
@@ -45,6 +45,7 @@ def build_forecast(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> F
         "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps_after_loss(s, nodes) + starts,
         "endurance": None if drained else outages.endurance_after_loss(s, nodes),
         "local_networks": networks.local_networks_crossed(s, plan.placements),
+        "unprotected_by_node": unprotected.describe_nodes(s, nodes),
     }
     _add_mirror_effects(s, forecast, nodes, drained)
     return forecast

@@ -23,6 +23,8 @@ class MemberCondition(NamedTuple):
     capacity: Capacity | None
     inventory_complete: bool
     blocked: tuple[tuple[VmName, str], ...]
+    unprotected: int
+    unprotected_named: tuple[tuple[VmName, str], ...]
 
 
 class Sources(NamedTuple):
@@ -47,6 +49,8 @@ def snapshot_sources(s: StatusScope, before: Sources | None) -> Sources:
             capacity=peer.capacity,
             inventory_complete=peer.inventory.complete,
             blocked=peer.inventory.blocked,
+            unprotected=peer.inventory.unprotected,
+            unprotected_named=peer.inventory.unprotected_named,
         )
         for node, peer in peers.items()
     ]

@@ -22,7 +22,7 @@ from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
-from corolistener.core.status import mirrors, rules, storages
+from corolistener.core.status import mirrors, rules, storages, unprotected
 from corolistener.core.status.candidates import candidate_nodes_for
 from corolistener.core.status.carriers import describe_vm_hosts
 from corolistener.core.status.scope import StatusScope
@@ -73,13 +73,15 @@ def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[t
     members = collect_member_reports(s, set(page)) if page else MemberReports()
     first, broken = selection.names is None and not selection.after, rules.breaches_by_vm(s)
     known = networks.networks_by_need(s)
+    by_node = unprotected.describe_nodes(s, {*s.group.present, *(entry.id for entry in s.in_force.nodes)})
     answer: Vms = {
         "vms": [_describe_vm(s, rows[name], members, broken.get(name, ()), known) for name in page],
         "more": page[-1] if 0 < len(page) < len(chosen) else None,
         "states": {},
         "owed": {},
         "misplaced": len(broken),
-        "unprotected": sum(s.group.peers[node].inventory.unprotected for node in s.group.present),
+        "unprotected": sum(each["count"] for each in by_node),
+        "unprotected_by_node": by_node,
         "notable": [],
         "nodes": describe_vm_hosts(s) if first else [],
         "unmanaged": _describe_unmanaged_vms(s, unmanaged) if first else [],

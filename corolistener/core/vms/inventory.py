@@ -15,6 +15,8 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import (
     MISSED,
     NO_INVENTORY,
+    UNPROTECTED_NAMED_MOST,
+    UNPROTECTED_WHY_MOST,
     Inventory,
     InventoryChange,
     Pause,
@@ -51,6 +53,9 @@ class InventoryInputs(NamedTuple):
     ledger_version: Version
     refused_definitions: dict[VmName, str]
     requested_definitions: tuple[VmName, ...]
+
+
+NAMESAKE = "a managed VM has the same name"
 
 
 def send_if_changed(s: VmsScope, now: Instant) -> None:
@@ -229,6 +234,7 @@ def build_inventory(
         edited=tuple(written.edited_vm_reports(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
         unprotected=len(unmanaged),
+        unprotected_named=_first_names_with_reasons(unmanaged),
         forced=tuple(sorted(instances.forced.items())),
         requested=store.requested,
     )
@@ -243,6 +249,11 @@ def _unmanaged_instances(instances: Instances, ledger: Ledger) -> list[Instance]
     """Return the instances that are not in the ledger and will not be adopted."""
     others = (each for each in instances.vms.values() if each.state is not None)
     return [each for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None]
+
+
+def _first_names_with_reasons(unmanaged: list[Instance]) -> tuple[tuple[VmName, str], ...]:
+    found = sorted((each.vm.name, each.unmanaged[:UNPROTECTED_WHY_MOST] or NAMESAKE) for each in unmanaged)
+    return tuple(found[:UNPROTECTED_NAMED_MOST])
 
 
 def _unresumed_vm_names(instances: Instances, ledger: Ledger, me: NodeId) -> tuple[VmName, ...]:

@@ -29,7 +29,8 @@ def build_layout_answer(core: "Questions") -> answers.Layout:
     layout, bearable, tolerate = core.layout_snapshot()
     data = encode_layout(layout)
     local = core.local_networks()
-    if len(data) + len(json.dumps(local)) > DATA_MOST:
+    unprotected = core.unprotected_vms()
+    if len(data) + len(json.dumps([local, unprotected])) > DATA_MOST:
         raise too_large
     return {
         "data": data,
@@ -38,6 +39,7 @@ def build_layout_answer(core: "Questions") -> answers.Layout:
         "lose": list(bearable.lost),
         "gaps": list(bearable.gaps),
         "local_networks": local,
+        "unprotected_by_node": unprotected,
     }
 
 

@@ -126,6 +126,13 @@ def of_networks(typed: Type, root: Path) -> set[tuple[str, str]]:
         return asked(typed, ("vm show a", "plan --lose n1", "plan --any 1"))
 
 
+def of_unmanaged_vms(typed: Type, root: Path) -> set[tuple[str, str]]:
+    """Return the keys about a running VM that is not managed."""
+    excluded = ("vm create a on n1", "settle", "identity vm-let-go n1 a", "advance 3s")
+    with simulated(str(root / "run"), "nodes 3", "vms", "boot", *excluded):
+        return asked(typed, ("status", "vm list", "plan --lose n1", "plan --any 1"))
+
+
 def of_absent_nodes(typed: Type, root: Path) -> set[tuple[str, str]]:
     """Return the keys about a node that was shut down, and about one that is late after a power cut."""
     with simulated(str(root / "run"), "nodes 3", "vms agents boots=never", "boot", "vm create a on n3", "settle") as scene:
@@ -215,7 +222,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("vm show a",))
     with simulated(str(root / "run"), "nodes 2", "vms mirrors", "boot", "settle", *MIRRORED, *UNREADABLE):
         found |= asked(typed, ("status", "mirror list"))
-    found |= of_absent_nodes(typed, root)
+    found |= of_absent_nodes(typed, root) | of_unmanaged_vms(typed, root)
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith(ELSEWHERE)}
     assert found - known == set(), "these keys are missing in the types"

@@ -86,7 +86,10 @@ def test_list_and_show(typed: Type, scene: Scene) -> None:
     )
     assert typed("vm", "list", "--node", "n3").out.splitlines()[1:] == ["db    n3    running  1    8 GiB   0"]
     told = json.loads(typed("vm", "list", "--json").out)
-    assert (told.keys(), [each["name"] for each in told["vms"]]) == ({"vms", "nodes", "unmanaged"}, ["db", "web"])
+    assert (told.keys(), [each["name"] for each in told["vms"]]) == (
+        {"vms", "nodes", "unmanaged", "unprotected_by_node"},
+        ["db", "web"],
+    )
     assert json.loads(typed("vm", "show", "web", "--json").out) == told["vms"][1]
     shown = dict(line.split(":", 1) for line in typed("vm", "show", "web").out.splitlines())
     assert (shown["node"].strip(), shown["state"].strip()) == ("n1", "running")
