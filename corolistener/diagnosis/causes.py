@@ -94,6 +94,7 @@ CAUSES = {
     "mirror-kept-apart": Effects(ONE_COPY),
     "mirror-host-removed": Effects(ONE_COPY | NO_ROOM),
     "mirror-behind": Effects(ONE_COPY),
+    "mirror-differs-widely": Effects(on_node={"mirror-differs"}),
     "disk-unusable": Effects({"failover-blocked/finding"}),
     "maintenance/leaving": Effects(on_node={"daemon-changing"}),
     "maintenance": Effects(NO_ROOM),

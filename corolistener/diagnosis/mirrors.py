@@ -17,6 +17,8 @@ WITH_DATA = ("filling", "ready", "closing")
 MEETING = ("current", "behind", "unconfirmed")
 """The states in which the daemons connect two copies."""
 FIRST_LEVEL_WITH_MIRRORS = 8
+HARMLESS_PERCENT = 1
+"""Up to this share of a mirror, the differences of a scrub are only a note. DRBD cannot tell their cause."""
 
 
 class Seen(NamedTuple):
@@ -246,22 +248,44 @@ def _slow_copy_advice(seen: Seen, names: Names) -> str:
     return f"; meanwhile, {offline} goes on with one copy"
 
 
-@rule("mirror-differs", WARNING)
+def differs_widely(mirror: MirroredDisk) -> bool:
+    """Return whether the last scrub has found more differences than a healthy guest usually leaves."""
+    return 100 * mirror["scrub"]["differing"] > HARMLESS_PERCENT * mirror["size"]
+
+
+def _has_differing_blocks(seen: Seen) -> bool:
+    """Return whether a resync would overwrite blocks of this copy that a scrub has found."""
+    return seen.mirror["scrub"]["differs"] and seen.copy["node"] != seen.mirror["owner"]
+
+
+def _differences_text(found: list[Seen]) -> str:
+    amount = mirror_text.format_bytes(sum(each.mirror["scrub"]["differing"] for each in found))
+    return f"a scrub has found that the copies of {_join_mirror_names(found)} differ in {amount}"
+
+
+def _equalising_advice(found: list[Seen], names: Names) -> str:
+    name = found[0].mirror["name"]
+    node = found[0].copy["node"]
+    resync = f"`corolistener mirror offline {name} --on {names.as_argument(node)}` and `corolistener mirror repair {name}`"
+    examine = "see `smartctl -a` on both hosts, and check the guest's data"
+    return f"{examine}; if it is sound, {resync} overwrite the differences on {names(node)}{_other_mirrors_hint(found)}"
+
+
+@rule("mirror-differs-widely", WARNING)
+def _mirror_differs_widely(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _matching_by_host(answers, lambda it: _has_differing_blocks(it) and differs_widely(it.mirror)):
+        text = f"{_differences_text(found)}, which is over {HARMLESS_PERCENT} %: a disk may have changed data"
+        yield Fault(f"{text}; `journalctl -k` has the sectors", _equalising_advice(found, names), node)
+
+
+@rule("mirror-differs", NOTE)
 def _mirror_differs(answers: Answers, names: Names) -> Iterator[Fault]:
-    """The problem belongs to the host whose blocks a resync would overwrite."""
-    for node, found in _matching_by_host(
-        answers, lambda it: it.mirror["scrub"]["differs"] and it.copy["node"] != it.mirror["owner"]
-    ):
-        first = found[0]
-        name = first.mirror["name"]
-        amount = mirror_text.format_bytes(sum(each.mirror["scrub"]["differing"] for each in found))
-        text = (
-            f"a scrub has found that the copies of {_join_mirror_names(found)} differ: "
-            f"in {amount}; `journalctl -k` has the sectors"
-        )
-        resync = f"`corolistener mirror offline {name} --on {names.as_argument(node)}` and `corolistener mirror repair {name}`"
-        remedy = f"swap and discards cause that too; if the guest's data is sound, {resync} overwrite them on {names(node)}"
-        yield Fault(text, remedy + _other_mirrors_hint(found), node)
+    """This code also appears beside `mirror-differs-widely`, because programs know it for any difference."""
+    for node, found in _matching_by_host(answers, _has_differing_blocks):
+        remedy = f"{mirror_text.HARMLESS}; only if the guest finds damaged data, see docs/reference/mirror-upkeep.md"
+        if wide := [each for each in found if differs_widely(each.mirror)]:
+            remedy = _equalising_advice(wide, names)
+        yield Fault(_differences_text(found), remedy, node)
 
 
 @rule("mirror-apart", WARNING)

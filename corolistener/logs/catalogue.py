@@ -1255,7 +1255,9 @@ CATALOGUE: dict[str, Entry] = {
         fields=("mirror", "sectors"),
     ),
     "mirror-verified": Entry(
-        INFO, "A scrub has compared the copies of a mirror. They differ in this many bytes.", fields=("mirror", "differing")
+        INFO,
+        "A scrub has compared the copies of a mirror. They differ in this many bytes. A guest's swap and discards cause some.",
+        fields=("mirror", "differing"),
     ),
     "mirror-whole": Entry(INFO, "Both copies of a mirror count again.", fields=("mirror",)),
     "nfs-locks-ended": Entry(

@@ -1,5 +1,7 @@
 """`mirror verify` and `offline`, and the repair of a copy that is kept apart."""
 
+import json
+import re
 from dataclasses import replace
 
 from cli.mirror.conftest import WEB
@@ -41,6 +43,29 @@ def test_differences_are_reported_and_stay(pair, said, typed):
     assert "differ in 12 KiB; nothing was overwritten" in said("verify web")
     assert said("list").splitlines()[1].endswith("12 KiB differed")
     assert "[mirror-differs]" in typed("status").out
+
+
+def problems(typed):
+    return {each["code"]: each for each in json.loads(typed("status", "--json").out)["problems"]}
+
+
+def test_the_differences_of_a_guests_swap_need_no_repair(pair, said, typed):
+    shows(pair(*VM), 1, {"differing": 420 << 10})
+    assert "it needs no repair" in said("verify web")
+    found = problems(typed)
+    assert {each["level"] for each in found.values()} == {"note"}
+    assert "corolistener mirror" not in found["mirror-differs"]["remedy"]
+
+
+def test_wide_differences_are_a_warning_whose_remedy_works(pair, said, typed):
+    shows(pair(*VM), 1, {"differing": 64 << 20})
+    assert "says what to do" in said("verify web")
+    found = problems(typed)
+    assert found["mirror-differs-widely"]["level"] == "warning"
+    assert not any("no repair" in each["remedy"] for each in found.values())
+    offline, repair = re.findall(r"`corolistener mirror ([^`]+)`", found["mirror-differs-widely"]["remedy"])
+    said(offline)
+    assert said(repair).endswith(CURRENT)
 
 
 def test_a_scrub_that_breaks_off_is_no_success(pair, said):

@@ -67,7 +67,10 @@ def test_a_scrub_finds_a_difference_and_a_bad_sector(story):
     play(story, *page("Scrub"))
     story.peer.sh("echo rot | dd of=/dev/vg0/mirror-web bs=4096 seek=999 conv=sync,nocreat oflag=direct")
     assert "differ in 4 KiB" in host.sh("corolistener mirror verify web")
-    for command in re.findall(r"`(corolistener [^`]+)`", problem(story, "mirror-differs")):
+    assert "needs no repair" in problem(story, "mirror-differs")
+    story.peer.sh("dd if=/dev/urandom of=/dev/vg0/mirror-web bs=1M seek=8 count=1 conv=nocreat oflag=direct")
+    host.sh("corolistener mirror verify web")
+    for command in re.findall(r"`(corolistener [^`]+)`", problem(story, "mirror-differs-widely")):
         host.sh(command)
     assert "are equal" in host.sh("corolistener mirror verify web")
     spoil(host)
