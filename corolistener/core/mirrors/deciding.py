@@ -217,10 +217,9 @@ def _with_host_changes(s: MirrorsScope, row: Mirror) -> Mirror | None:
     offers = knowledge.mirror_capable_hosts(s)
     for side in row.sides:
         host = offers.get(side.node)
-        report = knowledge.copy_report(s, row, side.node)
         if host is not None and host.address and host.address != side.address:
             return replace(row, sides=row.sides_with(side.node, replace(side, address=host.address)))
-        if host is not None and report is not None and row.kept == side.node and not (host.why or report.state.serial):
+        if row.kept == side.node and knowledge.has_no_volume(s, row, side.node):
             return replace(row, kept=NO_NODE)  # a new machine has the id of the old one
         if is_host_removed(s, side.node) and (changed := _with_successor_host(s, row, side)):
             return changed

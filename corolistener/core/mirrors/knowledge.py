@@ -77,6 +77,13 @@ def copy_state(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyState:
     return report.state if report is not None and report.state.serial == row.side_of(node).serial else CopyState(row.id)
 
 
+def has_no_volume(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
+    """Return whether a member's volume group works, and lacks the mirror's volume, as after the change of its disk."""
+    host = mirror_capable_hosts(s).get(node)
+    report = copy_report(s, row, node)
+    return host is not None and report is not None and not (host.why or report.state.serial)
+
+
 def last_resort_copy(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyState | None:
     """Return a member's whole copy that is still to be replaced, if the source of its replacement is away or has failed."""
     report = copy_report(s, row, node)

@@ -32,11 +32,13 @@ def next_upkeep_changes(s: MirrorsScope) -> Rows:
 
 def _without_overtaken_offline(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
     """Return the upkeep without an order to take a copy offline that no longer applies, or None. A failover or a move has
-    overtaken `mirror offline`. The order must not take effect weeks later."""
+    overtaken `mirror offline`, or the copy's disk was replaced. The order must not take effect weeks later."""
     node = found.offline
-    if node and (node not in row.hosts or node == row.sole or node in knowledge.hosts_allowed_primary(s, row)):
-        return replace(found, offline=NO_NODE)
-    return None
+    if not node:
+        return None
+    is_overtaken = node not in row.hosts or node == row.sole or node in knowledge.hosts_allowed_primary(s, row)
+    is_replaced = knowledge.has_no_volume(s, row, node) and not found.offline_when_blank
+    return replace(found, offline=NO_NODE) if is_overtaken or is_replaced else None
 
 
 def scrub_host_day(s: MirrorsScope, row: Mirror) -> int:

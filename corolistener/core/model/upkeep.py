@@ -32,7 +32,8 @@ class Upkeep:
 
     - `id`: that of the mirror.
     - `snapshots`: the bytes of `mirror create --snapshots`. With any, the mirror holds a qcow2 image.
-    - `offline`: the host whose copy stays disconnected until `mirror repair`.
+    - `offline`: the host whose copy stays disconnected until `mirror repair`, or until its disk is replaced.
+    - `offline_when_blank`: True if that host had no volume at the order. The order is then about the new disk.
     - `retries`: rises with each `mirror repair`. That ends a pause, and has unreadable sectors read again.
     - `scrubs`: the number of the last scrub that was ordered.
     - `day`: when the last scrub has ended, or the schedule has begun.
@@ -51,6 +52,7 @@ class Upkeep:
     verified: int = 0
     verified_day: int = 0
     differing: int = 0
+    offline_when_blank: bool = False
 
 
 def rows_of(ledger: Ledger) -> dict[str, Upkeep]:

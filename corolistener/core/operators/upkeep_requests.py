@@ -46,7 +46,7 @@ def _with_copy_offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: Node
         raise Refusal("refused", f"{row.name} is in use on {name}; {remedy} first")
     if knowledge.copy_state(s, row, node).primary:
         raise Refusal("refused", f"{row.name} is still open on {name}; `corolistener status` names the program")
-    return replace(found, offline=node)
+    return replace(found, offline=node, offline_when_blank=knowledge.has_no_volume(s, row, node))
 
 
 def _with_scrub_requested(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:

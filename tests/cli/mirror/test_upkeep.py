@@ -4,7 +4,7 @@ import json
 import re
 from dataclasses import replace
 
-from cli.mirror.conftest import WEB
+from cli.mirror.conftest import WEB, fail
 
 VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
 CURRENT = "both copies of web are current\n"
@@ -94,6 +94,27 @@ def test_offline_and_back(pair, said):
     assert "n1 current; n2 offline" in said("list")
     assert "n2 has no current copy" in said("offline web --on n1", 1)
     assert said("repair web").endswith(CURRENT)
+
+
+def test_an_offline_copy_returns_by_itself_on_a_new_disk(pair, said, typed):
+    scene = pair(*VM)
+    said("offline web --on n2")
+    scene.play("fault mirror-wiped n2", "advance 30s", "power n2", "advance 60s")
+    assert "n1 current; n2 current" in said("list")
+    assert not [code for code in problems(typed) if code.startswith("mirror-")]
+
+
+def test_a_copy_can_be_taken_offline_before_its_new_volume_is_made(pair, said):
+    scene = pair(*VM, "fault mirror-wiped n2", "advance 30s")
+    world = scene.teller.vm_world.mirrors
+    working = world._try_step
+    fail(scene, 2, "make", "LVM is busy")
+    scene.play("power n2", "advance 30s")
+    assert "n2 missing" in said("list")
+    assert "is offline" in said("offline web --on n2")
+    world._try_step = working
+    scene.play("advance 60s")
+    assert "n1 current; n2 offline" in said("list")
 
 
 def test_a_repair_names_a_link_that_still_drops_frames(pair, said):
