@@ -146,6 +146,8 @@ NEVER_RESUMED = ("resumed", "never")
 """The fact of a stop that has killed an incoming instance before its hypervisor could resume it."""
 MIGRATED_BEFORE = ("migrated", "before")
 """The fact of a migration that has failed because another migration has taken the instance away."""
+TOO_LATE = ("migration", "over")
+"""The fact of a `LatchVm` that has failed after its job had sent the last page, or had ended."""
 TPM_KEPT = ("tpm", "kept")
 """The fact of a completed migration whose source still has the VM's TPM state."""
 

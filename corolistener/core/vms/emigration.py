@@ -188,7 +188,7 @@ def why_must_abort(s: VmsScope, instance: Instance, now: Instant) -> str:
     if not instance.migrating or _unresolved_emigration(s, instance.vm.name) is None or s.arming.spares:
         return ""
     latch = instance.latch
-    if latch is not None and latch.error and instance.has_job(latch.job):
+    if latch is not None and latch.error and not latch.too_late and instance.has_job(latch.job):
         return latch.error
     if any(now >= at for at in abort_deadlines(s, instance)):
         return "the cluster cannot record that it leaves, and might start it again"

@@ -8,7 +8,7 @@ from corolistener.core.model.migration.transfer import Latch
 from corolistener.core.model.reports import SourceMemory, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import LatchVm
-from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.events import TOO_LATE, Outcome, Result
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms import move_table
 from corolistener.core.vms.instance import Instance
@@ -94,6 +94,7 @@ def on_latch_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instan
             instance.move.record_memory_check(kept=outcome.result is Result.DONE)
         if outcome.result is not Result.DONE:
             latch.error = outcome.why or outcome.result.value
+            latch.too_late = TOO_LATE in outcome.facts
             latch.retry_at = Instant(now + RETRY_MS)
         elif not latch.job:
             instance.latch = None

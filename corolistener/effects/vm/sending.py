@@ -14,7 +14,7 @@ from corolistener.core.protocol.actions import (
     MigrateVm,
     SteerMigration,
 )
-from corolistener.core.protocol.events import MIGRATED_BEFORE, TPM_KEPT, Outcome, Result
+from corolistener.core.protocol.events import MIGRATED_BEFORE, TOO_LATE, TPM_KEPT, Outcome, Result
 from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Domain, Lines, libvirt_error_code, libvirt_error_message
 from corolistener.effects.vm.drivers import preparing
@@ -117,11 +117,38 @@ def _write_label_for_target(call: Call, action: MigrateVm, domain: Domain) -> No
 
 
 def set_latch(call: Call, action: LatchVm) -> Outcome:
-    """Close or release the latch. The core's view may be stale, so this first asks libvirt."""
+    """Close or release the latch. A quick migration of a user can overtake the latch at any step, each with its own error."""
+    try:
+        return _change_latch(call, action)
+    except (EffectError, libvirt.libvirtError) as error:
+        if not action.job or not _is_job_over(call, action):
+            raise
+        why = error.why if isinstance(error, EffectError) else libvirt_error_message(error)
+        return Outcome(Result.FAILED, why, facts=(TOO_LATE,))
+
+
+def _has_job(action: LatchVm) -> bool:
+    job = jobs.outgoing_migration(action.name)
+    return job is not None and job.id == action.job
+
+
+def _is_job_over(call: Call, action: LatchVm) -> bool:
+    """Return whether the job has ended, or has come so far that no latch can guard it any more."""
+    if not _has_job(action):
+        return True
+    with call.borrow_domain(action.name, action.uuid) as (_, domain):
+        try:
+            return domain is None or call.driver.has_stopped_for_last_page(domain)
+        except libvirt.libvirtError as error:
+            return libvirt_error_code(error) in NO_INSTANCE
+
+
+def _change_latch(call: Call, action: LatchVm) -> Outcome:
+    """The core's view may be stale, so this first asks libvirt."""
     with call.borrow_domain(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.has_instance(domain):
             raise EffectError("LatchVm", "the VM has no instance on this node")
-        if action.job and ((job := jobs.outgoing_migration(action.name)) is None or job.id != action.job):
+        if action.job and not _has_job(action):
             raise EffectError("LatchVm", "its migration has ended")
         if not action.closed and not _is_safe_to_unlatch(call, action, domain):
             raise EffectError("LatchVm", "its migration may be complete")

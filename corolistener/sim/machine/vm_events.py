@@ -10,6 +10,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, StartVm, SteerMigration
 from corolistener.core.protocol.events import (
     NEVER_RESUMED,
+    TOO_LATE,
     ArrivalEnded,
     DefinitionSeen,
     Event,
@@ -216,10 +217,11 @@ class EventSource:
         instance = self.instances.get(action.name)
         job = None if instance is None else self.observed_instance(instance).job
         if action.job and (job is None or job.id != action.job):
-            why = "its migration has ended"
+            outcome = Outcome(Result.FAILED, "its migration has ended", facts=(TOO_LATE,))
+        elif why := self.set_latch(action.name, action.closed, action.vouched):
+            outcome = Outcome(Result.FAILED, why)
         else:
-            why = self.set_latch(action.name, action.closed, action.vouched)
-        outcome = Outcome(Result.FAILED, why) if why else Outcome(Result.DONE)
+            outcome = Outcome(Result.DONE)
         self.heap.after(times.LATCH_MS, lambda: answer(outcome))
 
     def set_latch(self, name: VmName, closed: bool, vouched: bool = False, optional: bool = False) -> str:

@@ -7,7 +7,7 @@ import pytest
 from corolistener.core.model.migration.outside import Mark, mark_of, with_mark
 from corolistener.core.model.reports import UNKNOWN_JOB, OutgoingJob, Pause
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, ResumeVm, StopVm
-from corolistener.core.protocol.events import HypervisorLost, Listed, MigratedAway
+from corolistener.core.protocol.events import TOO_LATE, HypervisorLost, Listed, MigratedAway
 from corolistener.core.vms import emigration
 from corolistener.core.vms.emigration import COMMIT_MS
 from corolistener.core.vms.transfers import watch
@@ -46,6 +46,13 @@ def sending():
     side = source()
     send(side)
     return side
+
+
+@pytest.mark.parametrize(("facts", "aborts"), [((), True), ((TOO_LATE,), False)])
+def test_a_migration_that_overtakes_its_latch_is_not_aborted(facts, aborts):
+    side = sending()
+    side.finishes(side.does(LatchVm), replace(FAILED, facts=facts))
+    assert side.aborts() is aborts
 
 
 # -- the commit of the mark

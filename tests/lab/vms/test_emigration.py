@@ -78,6 +78,7 @@ def test_a_vm_leaves_and_returns():
             is_protected(made, node)
             migrate(node, other, options)
             has_left(made)
+        assert not any(noted(node, "vm-migration-aborted") for node in (n2, n3))
         other.hypervisor.virsh("destroy", "web")
         n1.cli("vm", "start", "web", "--force")
         is_protected(made, n3)

@@ -137,6 +137,11 @@ def has_kept_memory(domain: Domain) -> bool:
     return status in KEPT
 
 
+def has_stopped_for_last_page(domain: Domain) -> bool:
+    """Return whether a migration is in its final pause, or past it."""
+    return _query_run_state(domain) in ("finish-migrate", "postmigrate")
+
+
 def dump_to_nowhere(domain: Domain) -> None:
     """Let a stuck QEMU accept a resume again. Only a complete migration does that, and a dump is one."""
     with tempfile.TemporaryDirectory(prefix="corolistener-dump-", dir=SCRATCH) as directory:

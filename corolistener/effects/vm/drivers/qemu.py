@@ -158,6 +158,10 @@ class Qemu:
         """Return whether it is certain that a paused instance has not completed a migration to a host since it last ran."""
         return self.kind is settings.QEMU and latch.has_kept_memory(domain)
 
+    def has_stopped_for_last_page(self, domain: Domain) -> bool:
+        """Return whether a migration is in its final pause, or past it."""
+        return self.kind is settings.QEMU and latch.has_stopped_for_last_page(domain)
+
     def is_stuck(self, domain: Domain) -> bool:
         """Return whether QEMU refuses every resume, because a migration has failed in its final pause."""
         return self.kind is settings.QEMU and latch.is_stuck(domain)

@@ -39,6 +39,7 @@ class Guest:
     kind = settings.QEMU
     set_latch = Qemu.set_latch
     has_kept_memory = Qemu.has_kept_memory
+    has_stopped_for_last_page = Qemu.has_stopped_for_last_page
     is_stuck = Qemu.is_stuck
 
     def __init__(self):
@@ -108,10 +109,9 @@ class Guest:
 
     def refusal(self, action):
         try:
-            sending.set_latch(self.call, action)
+            return sending.set_latch(self.call, action).why
         except EffectError as error:
             return error.why
-        return ""
 
 
 @pytest.fixture
@@ -126,6 +126,17 @@ def guest(monkeypatch, tmp_path):
 def test_a_refused_latch_does_not_count_as_closed(guest, command):
     guest.refused = command
     assert "refused" in guest.refusal(CLOSE)
+
+
+@pytest.mark.parametrize("status", ["finish-migrate", "postmigrate"])
+def test_a_latch_after_the_last_page_is_too_late(guest, monkeypatch, status):
+    monkeypatch.setattr(sending.jobs, "outgoing_migration", lambda _: OutgoingJob("first"))
+    close = LatchVm(0, "web", closed=True, job="first")
+    guest.refused = "blockdev-add"
+    with pytest.raises(EffectError):
+        sending.set_latch(guest.call, close)
+    guest.status = status
+    assert sending.set_latch(guest.call, close).facts == (sending.TOO_LATE,)
 
 
 def test_a_refusal_counts_only_if_the_latch_is_not_as_wanted(guest):
