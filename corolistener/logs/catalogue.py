@@ -464,7 +464,8 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "hook-ran": Entry(
         INFO,
-        "A hook has exited with the status shown. A negative number is the signal that terminated it.",
+        "A hook has exited with the status shown. For the verb `status`, 3 means that no service runs here. "
+        "A negative number is the signal that terminated it.",
         fields=("hook", "verb", "status", "ms", "output"),
     ),
     "hook-silent": Entry(
@@ -817,7 +818,7 @@ CATALOGUE: dict[str, Entry] = {
         "Start the daemon on that node, or make sure that the node is off and run `corolistener fence --confirm NODE`.",
         fields=("former", "minutes"),
     ),
-    "settings": Entry(INFO, "The current settings, or a warning about them.", fields=("lease_ms", "cloud")),
+    "settings": Entry(INFO, "The daemon runs with the lease and the cloud IP shown.", fields=("lease_ms", "cloud")),
     "settings-differ": Entry(
         WARNING,
         "Another member has different values for settings that must match on all members.",
@@ -1080,7 +1081,7 @@ CATALOGUE: dict[str, Entry] = {
         "After an I/O error, free up space on the VM's storage. If a user suspended the VM, run `corolistener vm start NAME`.",
         fields=("vm", "times", "why"),
     ),
-    "vm-placed": Entry(INFO, "A VM was assigned to another node.", fields=("vm", "node", "was", "generation", "why")),
+    "vm-placed": Entry(INFO, "A VM was assigned to the node shown.", fields=("vm", "node", "was", "generation", "why")),
     "vm-port-reattached": Entry(
         WARNING,
         "A network port of a VM had left its bridge, and was put back. The guest was cut off meanwhile.",

@@ -265,6 +265,12 @@ class VmEffects:
             self._refuse_vms_without_watchdog(EffectError("feed", facts["unused"]))
         return outcome
 
+    def _log_weak_watchdog(self) -> None:
+        if self.settings.fencing.weak_watchdogs:
+            self._log.say("watchdog-accepted", why=self.weak)
+        else:
+            self._log.say("watchdog-weak", why=self.weak)
+
     def _refuse_vms_without_watchdog(self, error: EffectError) -> None:
         self._barred = True
         self._log.say("watchdog-missing", why=f"{error.why}; no VMs will be placed on this node")
@@ -315,10 +321,8 @@ class VmEffects:
             found = dict(self.watchdog.found)
             self._log.say("watchdog", **found)
             self.weak = describe_watchdog_weakness(found.get("identity", "") if timeout_ms else "")
-            if self.weak and self.settings.fencing.weak_watchdogs:
-                self._log.say("watchdog-accepted", why=self.weak)
-            elif self.weak:
-                self._log.say("watchdog-weak", why=self.weak)
+            if self.weak and (timeout_ms or self.settings.vms.enabled):  # a node that only votes has no watchdog
+                self._log_weak_watchdog()
         except EffectError as error:
             self._refuse_vms_without_watchdog(error)
         if self.hypervisor is not None and self.belongings is not None and self._autostart is not None:
