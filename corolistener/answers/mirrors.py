@@ -78,3 +78,13 @@ class MirroredDisk(TypedDict):
     sector: Annotated[int, "The logical sector size of its disks, in bytes."]
     retries: Annotated[int, "Rises with each repair of a copy that is kept apart, or waits for unreadable sectors."]
     scrub: Annotated[MirrorScrub, "Its scrubs."]
+
+
+class MirrorGroup(TypedDict):
+    """A member's volume group for mirrors."""
+
+    node: Annotated[int, "Id of the member."]
+    name: Annotated[str, "The name of the group."]
+    free: Annotated[int, "The size of the largest mirror that fits, in bytes."]
+    sector: Annotated[int, "The logical sector size of its disks, in bytes."]
+    why: Annotated[str, "Why the member can make no mirror now, or an empty string."]

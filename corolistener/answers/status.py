@@ -1,6 +1,6 @@
 """The answer to `status`."""
 
-from corolistener.answers.mirrors import MirroredDisk
+from corolistener.answers.mirrors import MirroredDisk, MirrorGroup
 from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 
 
@@ -378,6 +378,7 @@ class Status(TypedDict):
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
     drills: Annotated[list[DrillResult], "The stored results of drills."]
     mirrors: NotRequired[Annotated[list[MirroredDisk], "The mirrored disks. Missing if there are none."]]
+    mirror_groups: NotRequired[Annotated[list[MirrorGroup], "The members' volume groups for mirrors. Missing without any."]]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
     watchdog: NotRequired[Annotated[Watchdog, "An older daemon does not report it."]]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]

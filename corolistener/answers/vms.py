@@ -29,7 +29,7 @@ class Carrier(Capacity):
     id: Annotated[int, "Node id."]
     name: Annotated[str, "Name, or an empty string."]
     here: Annotated[bool, "Whether the node's daemon is in the group."]
-    hypervisor: Annotated[bool | None, "Whether the node's settings name a hypervisor. Null if the node is not here."]
+    hypervisor: Annotated[bool | None, "Whether its settings name a hypervisor. Null if it is not here, unless it only votes."]
     takes: Annotated[bool, "Whether the node accepts VMs."]
     why: Annotated[str, "Why the node accepts no VMs, or an empty string.", "text.render.CLOSED"]
     blocked: Annotated[list[str], "VMs that cannot start on the node, because a different VM there has the same name."]

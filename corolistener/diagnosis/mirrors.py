@@ -19,6 +19,8 @@ MEETING = ("current", "behind", "unconfirmed")
 FIRST_LEVEL_WITH_MIRRORS = 8
 HARMLESS_PERCENT = 1
 """Up to this share of a mirror, the differences of a scrub are only a note. DRBD cannot tell their cause."""
+ROOM_LEAST = 256 << 20
+"""A volume group with less room counts as full. An installer that takes the whole disk leaves some extents."""
 
 
 class Seen(NamedTuple):
@@ -432,6 +434,32 @@ def _mirror_step_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         alike = [each for each in found if each.copy["step"] == copy["step"]]
         text = f"the step {copy['step']!r} fails for {_join_mirror_names(alike)} on {names(node)}: {copy['why']}"
         yield Fault(text, "remove that cause, and the daemon tries again; `journalctl -k` there has DRBD's reasons", node)
+
+
+def creation_obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
+    """Yield what in the members' volume groups would make `mirror create` refuse."""
+    groups = answers.get("mirror_groups", [])
+    for group in groups:
+        host = names(group["node"])
+        headline = f"no new mirror can be made on {host}"
+        if group["why"]:
+            yield Fault(f"{headline}: {group['why']}", f"remove that cause on {host}", group["node"])
+        elif group["free"] < ROOM_LEAST:
+            text = f"{headline}: its volume group {group['name']} is full, with room for {group['free'] >> 20} MiB"
+            remedy = f"on {host}, `vgextend {group['name']} DEVICE` adds a disk, and overwrites it"
+            yield Fault(text, remedy, group["node"])
+    working = [each for each in groups if not each["why"]]
+    if len({each["sector"] for each in working}) > 1:
+        sizes = ", ".join(f"{each['sector']} bytes on {names(each['node'])}" for each in working)
+        text = f"no mirror can be made between hosts that differ in sector size: {sizes}"
+        yield Fault(text, "give the volume groups disks with the same LOG-SEC in `lsblk -t`")
+
+
+@rule("mirror-group-unfit", WARNING)
+def _mirror_group_unfit(answers: Answers, names: Names) -> Iterator[Fault]:
+    """Report only before the first mirror. Later, a full group may be intended, and other rules report the copies."""
+    if not answers.get("mirrors"):
+        yield from creation_obstacles(answers, names)
 
 
 @rule("mirror-old-member", WARNING)

@@ -378,6 +378,7 @@ class Settings:
             hold_ms=None if fencing.hold_s is None else fencing.hold_s * 1000,
             releases=vms.release_locks,
             verify_days=vms.mirror_verify_days or 0,
+            votes_only=not vms.enabled,
             voluntary=VoluntaryConfig(
                 vms.return_after_maintenance, vms.balance, vms.balance_threshold_percent, vms.hold_off_s * 1000
             ),

@@ -138,6 +138,7 @@ EXAMPLES = {
     "mirror-disk-failed": mirror({}, {"state": "failed"}),
     "mirror-unreadable": mirror({"unreadable": [{"first": 24000, "count": 8}]}, {"state": "missing"}, sole=2),
     "mirror-disk-slow": mirror({}, {"write_ms": 3000}),
+    "mirror-group-unfit": {"mirror_groups": [{"node": 3, "name": "vg0", "free": 0, "sector": 512, "why": ""}]},
     "mirror-differs-widely": mirror({}, {}, scrub={"differing": 64 << 20, "differs": True}),
     "mirror-differs": mirror({}, {}, scrub={"differing": 4096, "differs": True}),
     "mirror-kept-apart": mirror(

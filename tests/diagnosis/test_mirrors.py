@@ -69,6 +69,14 @@ def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
     assert list(group.text_lines()).count("- a failover is blocked [failover-blocked]") == 1
 
 
+def test_a_third_node_that_is_down_is_known_as_no_host_also_after_a_restart():
+    teller = Teller()
+    teller.play(["nodes 3", "vms mirrors isolation=10s boots=never"])
+    teller.w.vm_world.blind.add(3)
+    teller.play(["boot", "advance 5s", "kill n3", "advance 10s", "daemon-kill n1", "daemon-start n1", "advance 10s"])
+    assert [each["hypervisor"] for each in diagnosis_of(teller.w.daemons[1])["vms"]["nodes"]] == [True, True, False]
+
+
 @pytest.mark.parametrize("delay", ["1s", "4s"])
 def test_a_disk_that_fails_in_a_freeze_needs_a_reset(delay):
     """DRBD notices only the earlier failure, when it freezes."""

@@ -82,11 +82,14 @@ def check_agent_coverage(found: Found) -> Iterator[Finding]:
 
 
 def _needs_no_agent(found: Found, rows: Sequence[Node], node: int) -> bool:
-    """Return whether a node has no VMs, and the daemon foresees no obstacle after its loss although nobody can fence it."""
+    """Return whether a node has no VMs, and the daemon foresees no obstacle after its loss although nobody can fence it.
+    The daemon foresees nothing about a node that is lost already."""
     able, _ = _nodes_with_and_without_agent(rows, node)
-    if able or not found.is_without_vms(node):
+    if able or found.status is None or not found.is_without_vms(node):
         return False
-    losses = found.status["failover"]["losses"] if found.status is not None and "failover" in found.status else []
+    if any(row["id"] == node and not row["member"] for row in rows):
+        return True  # the diagnosis reports it if anything waits for a proof
+    losses = found.status["failover"]["losses"] if "failover" in found.status else []
     return any(loss["lose"] == [node] and not loss["gaps"] for loss in losses)
 
 

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 
 from corolistener.cli.checks import drbd, mirror_host, mirror_images
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
+from corolistener.diagnosis.mirrors import creation_obstacles
+from corolistener.diagnosis.rule import Names
 from corolistener.effects.vm.settings import has_libvirt
 from corolistener.host import drbd_kernel, lvm_filter
 from corolistener.settings.schema import Settings
@@ -26,6 +28,7 @@ def build_checks(found: Found) -> list[Check]:
         return []
     return [
         Check(TOPIC, _check_host_requirements, "LVM"),
+        Check(TOPIC, _check_further_mirrors),
         Check(TOPIC, _check_lvm_filter, "LVM"),
         Check(TOPIC, _check_rival_lvm_filter),
         Check(TOPIC, _check_drbd_9_risk),
@@ -55,6 +58,13 @@ def _check_host_requirements(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, TOPIC, why)
     elif os.geteuid() == 0:
         yield Finding(OK, TOPIC, f"this node has DRBD and the volume group {vms.mirror_group}")
+
+
+def _check_further_mirrors(found: Found) -> Iterator[Finding]:
+    """Note why no further mirror can be made. Before the first mirror, that is a problem of the diagnosis."""
+    if found.status is not None and found.status.get("mirrors"):
+        for fault in creation_obstacles(found.status, Names(found.status)):
+            yield Finding(NOTE, TOPIC, f"{fault.text}; {fault.remedy}")
 
 
 def _check_lvm_filter(found: Found) -> Iterator[Finding]:

@@ -268,6 +268,7 @@ def _add_settings_and_restart(args: argparse.Namespace, found: Settings, facts: 
     if len(facts.nodes) == 1:
         return _await_and_print_next_steps(args, facts)
     print("This node can hold mirrors. Each host needs this command, and other nodes need `corolistener settings restart`")
+    steps.print_failover_verdict(args)
     return 0
 
 

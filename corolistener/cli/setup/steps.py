@@ -358,11 +358,15 @@ def await_membership(args: argparse.Namespace, cluster: str, me: int, others: bo
 
 def _await_settled_status(args: argparse.Namespace) -> Diagnosed:
     """Return the status once the gaps that follow a join have passed, or after SETTLE_S. Raises ClientError."""
+    found = load_settings(args)
     end = time.monotonic() + SETTLE_S
     with session.open_reader(args.config) as daemon:
-        while verdict.is_premature(status := fetch_diagnosis(daemon.request)) and time.monotonic() < end:
+        while True:
+            status = fetch_diagnosis(daemon.request)
+            is_settled = not (verdict.is_premature(status) or verdict.is_group_awaited(found, status))
+            if is_settled or time.monotonic() >= end:
+                return status
             time.sleep(LOOK_S)
-    return status
 
 
 def print_failover_verdict(args: argparse.Namespace) -> None:
@@ -370,7 +374,8 @@ def print_failover_verdict(args: argparse.Namespace) -> None:
     found = load_settings(args)
     device = watchdog_device.preferred_device_path(found.fencing.watchdog_device, found.fencing.watchdog_module)
     weak = weak_watchdog.describe_watchdog_weakness(weak_watchdog.read_driver_identity(device))
-    for line in verdict.failover_lines(found, _await_settled_status(args), weak, read_facts(read_corosync_conf(args)).qdevice):
+    status = _await_settled_status(args)
+    for line in verdict.failover_lines(found, status, weak, read_facts(read_corosync_conf(args)).qdevice):
         print(line, flush=True)
 
 

@@ -7,6 +7,7 @@ from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.cli.checks import mirrors
 from corolistener.core.fencing import kinds
 from corolistener.core.model.config import ProofKind
+from corolistener.diagnosis.mirrors import creation_obstacles
 from corolistener.diagnosis.problems import describe_problem
 from corolistener.diagnosis.rule import Names
 from corolistener.diagnosis.vms import failover_obstacles
@@ -23,10 +24,14 @@ AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 
 def failover_lines(found: Settings, status: Diagnosed, weak: str, device: bool = False) -> Iterator[str]:
     """Yield the verdict. `weak` says why this node's watchdog is weak, or is ''. `device`: True with a quorum device."""
-    if not found.vms.enabled:
-        yield "This node votes, and runs no VMs. `corolistener plan --lose NODE` shows whether those of another fail over."
-        return
-    yield from _yes_or_no_lines(found, status, weak, device)
+    if found.vms.enabled:
+        yield from _yes_or_no_lines(found, status, weak, device)
+    else:
+        yield "This node votes, and runs no VMs."
+        yield from _voter_lines(status)
+    if "mirror_groups" in status:
+        for fault in creation_obstacles(status, Names(status)):
+            yield f"Mirrors: {fault.text}; {fault.remedy}."
     if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
         yield f"Without a tie-breaker, {mirrors.UNTIED}."
 
@@ -41,7 +46,23 @@ def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool
             )
     elif alone:
         yield from _first_node_forecast(found, status, weak, device)
-    elif obstacle := next(failover_obstacles(status, Names(status)), None):
+    else:
+        yield from _cluster_lines(status, knows_time=True)
+
+
+def _voter_lines(status: Diagnosed) -> Iterator[str]:
+    """Yield the verdict on a node without VMs, whose own settings say nothing about the hosts."""
+    hosts = [each for each in status["vms"]["nodes"] if each["hypervisor"] is not False]
+    if len(hosts) < 2:
+        yield f"{NO}, because the cluster has fewer than two hosts for VMs."
+        yield f"{_missing_command_line('corolistener join ADDRESS')} (on a further host)"
+    else:
+        yield from _cluster_lines(status, knows_time=False)
+
+
+def _cluster_lines(status: Diagnosed, knows_time: bool) -> Iterator[str]:
+    """Yield the verdict on the members. Only a host `knows_time`, because the locks of its storages can delay a restart."""
+    if obstacle := next(failover_obstacles(status, Names(status)), None):
         yield f"{NO}, {obstacle.text}."
         yield f"Missing: {obstacle.remedy}"
     elif lack := _find_problem(status, "no-room-for-failover"):
@@ -51,7 +72,10 @@ def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool
         yield f"{NO}, {pinned['text']}."
         yield f"Missing: another node that can run these VMs; {pinned['remedy']}"
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
-        yield f"{YES}. The VMs of a dead node are restarted {describe_restart_time(figures)}."
+        if knows_time:
+            yield f"{YES}. The VMs of a dead node are restarted {describe_restart_time(figures)}."
+        else:
+            yield f"{YES}. The VMs of a dead host are restarted; `corolistener plan --lose NODE` on a host says when."
         if pinned:
             yield f"But {describe_problem(pinned)}."
 
@@ -72,6 +96,13 @@ def is_premature(status: Diagnosed) -> bool:
             return True
         losses = losses + status["tolerance"]["blocked"]
     return any(gap["why"] in PASSING for loss in losses for gap in loss["gaps"])
+
+
+def is_group_awaited(found: Settings, status: Diagnosed) -> bool:
+    """Return whether LVM may still have to answer, as just after the start of a daemon."""
+    groups = status.get("mirror_groups", [])
+    is_reported = any(each["node"] == status["node"]["id"] for each in groups)
+    return any(each["why"] for each in groups) or (found.vms.mirror_group is not None and not is_reported)
 
 
 def _first_node_forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:

@@ -10,6 +10,9 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Known
 from corolistener.ids import Instant
 
+VOTES_ONLY = ("votes_only", "true")
+"""The field of `Known.later` by which answers know an absent node as no host of VMs. No decision reads it."""
+
 
 def may_run_vms(s: MembershipScope, now: Instant) -> bool:
     """Return True if VMs may continue to run on this node."""
@@ -26,7 +29,10 @@ def armed_announcement(s: MembershipScope) -> Known:
     """Return what this node announces while it is armed, and its watchdog may be a proof."""
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
     stop_ms = s.config.serving.announced_ms
-    return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms, s.watchdog.offer)
+    later = s.watchdog.offer
+    if s.config.vms.votes_only:
+        later = (*later, VOTES_ONLY)
+    return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms, later)
 
 
 def has_booted_since_recorded(s: MembershipScope) -> bool:

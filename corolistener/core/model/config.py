@@ -348,6 +348,7 @@ class VmConfig:
     - `isolation`: None unless the settings ask for it.
     - `hold_ms`: for how long the keepers may prolong the last lease of running VMs; None for no limit.
     - `verify_days`: the days between two scrubs of a mirror; 0 if only operators order them.
+    - `votes_only`: True if the settings switch VMs off on this node, as `join --vms none` does.
     """
 
     hypervisor: bool = False
@@ -383,6 +384,7 @@ class VmConfig:
     isolation: IsolationConfig | None = None
     hold_ms: int | None = 0
     verify_days: int = 0
+    votes_only: bool = False
 
     def lock_duration_ms(self, storages: Collection[str]) -> int:
         """Return how long a dead node's locks last on these storages."""

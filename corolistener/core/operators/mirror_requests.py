@@ -145,6 +145,9 @@ def _require_host_with_room(s: OperatorsScope, node: NodeId, size: int) -> Mirro
     """Return what a member offers, if it has room for `size` more bytes."""
     name = presence.node_name(s, node)
     host = knowledge.mirror_capable_hosts(s).get(node)
+    if host is None and node in s.group.present and not s.group.peers[node].hypervisor:
+        hosts = "a mirror is made on a host of VMs, with its second copy on another"
+        raise Refusal("refused", f"{name} runs no VMs, and holds no mirrors; {hosts}")
     if host is None:
         raise Refusal("refused", f"{name} is no member, or has no [vms] mirror_group; run `corolistener check` there")
     if host.why:

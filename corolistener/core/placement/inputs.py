@@ -203,6 +203,8 @@ def why_vms_do_not_fit(
     """As `why_vm_does_not_fit`, for VMs that go to the node at the same time. A failed trial start counts only for those in
     `stopped`."""
     able = [_ignoring_failed_trials(each, stopped) for each in nodes_taking_vms(s, maintained=there) if each.node == node]
+    if not able and node in s.group.present and not s.group.peers[node].hypervisor:
+        return f"{presence.node_name(s, node)} has no hypervisor, and runs no VMs"
     if not able:
         return f"{presence.node_name(s, node)} takes no VMs now"
     owed = planner.plan_placements(able, existing_placements(s, {vm.name for vm in vms}), vms).owed

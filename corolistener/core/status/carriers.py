@@ -6,7 +6,7 @@ from dataclasses import replace
 from corolistener.answers.vms import Capacity, Carrier
 from corolistener.core.disk import paths
 from corolistener.core.ledger import replication, sync
-from corolistener.core.membership import presence
+from corolistener.core.membership import admission, presence
 from corolistener.core.model.rows import Maintenance
 from corolistener.core.placement import inputs
 from corolistener.core.status.scope import StatusScope
@@ -44,7 +44,7 @@ def _describe_vm_host(s: StatusScope, node: NodeId, name: str, takes: bool, used
         "id": node,
         "name": name,
         "here": node in s.group.present,
-        "hypervisor": peer.hypervisor if peer is not None and node in s.group.present else None,
+        "hypervisor": _has_hypervisor(s, node),
         "takes": takes,
         "why": "" if takes else _why_takes_no_vms(s, node),
         **_describe_capacity(s, node, used_kib),
@@ -54,6 +54,17 @@ def _describe_vm_host(s: StatusScope, node: NodeId, name: str, takes: bool, used
         if row is None
         else {"drained": row.drained, "by": _maintenance_requester(s, row), "leaving": bool(row.incarnation)},
     }
+
+
+def _has_hypervisor(s: StatusScope, node: NodeId) -> bool | None:
+    """Return whether a node's settings name a hypervisor, or None if that is unknown."""
+    peer = s.group.peers.get(node)
+    if peer is not None and node in s.group.present:
+        return peer.hypervisor
+    known = s.replica.ledger.known.get(node)
+    if known is not None and admission.VOTES_ONLY in known.later:
+        return False
+    return None
 
 
 def _describe_capacity(s: StatusScope, node: NodeId, used_kib: int) -> Capacity:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import NamedTuple
 
-from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorScrub, SectorRun
+from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorGroup, MirrorScrub, SectorRun
 from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import checking, deciding, dependence, knowledge, tending
@@ -18,6 +18,14 @@ from corolistener.ids import NodeId
 def describe_mirrors(s: StatusScope) -> list[MirroredDisk]:
     """Return all mirrors, sorted by name."""
     return [_describe_mirror(s, row) for row in s.mirrors.rows.values()]
+
+
+def describe_groups(s: StatusScope) -> list[MirrorGroup]:
+    """Return the volume groups that the members have reported."""
+    return [
+        {"node": node, "name": host.group, "free": host.free, "sector": host.sector, "why": host.why}
+        for node, host in knowledge.mirror_capable_hosts(s).items()
+    ]
 
 
 def _describe_mirror(s: StatusScope, row: Mirror) -> MirroredDisk:

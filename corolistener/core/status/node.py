@@ -27,7 +27,7 @@ from corolistener.core.model.view import NO_RING
 from corolistener.core.status import disk
 from corolistener.core.status.database import database_status
 from corolistener.core.status.health import cluster_health, master_duty_health
-from corolistener.core.status.mirrors import describe_mirrors
+from corolistener.core.status.mirrors import describe_groups, describe_mirrors
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms.isolation.status import describe_isolation
 from corolistener.core.vms.watchdog.status import watchdog_status
@@ -94,6 +94,8 @@ def build_status(s: StatusScope, now: Instant) -> Status:
         status["arbiter"] = arbiter
     if s.mirrors.rows:
         status["mirrors"] = describe_mirrors(s)
+    if groups := describe_groups(s):
+        status["mirror_groups"] = groups
     shown.add_holds_to_status(s, status, now)
     describe_isolation(s, status, now)
     return status

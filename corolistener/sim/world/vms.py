@@ -189,6 +189,7 @@ class VmWorld:
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
         vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
         vms = replace(vms, activation=o.lvm and node not in self.blind, isolation=o.isolation_config_of(node))
+        vms = replace(vms, votes_only=node in self.blind)
         return replace(o.apply_to_config(vms), **settings.vm_config_arguments(self.other_settings.get(node, ())))
 
     def complete_config(self, config: Config) -> Config:

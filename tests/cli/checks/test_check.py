@@ -359,7 +359,7 @@ def test_a_line_of_a_finding() -> None:
 def fencing(there: Found, *fences: list[int] | None, watchdog_ms: int = 0) -> Found:
     """Let the daemon report whom the nodes 2, 4 and 8 can fence."""
     rows = [
-        {"id": node, "name": "", "fences": each, "watchdog_ms": watchdog_ms}
+        {"id": node, "name": "", "member": each is not None, "fences": each, "watchdog_ms": watchdog_ms}
         for node, each in zip((2, 4, 8), fences, strict=True)
     ]
     return replace(there, status={"nodes": rows})
@@ -402,6 +402,13 @@ def test_a_node_without_vms_needs_an_agent_only_if_its_loss_blocks_a_failover(hy
         "vms": {"nodes": [{"id": 8, "hypervisor": hypervisor, "vms": 0}]},
         "failover": {"losses": [{"lose": [4], "gaps": []}, {"lose": [8], "gaps": gaps}]},
     }
+    assert [each.level for each in check_fencing.check_agent_coverage(replace(there, status=status))] == told
+
+
+@pytest.mark.parametrize(("hypervisor", "told"), [(False, []), (None, ["error"])])
+def test_a_node_without_vms_needs_no_agent_while_it_is_down(hypervisor, told):
+    there = fencing(found(Settings(agents=(Agent((4,), "/bin/true"),))), [4], [2], None)
+    status = {**there.status, "vms": {"nodes": [{"id": 8, "hypervisor": hypervisor, "vms": 0}]}}
     assert [each.level for each in check_fencing.check_agent_coverage(replace(there, status=status))] == told
 
 

@@ -4,14 +4,20 @@ from dataclasses import replace
 
 import pytest
 from daemon.simulated import simulated
+from sequences.reader import diagnosis_of
 
+from corolistener.cli.checks import mirrors
+from corolistener.cli.checks.findings import Found
 from corolistener.cli.setup import verdict
 from corolistener.client import connect
 from corolistener.core.model.config import ProofKind
 from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.settings.schema import Agent, Disk, Fencing, Settings, Vms
+from corolistener.sim.runs.script import Teller
 
 READY = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/srv",)), disk=Disk(device="/srv/beats"))
+HOST = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/dev/mirror",), mirror_group="vg0"))
+VOTER = Settings(vms=Vms(enabled=False))
 SOFT = "Software Watchdog is a software watchdog"
 ADD_VMS = "init --vms qemu:///system --shared-storage DIRECTORY"
 
@@ -61,6 +67,61 @@ def test_no_failover_is_promised_without_room(root):
 def test_room_is_not_judged_before_the_hypervisors_have_answered(root):
     silent = "fault hypervisor-stopped n2", "fault hypervisor-stopped n3"
     assert verdict.is_premature(status_after(root, "vm create web on n1", "settle", *silent, "advance 20s"))
+
+
+def mirrored_status(*story, third=True, sector=512):
+    """Return what the last node of the README's mirrored cluster knows after its `join`."""
+    teller = Teller()
+    teller.play([f"nodes {2 + third}", "vms mirrors isolation=10s boots=never"])
+    teller.w.vm_world.blind.add(3)
+    teller.play(["boot", "advance 5s", *story, "advance 5s"])
+    daemon = teller.w.daemons[2 + third]
+    hosts = daemon.pump.core.state.mirrors.hosts
+    hosts[2] = replace(hosts[2], sector=sector)
+    return diagnosis_of(daemon)
+
+
+def test_the_third_node_ends_with_a_verdict():
+    status = mirrored_status()
+    assert not verdict.is_group_awaited(VOTER, status)
+    first, second = verdict.failover_lines(VOTER, status, "")
+    assert first == "This node votes, and runs no VMs."
+    assert second.startswith("Failover: yes.")
+
+
+def test_the_third_node_names_a_missing_host():
+    status = mirrored_status()
+    del status["vms"]["nodes"][1]
+    assert "Failover: no, because the cluster has fewer than two hosts for VMs." in verdict.failover_lines(VOTER, status, "")
+
+
+@pytest.mark.parametrize("third", [False, True])
+def test_a_full_volume_group_is_part_of_the_verdict(third):
+    status = mirrored_status("fault mirror-group-full n2", third=third)
+    (line,) = (each for each in verdict.failover_lines(VOTER if third else HOST, status, "") if each.startswith("Mirrors"))
+    assert "no new mirror can be made on n2: its volume group vg0 is full" in line
+    assert "mirror-group-unfit" in [each["code"] for each in status["problems"]]
+
+
+def test_different_sector_sizes_are_part_of_the_verdict():
+    lines = verdict.failover_lines(HOST, mirrored_status(third=False, sector=4096), "")
+    assert any("differ in sector size: 512 bytes on n1, 4096 bytes on n2" in each for each in lines)
+
+
+def test_a_group_that_its_mirrors_fill_is_only_a_note_of_check():
+    status = mirrored_status("mirror n1 create web", "advance 4s", "fault mirror-group-full n2")
+    assert status["problems"] == []
+    (finding,) = mirrors._check_further_mirrors(Found(HOST, None, None, None, status))
+    assert (finding.level, "is full" in finding.text) == ("note", True)
+
+
+def test_the_verdict_waits_for_lvm():
+    status = mirrored_status(third=False)
+    assert not verdict.is_group_awaited(HOST, status)
+    status["mirror_groups"][1]["why"] = "LVM has not answered yet"
+    assert verdict.is_group_awaited(HOST, status)
+    del status["mirror_groups"][1]
+    assert verdict.is_group_awaited(HOST, status)
 
 
 def test_vms_that_no_other_node_can_run_are_named(root):
