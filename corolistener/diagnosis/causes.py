@@ -40,7 +40,6 @@ FEWER_NODES = {
     "failover-blocked/no-replica",
     "failover-blocked/no-standby",
     "failover-blocked/hold-ends",
-    "failover-blocked/mirror-behind",
 }
 TAKEOVER = {"waits-to-go-on", "cannot-go-on-alone", "needs-operator", "duty-waits"}
 NO_LEASE = {"no-lease", "node-isolated", "reset-coming", "vms-suspended/no-lease"}
@@ -96,8 +95,8 @@ CAUSES = {
     "mirror-behind": Effects(ONE_COPY),
     "mirror-differs-widely": Effects(on_node={"mirror-differs"}),
     "disk-unusable": Effects({"failover-blocked/finding"}),
-    "maintenance/leaving": Effects(on_node={"daemon-changing"}),
-    "maintenance": Effects(NO_ROOM),
+    "maintenance/leaving": Effects(NO_ROOM, {"daemon-changing"}),
+    "maintenance/host": Effects(NO_ROOM),
     Circumstance.ABSENCE: Effects(
         {
             "node-absent",

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
+from corolistener.answers.vms import Carrier
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text
@@ -139,6 +140,17 @@ def _node_without_vote(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{names(node)} has no vote", f"`corolistener votes 1 --node {names.as_argument(node)}` gives it one", node)
 
 
+def _describe_vms_left(answers: Answers, carrier: Carrier) -> str:
+    """Return what a reboot of the node would stop."""
+    managed = f"{vm_text.format_count(carrier['vms'])} there"
+    left = next((each for each in answers["vms"]["unprotected_by_node"] if each["node"] == carrier["id"]), None)
+    if left is None:
+        return managed
+    if left["unknown"]:
+        return f"{managed}, and perhaps unmanaged VMs"
+    return f"{vm_text.format_count(carrier['vms'] + left['count'])} there, {left['count']} of them unmanaged"
+
+
 @rule("maintenance", NOTE)
 def _node_in_maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
@@ -146,12 +158,12 @@ def _node_in_maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
             continue
         how = "given no VMs"
         remedy = f"when the work there is done, `corolistener maintenance {names.as_argument(each['id'])} off` ends it"
-        kind = ""
+        kind = "voter" if each["hypervisor"] is False else "host"
         if maintenance["leaving"]:
             kind = "leaving"
             how, remedy = "leaves", "it ends when the node is back"
         elif maintenance["drained"]:
             how = "drained"
         by = f", by {maintenance['by']}" if maintenance["by"] else ""
-        text = f"{names(each['id'])} is in maintenance: {how}{by}; {vm_text.format_count(each['vms'])} there"
+        text = f"{names(each['id'])} is in maintenance: {how}{by}; {_describe_vms_left(answers, each)}"
         yield Fault(text, remedy, each["id"], kind=kind)

@@ -51,6 +51,23 @@ def test_an_unprotected_vm_is_the_consequence_of_no_other_problem(code):
     assert [each["cause"] for each in found if each["code"] == code] == [None]
 
 
+def test_a_node_without_a_hypervisor_takes_no_room_into_its_maintenance():
+    given = answers("maintenance", "no-room-for-failover")
+    for each in given["vms"]["nodes"]:
+        each["hypervisor"] = each["maintenance"] is None
+    assert codes(given) == [["no-room-for-failover"], ["maintenance"]]
+
+
+@pytest.mark.parametrize(("stale", "cause"), [(2, "mirror-behind"), (3, "node-absent")])
+def test_an_absent_node_explains_only_its_own_stale_copy(stale, cause):
+    given = answers("node-absent", "mirror-behind")
+    current, behind = given["mirrors"][0]["copies"]
+    current["node"] = 1
+    behind["node"] = stale
+    given["failover"]["losses"] = [{"lose": [1], "gaps": [{"why": "mirror-behind", "nodes": [1]}]}]
+    assert [group[0] for group in codes(given) if "failover-blocked" in group] == [cause]
+
+
 def test_a_consequence_that_is_worse_than_its_cause_keeps_its_level_and_its_remedy():
     (group,) = group_by_cause(find_problems(answers("maintenance", "no-room-for-failover")))
     assert (group.cause["code"], group.level) == ("maintenance", "warning")

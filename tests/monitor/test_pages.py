@@ -1,6 +1,7 @@
 """The pages, read over HTTP while a virtual cluster changes."""
 
 import gc
+import re
 import time
 from pathlib import Path
 from urllib.parse import quote
@@ -20,6 +21,21 @@ BEGIN = (
 )
 HOSTILE = ("<script>alert(1)</script>", '"><img src onerror>', "' autofocus '", "{{7*7}}", "a&b#c?d+e%41", "..", "-x`b`", "дом")
 NAMED = ("/", "/vms", "/node?id=1", "/plan?lose=1")
+
+
+def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
+    cluster = Recorded(tmp_path, *BEGIN, "identity vm-hidden n3 shop", "settle", "advance 5s")
+    with site(tmp_path) as web, cluster.daemon():
+        web.shows("/", "All is well", "all VMs would fit")
+        cluster.play("vm create shop on n3", "advance 5s")
+        web.shows("/", "No fault, but shop on n3 is not protected", "except for 1 VM")
+        web.shows("/plan?lose=3", "1 VM would stay down", "shop on n3 is not protected")
+        web.shows("/node?id=3", "shop on n3 is not protected")
+        web.shows("/vms", "Not managed: 1", "shop")
+        assert re.search(r'node_vms_unmanaged.*node="n3". 1.0', web.get("/metrics").body)
+        cluster.play("kill n3", "advance 30s")
+        for path in ("/", "/plan?lose=3", "/node?id=3", "/vms"):
+            web.shows(path, "it is unknown which unmanaged VMs run on n3")
 
 
 def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, 
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import describe_problem, healthy_duties
+from corolistener.diagnosis.vms import unknown_vm_lines
 from corolistener.host.local_node import devices_with_address
 
 IDLE_ROUNDS = "totem.seqno_unchanged_const"
@@ -54,6 +55,7 @@ def problem_findings(status: Diagnosed) -> Iterator[Finding]:
         if each["code"] in self_checks.KINDS and each["node"] == status["node"]["id"] and os.geteuid() == 0:
             continue  # the other checks have newer results
         yield Finding(each["level"], _topic_of_problem(each), describe_problem(each), code=each["code"], local=False)
+    yield from (Finding(NOTE, "vms", line, local=False) for line in unknown_vm_lines(status))
 
 
 def _ok_findings(status: Diagnosed) -> Iterator[Finding]:

@@ -352,7 +352,8 @@ def require_vm(config: str | None, name: str) -> Vm:
         if found is not None:
             return found
         known = fetch_vms(daemon)
-    one = next((each for each in known["unmanaged"] if each["name"] == name), None)
+        listed = vm_text.list_unmanaged(known["unmanaged"], known["unprotected_by_node"], daemon.status()["node"]["id"])
+    one = next((each for each in listed if each["name"] == name), None)
     if one is not None:
         node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
         runs = f"; runs on {node}" if node else ""

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from itertools import chain
 from typing import NamedTuple
 
-from corolistener.answers.vms import Vm
+from corolistener.answers.vms import Unprotected, Vm
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.history import times, why_past
@@ -37,6 +37,8 @@ class Facts(NamedTuple):
     """The state of the database's servers. It changes all the time, so the history does not have it."""
     alone: tuple[str, ...] = ()
     """What this node waits for, as one of two nodes. The history does not have it."""
+    unprotected: tuple[Unprotected, ...] = ()
+    """The running VMs that are not managed. The history does not have them."""
 
 
 def add_arguments(parser: Parser) -> None:
@@ -76,11 +78,14 @@ def run(args: argparse.Namespace) -> int:
         )
     else:
         with session.open_reader(args.config) as daemon:
-            cluster, nodes = cluster_and_node_facts(status := daemon.status(), session.fetch_vm_summary(daemon)["nodes"])
+            status = daemon.status()
+            summary = session.fetch_vm_summary(daemon)
+        cluster, nodes = cluster_and_node_facts(status, summary["nodes"])
         session.warn_of_panic(status)
         found = session.require_vm(args.config, vm) if vm is not None else None
         waits = render.lone_node_lines(status) if args.about == "master" else render.wait_lines(status)
-        facts = Facts(cluster, nodes, found, tuple(database_text.status_lines(status)), tuple(waits))
+        database = tuple(database_text.status_lines(status))
+        facts = Facts(cluster, nodes, found, database, tuple(waits), tuple(summary["unprotected_by_node"]))
     for line in chain(
         facts.alone, {"master": _explain_master, "vm": _explain_vm, "node": _explain_node}[args.about](args, facts)
     ):
@@ -177,9 +182,12 @@ def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> 
 def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     asked = session.match_node(args.name, [(each["id"], each["name"]) for each in facts.nodes])
     node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.node_names(facts.nodes)[asked]
+    left = [each for each in facts.unprotected if each["node"] == asked]
+    unprotected = vm_text.unprotected_lines(left, vm_text.node_names(facts.nodes))
     if missing := why_text.explain_absence(node):
         yield f"{name} {missing}"
         yield from why_text.disk_heartbeat_lines(node)
+        yield from unprotected
         yield from _absent_node_lines(facts, node)
         return
     if asked == facts.cluster["master"]:
@@ -192,6 +200,7 @@ def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         )
     yield from why_text.disk_heartbeat_lines(node)
     yield f"{name} {why_text.describe_vm_eligibility(node)}"
+    yield from unprotected
     yield from _storage_failure_lines(facts, asked)
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):

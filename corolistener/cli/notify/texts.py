@@ -15,6 +15,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.diagnosis.digest import current_problem_lines, problem_key_lines, subject_line
 from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import fetch_diagnosis
+from corolistener.diagnosis.vms import unknown_vm_lines
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import start_thread
@@ -165,7 +166,8 @@ def _ended_problem_details(config: str | None, keys: Sequence[str]) -> Iterator[
 
 def _fetch_problem_lines(config: str | None) -> list[str]:
     with session.open_reader(config) as daemon:
-        return current_problem_lines(fetch_diagnosis(daemon.request)["problems"])
+        status = fetch_diagnosis(daemon.request)
+    return [*current_problem_lines(status["problems"]), *(f"note: {line}" for line in unknown_vm_lines(status))]
 
 
 def _waiting_vm_details(config: str | None, waiting: Sequence[str]) -> Iterator[str]:

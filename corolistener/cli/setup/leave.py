@@ -202,6 +202,10 @@ def find_leave_obstacle(daemon: Client, status: Status) -> str:
 
 
 def _print_warnings(args: argparse.Namespace, daemon: Client, me: NodeId) -> None:
+    summary = session.fetch_vm_summary(daemon)
+    own = [each for each in summary["unprotected_by_node"] if each["node"] == me]
+    for line in vm_text.unknown_vm_lines(own, vm_text.node_names(summary["nodes"])):
+        complain(line)
     if args.dry_run:
         dry_runs.warn_of_failing_drain(args.config, daemon, me)
     if args.remove:

@@ -32,6 +32,8 @@ def failover_lines(found: Settings, status: Diagnosed, weak: str, device: bool =
     if "mirror_groups" in status:
         for fault in creation_obstacles(status, Names(status)):
             yield f"Mirrors: {fault.text}; {fault.remedy}."
+    if "vms" in status and (unmanaged := _find_problem(status, "vms-unmanaged")):
+        yield f"Not covered: {describe_problem(unmanaged)}."
     if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
         yield f"Without a tie-breaker, {mirrors.UNTIED}."
 

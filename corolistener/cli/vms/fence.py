@@ -82,7 +82,7 @@ def _describe_node_load(daemon: Client, node: int) -> tuple[str, list[str]]:
             f"it has the only current copy of {mirror_text.join_names(only)}: no VM can use that data until it is back"
         )
     if not vms:
-        return "has no VMs", waits
+        return "has no managed VMs", waits
     waits += [
         replace_control_characters(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}")
         for vm in vms

@@ -124,6 +124,13 @@ def test_the_verdict_waits_for_lvm():
     assert verdict.is_group_awaited(HOST, status)
 
 
+def test_an_unmanaged_vm_is_named_beside_the_yes(root):
+    status = status_after(root, "vm create web shop on n1", "settle", "identity vm-let-go n1 shop")
+    first, second = verdict.failover_lines(READY, status, "")
+    assert first.startswith("Failover: yes")
+    assert second.startswith("Not covered: shop on n1 is not protected")
+
+
 def test_vms_that_no_other_node_can_run_are_named(root):
     pinned = "vm create web nodes=1 on n1"
     assert next(verdict.failover_lines(READY, status_after(root, pinned), "")) == "Failover: no, web cannot fail over."

@@ -13,7 +13,7 @@ from corolistener.core.vms import inventory
 
 VMS = ("vm create web on n1", "settle", "identity vm-hidden n1 shop", "settle", "vm create shop on n1", "advance 15s")
 SHOP = {"node": 1, "count": 1, "vms": [{"name": "shop", "why": "the settings say so"}], "unknown": ""}
-VERDICTS = ("status", "plan --lose n1", "plan --any 1", "drain n1 --dry-run")
+VERDICTS = ("status", "plan --lose n1", "plan --any 1", "drain n1 --dry-run", "why node n1")
 
 
 def cluster(root: Path, me: int):
@@ -34,12 +34,15 @@ def test_each_verdict_names_the_vm_and_keeps_its_exit_status(typed: Type, root: 
             assert (done.status, "shop on n1 is not protected" in done.out) == (0, True), command
         assert "1 of 2 VMs would go to other nodes; shop" in typed("plan", "--lose", "n1").out
         assert "shop" not in typed("plan", "--lose", "n3").out
+        shown = typed("vm", "show", "shop")
+        assert (shown.status, "shop is not managed; runs on n1: the settings say so" in shown.err) == (1, True)
         for command in ("vm list", "vm list --node n1"):
             assert typed(*command.split()).out.splitlines()[-1].split()[:3] == ["shop", "n1", "unmanaged"]
         for command in ("plan --lose n1", "plan --any 1", "vm list --node n1"):
             assert json.loads(typed(*command.split(), "--json").out)["unprotected_by_node"] == [SHOP]
         drained = typed("drain", "n1")
         assert (drained.status, "n1 is in maintenance, but shop still runs there" in drained.out) == (0, True)
+        assert "1 VM there, 1 of them unmanaged" in typed("status").out
         assert "0 of 1 VM would go" in typed("drain", "n1", "--dry-run").out
 
 
@@ -69,7 +72,7 @@ def test_a_node_that_cannot_list_its_vms_is_not_called_empty(typed: Type, scene:
     scene.play(fault, "advance 40s")
     (found,) = json.loads(typed("vm", "list", "--node", "n1", "--json").out)["unprotected_by_node"]
     assert found["unknown"] == why
-    for command in ("plan --lose n1", "drain n1 --dry-run", "vm list", "status"):
+    for command in ("plan --lose n1", "drain n1 --dry-run", "vm list", "status", "why node n1"):
         done = typed(*command.split())
         assert "it is unknown which unmanaged VMs run on n1" in done.out + done.err, command
         assert "no VM runs there" not in done.out

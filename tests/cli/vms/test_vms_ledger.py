@@ -41,7 +41,11 @@ def panicking(daemon: Told) -> Told:
 
 def test_a_lost_node_is_confirmed_by_id_or_name(typed: Type, daemon: Told) -> None:
     daemon.answer = answering({"in_force": True})
-    assert typed("fence", "--confirm", "13") == (0, "n13 (172.31.224.80) has no VMs\nn13 is confirmed to run no VMs\n", "")
+    assert typed("fence", "--confirm", "13") == (
+        0,
+        "n13 (172.31.224.80) has no managed VMs\nn13 is confirmed to run no VMs\n",
+        "",
+    )
     assert typed("fence", "--confirm=n9").out.endswith("\nn9 is confirmed to run no VMs\n")
     assert daemon.asked[1::2] == [("fence-confirm", {"node": 13}), ("fence-confirm", {"node": 9})]
     assert "there is no node 'n4'" in typed("fence", "--confirm", "n4").err

@@ -119,7 +119,7 @@ def test_a_takeover_is_as_before_also_in_panic(cluster: Cluster) -> None:
     assert agreed([n2, n8], before) > before
     in_panic([n2, n8], "a drill")
     said = n8.cli("fence", "--confirm", "4").stdout
-    assert said == f"node 4 ({n4.address}) has no VMs\nnode 4 is confirmed to run no VMs\n"
+    assert said == f"node 4 ({n4.address}) has no managed VMs\nnode 4 is confirmed to run no VMs\n"
     n4.power_on(start=True)
     master_is(cluster, n2)
     agreed(cluster.nodes, before)
