@@ -77,6 +77,7 @@ CAUSES = {
     "storage-failed": Effects(NO_ROOM, NO_HEARTBEAT | {"vms-down/storage", "vms-suspended/storage"}),
     "heartbeat-disk-lost": Effects(NO_ARBITER, NO_HEARTBEAT),
     "node-takes-no-vms/disk-lost": Effects(NO_ROOM, {"heartbeat-missing"}),
+    "node-takes-no-vms/no-watchdog": Effects(NO_ROOM),
     "node-takes-no-vms/hypervisor-silent": Effects(NO_ROOM, {"vms-in-doubt"}),
     "storage-slow/heartbeat": Effects(NO_ARBITER, {"heartbeat-missing"}, {"storage-slow"}),
     "heartbeat-missing": Effects(NO_ARBITER),

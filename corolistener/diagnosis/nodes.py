@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
 from corolistener.answers.vms import Carrier
+from corolistener.core.model.closed import REMEDIES, Closed
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text
@@ -126,10 +127,10 @@ def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("node-takes-no-vms", WARNING)
 def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
-        if each["why"] in ("hypervisor-silent", "disk-lost"):
-            remedy = "see `systemctl status libvirtd` there"
-            if each["why"] == "disk-lost":
-                remedy = f"{health_text.RECONNECTS} repair its path to the disk"
+        if each["why"] in (Closed.HYPERVISOR_SILENT, Closed.NO_WATCHDOG, Closed.DISK_LOST):
+            remedy = REMEDIES[each["why"]]
+            if each["why"] == Closed.DISK_LOST:
+                remedy = f"{health_text.RECONNECTS} {remedy}"
             text = f"{names(each['id'])} takes no VMs: {render.describe(render.CLOSED, each['why'])}"
             yield Fault(text, remedy, each["id"], kind=each["why"])
 

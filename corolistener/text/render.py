@@ -8,6 +8,7 @@ from unicodedata import category, east_asian_width, normalize
 from corolistener.answers.changes import Changed
 from corolistener.answers.losses import Tolerance
 from corolistener.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
+from corolistener.core.model import closed
 from corolistener.wire.control.arguments import replace_control_characters
 
 WHY = {
@@ -207,17 +208,8 @@ GAP_REMEDIES = {
     "hold-ends": "repair the daemon on NODES first",
     "mirror-behind": "`corolistener mirror list` shows the state of the other copy",
 }
-CLOSED = {
-    "left": "it is not here",
-    "no-quorum": "this node has no quorum",
-    "maintenance": "in maintenance",
-    "disallowed": "it was cut off while the cluster continued",
-    "disk-lost": "it has lost the heartbeat disk, which other nodes reach",
-    "state-disk": "it cannot write to its state directory",
-    "hypervisor-silent": "its hypervisor does not answer",
-    "settings": "excluded by its settings",
-}
-"""The text for each reason why a node does not accept VMs (core/status/carriers)."""
+CLOSED = {str(code): text for code, text in closed.WORDS.items()}
+"""The text for each reason why a node does not accept VMs."""
 MEMBERSHIP = {
     "joining": "joining: its corosync is in the ring, its daemon is not a member yet",
     "member": "member",

@@ -25,7 +25,7 @@ from corolistener.text import failover_time, hold_text, render
 from corolistener.wire.control.arguments import replace_control_characters
 
 LABEL = 14
-IN_DOUBT = "its node is unreachable, or does not know its state"
+IN_DOUBT = "its node has not reported its state yet"
 NAMED_MOST = 5
 """The number of VMs that one line about the whole cluster names."""
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Forecast, Vm
+from corolistener.core.model.closed import REMEDIES
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.core.placement.obstacles import Obstacle, format_refusal_tuples
 from corolistener.core.protocol import commands
@@ -55,7 +56,10 @@ def describe_vm_eligibility(node: NodeFacts) -> str:
     carrier = node["carrier"]
     if carrier is None:
         return "gets no VMs: it has no hypervisor"
-    return "gets VMs" if carrier["takes"] else f"gets no VMs: {render.describe(render.CLOSED, carrier['why'])}"
+    if carrier["takes"]:
+        return "gets VMs"
+    text = f"gets no VMs: {render.describe(render.CLOSED, carrier['why'])}"
+    return f"{text}; {REMEDIES[carrier['why']]}" if carrier["why"] in REMEDIES else text
 
 
 def fence_confirm_advice(node: int, names: dict[int, str]) -> str:

@@ -1,12 +1,15 @@
 """`status`, `check` and `why master` on a slave show what fails on the master and in the network."""
 
 from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 from daemon.simulated import Scene, simulated
 
 from corolistener.diagnosis import problems as diagnosis
+from corolistener.ids import NodeId
 
 from .conftest import Type
 
@@ -53,6 +56,73 @@ def test_vms_without_an_uplink(typed: Type, scene: Scene) -> None:
     assert typed("vm", "migrate", "web").status == 0
     assert problems(scene) == ["uplink-down"]
     assert "bridge lan" in typed("vm", "migrate", "web", "--to", "n1").err
+
+
+RESTART = "run `systemctl restart libvirtd` there"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "status",
+        "why node n1",
+        "why vm web",
+        "vm show web",
+        "vm migrate web",
+        "vm forget web",
+        "drain n1 --dry-run",
+        "plan --lose n2",
+        "plan --any 1",
+    ],
+)
+def test_every_view_names_a_libvirt_that_is_down(typed: Type, scene: Scene, command: str) -> None:
+    scene.play("hypervisor n1 stop", "advance 1s")
+    _, out, err = typed(*command.split())
+    assert RESTART in out + err
+    assert "settings" not in out + err
+    assert "vm relocate" not in out + err
+
+
+def test_a_refusal_names_the_libvirt_of_the_target(typed: Type, scene: Scene) -> None:
+    scene.play("hypervisor n2 stop", "hypervisor n3 stop", "advance 1s")
+    why = f"n2 takes no VMs now: its libvirt does not answer; {RESTART}"
+    assert why in typed("vm", "migrate", "web", "--to", "n2").err
+    assert why in typed("vm", "migrate", "web").err
+    assert why in typed("drain", "n1", "--dry-run").out
+    scene.play("hypervisor n2 start", "hypervisor n3 start", "advance 1s")
+    assert problems(scene) == []
+    assert typed("vm", "migrate", "web", "--to", "n2").status == 0
+
+
+def test_libvirt_is_named_after_a_restart_of_the_daemon(typed: Type, scene: Scene) -> None:
+    scene.play("hypervisor n2 stop", "restart n2", "advance 10s")
+    assert "n2 takes no VMs: its libvirt does not answer" in typed("status").out
+
+
+def test_a_missing_watchdog_is_not_blamed_on_libvirt(typed: Type, scene: Scene) -> None:
+    scene.play("fault capacity-unknown n2", "advance 1s")
+    assert "gets no VMs: it has not reported its memory" in typed("why", "node", "n2").out
+    world = scene.teller.w
+    barred = replace(world.daemons[NodeId(2)].config.vms, lacks_watchdog=True)
+    scene.call(partial(world.reconfigure_daemon, NodeId(2), vms=barred))
+    scene.play("advance 1s")
+    assert "n2 takes no VMs: it has no usable watchdog" in typed("status").out
+
+
+def test_a_plan_during_a_failover_says_what_the_cluster_waits_for(typed: Type, root: Path) -> None:
+    with simulated(str(root / "run"), "nodes 2 device=1", "vms", "boot", "settle", "vm create web on n2", "settle") as pair:
+        pair.step_s = 1
+        pair.play("kill n2", "advance 4s")
+        why = "nothing can be planned now: no proof yet that n2 runs nothing"
+        assert why in typed("plan", "--lose", "n1").err
+        assert why in typed("why", "vm", "web").out
+        assert pair.operators.status()["quorate"]
+
+
+def test_without_a_quorum_the_answers_say_that(typed: Type, scene: Scene) -> None:
+    scene.play("kill n1", "kill n2", "advance 10s")
+    assert "nothing can be planned now: this node has no quorum;" in typed("plan", "--lose", "n3").err
+    assert "this node has no quorum, and does not reach the daemon of n1" in typed("vm", "show", "web").out
 
 
 def test_a_storage_that_has_failed(typed: Type, scene: Scene) -> None:

@@ -82,7 +82,7 @@ def test_a_drain_stays_live_if_the_source_restarts_meanwhile(seed: int, monkeypa
 
 def test_a_drain_says_that_it_waits_for_libvirtd() -> None:
     lines = cluster(1, 3).play(["hypervisor n2 stop", "advance 1s", "order n1 maintenance n2 drain", "advance 5s"])
-    assert lines.count("n1 vm-not-moved vm=v2 why=its hypervisor has not reported its state yet") == 1
+    assert sum(line.startswith("n1 vm-not-moved vm=v2 why=libvirt on n2 does not answer") for line in lines) == 1
 
 
 def test_sabotage_the_source_leaves_before_the_move_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,6 +13,7 @@ from corolistener.answers.status import Status
 from corolistener.answers.vms import Forecast, Vm, Vms
 from corolistener.cli.common.parser import complain, did_you_mean
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
+from corolistener.core.model.closed import REMEDIES, WORDS
 from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import last_good, schema, words
@@ -172,6 +173,15 @@ def warn_of_panic(status: Status) -> None:
         complain(render.panic_warning(status["panic"]))
     for node in hold_text.held_nodes(status):
         complain(f"{vm_text.node_names(status['nodes'])[node]} {hold_text.HELD}; {hold_text.REPAIR}")
+
+
+def warn_of_faulty_nodes(daemon: Client) -> None:
+    """Print a line on stderr for each member that a fault keeps from taking VMs, because a plan leaves that node out."""
+    nodes = fetch_vm_summary(daemon)["nodes"]
+    names = vm_text.node_names(nodes)
+    for node in nodes:
+        if node["why"] in REMEDIES:
+            complain(f"{vm_text.node_name(names, node['id'])} takes no VMs: {WORDS[node['why']]}; {REMEDIES[node['why']]}")
 
 
 def warn_of_resets(daemon: Client, nodes: list[int]) -> None:

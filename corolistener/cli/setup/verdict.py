@@ -17,7 +17,7 @@ from corolistener.text.render import THIRD_NODE
 
 YES, NO = "Failover: yes", "Failover: no"
 PASSING = ("not-in-sync", "no-arbiter", "no-device", "not-known-yet")
-UNREADY = ("settings", "hypervisor-silent", "disallowed", "disk-lost")
+UNREADY = ("settings", "unreported", "hypervisor-silent", "disallowed", "disk-lost")
 """Why a new member may take no VMs, until its libvirt and its heartbeat disk have answered (`text.render.CLOSED`)."""
 AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 

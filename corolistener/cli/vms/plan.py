@@ -53,6 +53,7 @@ def _plan_any_losses(args: argparse.Namespace) -> int:
 
     with session.open_reader(args.config) as daemon:
         session.warn_of_panic(status := daemon.status())
+        session.warn_of_faulty_nodes(daemon)
         answer: Layout = _retry_until_known(lambda: daemon.request("layout", {}))
     found = tolerance.evaluate_losses(answer, args.any)
     print(
@@ -68,6 +69,7 @@ def _plan_named_losses(args: argparse.Namespace) -> int:
     names = session.fetch_node_names(args.config)
     with session.open_reader(args.config) as daemon:
         session.warn_of_panic(daemon.status())
+        session.warn_of_faulty_nodes(daemon)
         planned = _retry_until_known(lambda: session.fetch_plan(daemon, lose=lost))
     if args.json:
         print(json.dumps(planned, indent=2))

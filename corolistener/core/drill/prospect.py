@@ -7,6 +7,7 @@ from corolistener.core.fencing.drill_results import AGENT, WATCHDOG
 from corolistener.core.mastership import database_hosts
 from corolistener.core.membership import presence, waiver
 from corolistener.core.model.config import ProofKind
+from corolistener.core.placement import closed
 from corolistener.core.status import failover, outages, unprotected
 from corolistener.core.status.failover import Lack
 from corolistener.core.status.scope import StatusScope
@@ -18,13 +19,13 @@ def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
     name = presence.node_name(s, node)
     if s.config.xapi is not None:
         return "in xapi mode, corolistener does not know the VMs of a host"
-    if not s.quorate or not s.replica.open:
-        return "there is no quorum, or the ledger is not open"
+    if why := failover.why_ledger_is_unusable(s):
+        return why
     if node not in s.group.present:
         return f"{name} is no member"
     left = unprotected.describe_node(s, node)
     if left["unknown"]:
-        return f"the VMs of {name} are unknown, because its hypervisor does not answer"
+        return f"the VMs of {name} are unknown: {closed.describe_silent_libvirt(s, node) or 'ask again in a moment'}"
     if left["count"]:
         which = ", ".join(each["name"] for each in left["vms"])
         if left["count"] > len(left["vms"]):

@@ -147,6 +147,7 @@ def health_report(s: MastershipScope) -> Health:
         slow=(*s.storages.slow, SLOW_DISK) if s.disk.slow else s.storages.slow,
         examined=s.config.vms.examined,
         tried=s.config.vms.tried,
+        lacks_watchdog=s.config.vms.lacks_watchdog,
     )
 
 

@@ -334,6 +334,7 @@ class VmConfig:
     - `agents_by_name`: the nodes whose fence agents depend on the node's name.
     - `parallel_starts`: how many VMs may start on a node at once.
     - `weak`: why this node's watchdog may stop counting when the node hangs or is paused; '' if the watchdog is reliable.
+    - `lacks_watchdog`: True if `capacity` is None because a required watchdog is missing.
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
     - `witness_hold_ms`: how long VMs that answer a ping hold back the fence agents of their node; 0 if no VM is pinged.
     - `activation`: True if the volumes of VMs must be active only where the VMs run.
@@ -365,6 +366,7 @@ class VmConfig:
     on_shutdown: OnShutdown = OnShutdown.MIGRATE
     disallowed: EvictionPolicy = EvictionPolicy.KILL
     weak: str = ""
+    lacks_watchdog: bool = False
     weak_watchdogs: bool = False
     agents_by_name: tuple[NodeId, ...] = ()
     witness_hold_ms: int = 0

@@ -75,6 +75,7 @@ class Health:
     - `examined`: the needs of VMs that the member's capacity answers for (core/model/needs); '' from an earlier release.
     - `findings`: the result of the member's self-check; None before the first.
     - `tried`: the definitions that the member's capacity answers for; '' if the member makes no trial starts.
+    - `lacks_watchdog`: True if the member offers no capacity because its required watchdog is missing.
     """
 
     gave_up: bool = False
@@ -91,6 +92,7 @@ class Health:
     full: tuple[str, ...] = ()
     findings: Findings | None = None
     tried: NeedsId = NeedsId("")
+    lacks_watchdog: bool = False
 
     def cut_off_needs(self, networks: Iterable[Network]) -> dict[str, str]:
         """Return the needs of VMs (core/model/needs) that lead to a device in `uplinks`, each with that device.

@@ -148,8 +148,10 @@ def _require_host_with_room(s: OperatorsScope, node: NodeId, size: int) -> Mirro
     if host is None and node in s.group.present and not s.group.peers[node].hypervisor:
         hosts = "a mirror is made on a host of VMs, with its second copy on another"
         raise Refusal("refused", f"{name} runs no VMs, and holds no mirrors; {hosts}")
+    if host is None and node not in s.group.present:
+        raise Refusal("refused", f"{name} is no member; `corolistener why node {presence.command_argument(s, node)}` says why")
     if host is None:
-        raise Refusal("refused", f"{name} is no member, or has no [vms] mirror_group; run `corolistener check` there")
+        raise Refusal("refused", f"{name} has reported no [vms] mirror_group; run `corolistener check` there")
     if host.why:
         raise Refusal("refused", f"on {name}, {host.why}")
     if host.free < size:

@@ -14,7 +14,7 @@ from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import holds
+from corolistener.core.placement import closed, holds
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import (
     CancelRequest,
@@ -103,7 +103,8 @@ def _refusal_by_node_state(s: OperatorsScope, request: VmRequest, row: Placed) -
 
 def _refusal_on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
     if isinstance(request, ForgetRequest) and row.on and not member_reports.is_inventory_complete(s, row.node):
-        return Refusal("runs", f"{where}, whose hypervisor does not answer, and may still run it: start libvirt there")
+        why = closed.describe_silent_libvirt(s, row.node) or "that node has not reported its VMs"
+        return Refusal("runs", f"{where}, and may still run there: {why}")
     return None
 
 

@@ -5,23 +5,25 @@ Relocation, drains, moves, requests of operators and `corolistener plan` all cal
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from corolistener.core.disk import paths
-from corolistener.core.ledger import member_reports, state_disk, wishes
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import need_texts, needs
+from corolistener.core.model.closed import REMEDIES
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.wish import Goal
-from corolistener.core.placement import paused, planner, storage
+from corolistener.core.placement import closed, paused, planner, storage
 from corolistener.core.placement.obstacles import Obstacle, Refusal, format_refusal_tuples
 from corolistener.core.placement.planner import Placement, Plan, Unplaced
 from corolistener.core.protocol import commands
 from corolistener.ids import NodeId, VmName
 
 NONE: frozenset[str] = frozenset()
+FAULTS_MOST = 3
+"""The number of faulty nodes that the refusals of one VM name."""
 
 
 def nodes_taking_vms(
@@ -30,12 +32,9 @@ def nodes_taking_vms(
     """Return the members that may get VMs now, except those in `without`. Members in maintenance, or with a failed state
     disk, are included only if `maintained` is True. With `quick`, a name is taken only if the member reports that itself."""
     found, cut_off = [], _lost_uplink_needs(s)
-    closed = set() if maintained else {*s.replica.ledger.maintenance, *_closed_for_failed_state_disk(s)}
     for node in s.group.present:
         peer = s.group.peers[node]
-        able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
-        able = able and not paths.has_lost_disk_alone(s, node, s.pace.last_step)
-        if able and peer.capacity is not None and node not in closed and node not in without:
+        if peer.capacity is not None and node not in without and closed.why_closed(s, node, maintained) is None:
             taken, used = _taken_name_needs(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
             taken |= knowledge.unmet_mirror_needs(s, node)
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
@@ -45,13 +44,6 @@ def nodes_taking_vms(
                 )
             found.append(capacity)
     return found
-
-
-def _closed_for_failed_state_disk(s: MirrorsScope) -> Collection[NodeId]:
-    """Return the members whose state disk has failed, unless all hypervisors have that problem: a start may still succeed."""
-    failed = state_disk.unwritable_members(s)
-    others = (node for node in s.group.present if node not in failed and s.group.peers[node].capacity is not None)
-    return failed if failed and any(others) else ()
 
 
 def _lost_uplink_needs(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
@@ -125,7 +117,19 @@ def choose_nodes(
     planned = planner.plan_placements(nodes, there, [vms[name] for name in sorted(vms)])
     if planned.owed and not sure:
         planned = _replan_despite_failed_trials(planned, nodes, there, _vms_stopped_by_move(s, rows, live))
-    return Plan(planned.placements, (*planned.owed, *bound))
+    return Plan(planned.placements, (*_with_node_faults(s, planned.owed, without), *bound))
+
+
+def _with_node_faults(s: MirrorsScope, owed: tuple[Unplaced, ...], without: Collection[NodeId]) -> tuple[Unplaced, ...]:
+    """Add the faults of members to the reasons why VMs fit nowhere. The planner never sees a node that takes no VMs."""
+    if not owed:
+        return ()
+    faults = []
+    for node in s.group.present:
+        why = closed.why_closed(s, node)
+        if node not in without and why is not None and why in REMEDIES:
+            faults.append(Refusal(Obstacle.FAULT, 0, closed.describe_closed_node(s, node, why)))
+    return tuple(replace(each, refusals=(*each.refusals, *faults[:FAULTS_MOST])) for each in owed)
 
 
 def _replan_despite_failed_trials(
@@ -202,11 +206,9 @@ def why_vms_do_not_fit(
 ) -> str:
     """As `why_vm_does_not_fit`, for VMs that go to the node at the same time. A failed trial start counts only for those in
     `stopped`."""
+    if (reason := closed.why_closed(s, node, maintained=there)) is not None:
+        return closed.describe_closed_node(s, node, reason)
     able = [_ignoring_failed_trials(each, stopped) for each in nodes_taking_vms(s, maintained=there) if each.node == node]
-    if not able and node in s.group.present and not s.group.peers[node].hypervisor:
-        return f"{presence.node_name(s, node)} has no hypervisor, and runs no VMs"
-    if not able:
-        return f"{presence.node_name(s, node)} takes no VMs now"
     owed = planner.plan_placements(able, existing_placements(s, {vm.name for vm in vms}), vms).owed
     return format_refusals(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
 

@@ -23,6 +23,8 @@ class Obstacle(Enum):
     LIMIT = "vm-limit"
     CPUS = "not-enough-cpus"
     MEMORY = "not-enough-memory"
+    FAULT = "node-fault"
+    """No constraint has this obstacle. Its subject names a node's fault, and the remedy."""
 
 
 PERMANENT = frozenset(
@@ -51,6 +53,7 @@ WORDS = {
     "vm-limit": "as many VMs as are allowed",
     "not-enough-cpus": "not enough cpus",
     "not-enough-memory": "not enough memory",
+    "node-fault": "a node needs repair:",
 }
 """The message for each `Obstacle`. The name of the storage, requirement, VM or group involved, if any, is appended."""
 

@@ -18,7 +18,7 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.wish import Goal
-from corolistener.core.placement import choices, inputs, storage
+from corolistener.core.placement import choices, closed, inputs, storage
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol import commands
@@ -361,6 +361,8 @@ def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
         return "it is being stopped"
     if storage.hangs_for_vm(s, row):
         return ""  # it is restarted, whatever its state
+    if silent := closed.describe_silent_libvirt(s, row.node):
+        return silent
     if not member_reports.is_inventory_complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `begin_move` would shut it down
     if wishes.wants_instance_ended(s, row):

@@ -4,11 +4,11 @@ from collections import Counter
 from dataclasses import replace
 
 from corolistener.answers.vms import Capacity, Carrier
-from corolistener.core.disk import paths
 from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import admission, presence
+from corolistener.core.model.closed import Closed
 from corolistener.core.model.rows import Maintenance
-from corolistener.core.placement import inputs
+from corolistener.core.placement import closed
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
@@ -30,23 +30,23 @@ def describe_vm_hosts(s: StatusScope) -> list[Carrier]:
         for node in row.holders if row.on else ():
             used[node] += row.vm.memory_kib
             count[node] += 1
-    open_to = {each.node for each in inputs.nodes_taking_vms(s)} if s.quorate else set[NodeId]()
     names = {entry.id: entry.name for entry in s.in_force.nodes}
     # `fence --confirm` must find a node that was removed
     awaited = sync.absent_in_sync_nodes(s) if replication.is_quorate_but_cannot_commit(s) else []
     nodes = sorted({*names, *awaited, *s.replica.ledger.nodes_with_vms(), *s.replica.ledger.maintenance})
-    return [_describe_vm_host(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
+    return [_describe_vm_host(s, node, names.get(node, ""), used[node], count[node]) for node in nodes]
 
 
-def _describe_vm_host(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> Carrier:
+def _describe_vm_host(s: StatusScope, node: NodeId, name: str, used_kib: int, vms: int) -> Carrier:
     peer, row = s.group.peers.get(node), s.replica.ledger.maintenance.get(node)
+    why = _why_takes_no_vms(s, node)
     return {
         "id": node,
         "name": name,
         "here": node in s.group.present,
         "hypervisor": _has_hypervisor(s, node),
-        "takes": takes,
-        "why": "" if takes else _why_takes_no_vms(s, node),
+        "takes": not why,
+        "why": why,
         **_describe_capacity(s, node, used_kib),
         "vms": vms,
         "blocked": [vm for vm, _ in peer.inventory.blocked] if peer is not None else [],
@@ -83,21 +83,11 @@ def _describe_capacity(s: StatusScope, node: NodeId, used_kib: int) -> Capacity:
 
 
 def _why_takes_no_vms(s: StatusScope, node: NodeId) -> str:
-    """Return why a node gets no new VMs."""
-    peer = s.group.peers.get(node)
-    if peer is None or node not in s.group.present:
-        return "left"
-    if not s.quorate:
-        return "no-quorum"
-    if node in s.replica.ledger.maintenance:
-        return "maintenance"
-    if peer.disallowed:
-        return "disallowed"
-    if paths.has_lost_disk_alone(s, node, s.pace.last_step):
-        return "disk-lost"
-    if peer.health.state_disk:
-        return "state-disk"
-    return "settings" if peer.capacity is None else "hypervisor-silent"
+    """Return the code of the reason why a node gets no new VMs, or ''."""
+    if node in s.group.present and not s.quorate:
+        return Closed.NO_QUORUM.value
+    why = closed.why_closed(s, node)
+    return "" if why is None else why.value
 
 
 def _maintenance_requester(s: StatusScope, row: Maintenance) -> str:

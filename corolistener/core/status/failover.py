@@ -11,9 +11,9 @@ from enum import Enum
 from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
-from corolistener.core.fencing import proofs, side
+from corolistener.core.fencing import proofs, side, side_text
 from corolistener.core.hold.shown import holds_endangered_by_loss
-from corolistener.core.ledger import replication, state_disk, sync
+from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
 from corolistener.core.membership import uplink, verdict
@@ -77,8 +77,29 @@ class Bearable:
 
 def refuse_without_ledger(s: StatusScope) -> None:
     """Raise RequestRefused unless this node has a quorum and an open ledger."""
-    if not s.quorate or not s.replica.open:
-        raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
+    if why := why_ledger_is_unusable(s):
+        raise RequestRefused("no-quorum", f"nothing can be planned now: {why}")
+
+
+def why_ledger_is_unusable(s: StatusScope) -> str:
+    """Return why this node has no current ledger, and what ends that; '' if it has a quorum and an open ledger."""
+    if not s.quorate:
+        return "this node has no quorum; `corolistener status` says what is missing"
+    if s.replica.open:
+        return ""
+    if why := side_text.why_cannot_go_on_alone(s, s.pace.last_step):
+        return f"{why}; `corolistener status` shows what the cluster waits for"
+    if why := why_ledger_waits(s):
+        return f"the ledger is not open: {why}; `corolistener status` names the way out"
+    return "the membership has just changed, and the members are still agreeing on it; ask again in a few seconds"
+
+
+def why_ledger_waits(s: StatusScope) -> str:
+    """Return why the ledger stays closed although the members are enough to commit, or ''."""
+    settled = s.quorate and s.group.settled and s.group.present
+    if not settled or s.replica.open or replication.is_quorate_but_cannot_commit(s):
+        return ""
+    return witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum)
 
 
 def find_bearable_losses(s: StatusScope, most: int, judge: Judge) -> Bearable:

@@ -12,7 +12,7 @@ from corolistener.core.mirrors import dependence
 from corolistener.core.model import need_texts, needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
-from corolistener.core.placement import inputs, networks, planner
+from corolistener.core.placement import closed, inputs, networks, planner
 from corolistener.core.placement.inputs import plan_for_loss_or_drain
 from corolistener.core.placement.obstacles import Obstacle, Refusal, refusals_as_answers
 from corolistener.core.status import failover, outages, unprotected
@@ -79,7 +79,7 @@ def _why_cannot_drain(s: StatusScope, node: NodeId) -> str:
     """Return why no VM can leave a node now, or ''."""
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
-            return ""
+            return closed.describe_silent_libvirt(s, node)
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             return f"{presence.node_name(s, node)} has no working daemon"
         case NodeState.LOST:

@@ -14,7 +14,7 @@ from corolistener.core.fencing import (
     vm_witness,
 )
 from corolistener.core.hold import shown
-from corolistener.core.ledger import replication, sync, witnesses
+from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, old_daemons, waiver
 from corolistener.core.membership.links import find_broken_pairs
@@ -24,7 +24,7 @@ from corolistener.core.model.config import NodeEntry, ProofKind
 from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import NO_RING
-from corolistener.core.status import disk
+from corolistener.core.status import disk, failover
 from corolistener.core.status.database import database_status
 from corolistener.core.status.health import cluster_health, master_duty_health
 from corolistener.core.status.mirrors import describe_groups, describe_mirrors
@@ -244,16 +244,8 @@ def _describe_verdict(s: StatusScope, now: Instant) -> Verdict:
 
 
 def _describe_ledger(s: StatusScope) -> Ledger:
-    replica, waits = s.replica, ""
+    replica = s.replica
     committed = replication.committed_index(s) >= replica.version.index
-    if (
-        s.quorate
-        and s.group.settled
-        and s.group.present
-        and not replica.open
-        and not replication.is_quorate_but_cannot_commit(s)
-    ):
-        waits = witnesses.why_ledger_must_stay_closed(s, replication.can_commit, replication.intersects_every_quorum)
     return {
         "version": str(replica.version),
         "stored": str(replica.stored),
@@ -262,7 +254,7 @@ def _describe_ledger(s: StatusScope) -> Ledger:
         "stable": committed,
         "placements": len(replica.ledger.placements),
         "doubt": replica.doubt or None,
-        "waits": waits or None,
+        "waits": failover.why_ledger_waits(s) or None,
         "owner": replica.ledger.cluster or None,
         "without": sorted(sync.nodes_named_in_recovery(replica.ledger)),
     }

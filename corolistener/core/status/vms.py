@@ -18,7 +18,7 @@ from corolistener.core.model.migration import outside
 from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.placement import holds, networks
+from corolistener.core.placement import closed, holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
@@ -208,7 +208,22 @@ def _advice_for_vm(s: StatusScope, row: Placed, why: str, state: str) -> str:
     if state == IN_DOUBT and not row.to and not presence.is_present(s, row.node) and has_keeper_seen_vm_stop(s, row):
         stopped = f"it has stopped or paused on {presence.node_name(s, row.node)}, which has no working daemon"
         return "; ".join(filter(None, (stopped, _advice_about_tied_data(s, row, why))))
+    if state == IN_DOUBT:
+        return "; ".join(filter(None, (_why_in_doubt(s, row), _advice_about_tied_data(s, row, why))))
     return _advice_about_tied_data(s, row, why) or _why_start_is_blocked(s, row, state) or _state_disk_problems(s, why, state)
+
+
+def _why_in_doubt(s: StatusScope, row: Placed) -> str:
+    """Return why the state of a VM is unknown; '' if a report is only on its way."""
+    for node in row.holders:
+        name = presence.node_name(s, node)
+        if node in s.group.present and not s.group.peers[node].hypervisor:
+            return f"the settings of {name} name no hypervisor"
+        if silent := closed.describe_silent_libvirt(s, node):
+            return silent
+        if not s.quorate and node not in s.group.present:
+            return f"this node has no quorum, and does not reach the daemon of {name}"
+    return ""
 
 
 def _advice_about_tied_data(s: StatusScope, row: Placed, why: str) -> str:

@@ -305,6 +305,7 @@ class VmEffects:
             else frozenset(),
             lock_ms=lock_lifetimes_ms(kind, storages, self._pools),
             weak=self.weak,
+            lacks_watchdog=self._barred,
             activation=self.volumes is not None,
             isolation=self.isolating.core_config(self.watchdog.rounds),
         )

@@ -185,7 +185,8 @@ class VmWorld:
     def vm_config_of(self, node: NodeId) -> VmConfig:
         o = self.options
         measured = replace(o.capacity_of(node), lacks=self.lacks.get(node, frozenset()))
-        capacity = None if node in self.unmeasured | self.blind else measured
+        is_measured = self.nodes[node].hypervisor.answers and node not in self.unmeasured | self.blind
+        capacity = measured if is_measured else None
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
         vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
         vms = replace(vms, activation=o.lvm and node not in self.blind, isolation=o.isolation_config_of(node))
@@ -338,9 +339,10 @@ class VmWorld:
             self.users.downs[name] = Down(self.world.heap.now, node, self.world.daemons[node], row.generation)
 
     def report_capacity(self, node: NodeId) -> None:
-        """Report the node's capacity to its daemon. While the node is in `unmeasured`, report the capacity as unknown."""
+        """Report the node's capacity to its daemon. It is unknown while libvirt is down, or the node is in `unmeasured`."""
         daemon, capacity = self.world.daemons.get(node), self.vm_config_of(node).capacity
-        if daemon is not None and daemon.config.vms.capacity != capacity:
+        # A paused daemon may have another capacity in its queue.
+        if daemon is not None and (daemon.paused or daemon.config.vms.capacity != capacity):
             self.world.reconfigure_daemon(node, vms=replace(daemon.config.vms, capacity=capacity))
 
     def suspend_by_hand(self, name: VmName) -> None:
@@ -378,11 +380,13 @@ class VmWorld:
 
     def stop_hypervisor(self, node: NodeId) -> None:
         self.nodes[node].hypervisor.crash_libvirtd()
+        self.report_capacity(node)
         self.world.changed()
 
     def start_hypervisor(self, node: NodeId) -> None:
         daemon = self.world.daemons.get(node) if node not in self.blind else None
         self.nodes[node].hypervisor.start_libvirtd(daemon.take if daemon is not None else None)
+        self.report_capacity(node)
 
     def confirm(self, at: NodeId, node: NodeId, by: str = "operator") -> int:
         """Tell the daemon on the node `at` that an operator confirms that `node` is off. Returns the request's number."""
