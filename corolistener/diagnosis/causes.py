@@ -83,6 +83,7 @@ CAUSES = {
     "heartbeat-missing": Effects(NO_ARBITER),
     "arbiter-not-ready": Effects(NO_ARBITER),
     "vms-cut-off": Effects(NO_ROOM),
+    "uplink-down": Effects(NO_ROOM),
     "cannot-be-master": Effects(NO_SUCCESSOR | {"no-master"}),
     "mirror-old-member": Effects({"mirror-frozen"}),
     "mirror-unreadable": Effects(ONE_COPY | {"mirror-missing"}),

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
-from corolistener.answers.status import Duty, LostUplink
+from corolistener.answers.status import Duty
 from corolistener.core.model import mirrors
 from corolistener.core.model.health import SLOW_DISK
 from corolistener.core.protocol import commands
@@ -53,16 +53,12 @@ def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(health_text.describe_failed_device(each, names.by_id), remedy, each["node"], each["vm"])
 
 
-def _describe_lost_uplink(uplink: LostUplink, names: Names) -> str:
-    return f"{uplink['device']} on {names(uplink['node'])} does not reach the network: {uplink['why']}"
-
-
 @rule("vms-cut-off", ERROR)
 def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if each["count"]:
             text = (
-                f"{_describe_lost_uplink(each, names)}; cut off: "
+                f"{health_text.describe_lost_uplink(each, names.by_id)}; cut off: "
                 f"{vm_text.format_count(each['count'])} ({health_text.list_affected_vms(each)})"
             )
             move = f"`corolistener drain {names.as_argument(each['node'])}` or `corolistener vm migrate NAME` moves them"
@@ -134,9 +130,8 @@ def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
 def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if not each["count"]:
-            yield Fault(
-                f"{_describe_lost_uplink(each, names)}; no VM uses it there", "repair the uplink", each["node"], each["device"]
-            )
+            text = f"{health_text.describe_lost_uplink(each, names.by_id)}; no VM uses it there"
+            yield Fault(text, "repair the uplink", each["node"], each["device"])
 
 
 @rule("ring-link-down", WARNING)

@@ -13,10 +13,12 @@ OF_MEMBERS = FORECASTS | {
     "ring-link-down",
     "settings-differ",
     "storage-full",
+    "uplink-down",
     "versions-differ",
+    "vms-cut-off",
     "vms-unprotected",
 }
-"""The problems that name no node, and can vanish with a member."""
+"""The problems that can vanish with a member that they do not name. A missing card shows only beside another host's bridge."""
 NOT_RUNNING = {"vms-down", "vms-held-up", "vms-starting", "vms-suspended", "vms-in-doubt"}
 OF_VMS = NOT_RUNNING | FORECASTS | {"vms-unprotected", "vms-troubled", "vms-misplaced", "vms-cut-off", "device-failed"}
 """The problems that can vanish when a VM stops running."""

@@ -59,6 +59,10 @@ def describe_failed_storage(failure: FailedStorage, names: dict[int, str]) -> st
     return f"{where} has FAILED: {failure['why']}; {users}; reached by {others}"
 
 
+def describe_lost_uplink(uplink: LostUplink, names: dict[int, str]) -> str:
+    return f"{uplink['device']} on {vm_text.node_name(names, uplink['node'])} does not reach the network: {uplink['why']}"
+
+
 def describe_failed_device(failure: FailedDevice, names: dict[int, str]) -> str:
     """Return which device of a VM has failed."""
     return f"{failure['device']} on {vm_text.node_name(names, failure['node'])} has FAILED: {failure['why']}"

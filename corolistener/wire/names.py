@@ -37,7 +37,7 @@ NAMES: dict[type, str | Shape] = {
     health.DutyHealth: "duty condition why failures",
     health.Health: (
         "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined? full? findings? tried?"
-        " lacks_watchdog?"
+        " lacks_watchdog? wired? cardless?"
     ),
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",

@@ -58,6 +58,38 @@ def test_vms_without_an_uplink(typed: Type, scene: Scene) -> None:
     assert "bridge lan" in typed("vm", "migrate", "web", "--to", "n1").err
 
 
+NO_CARD = "lan on n2 does not reach the network: it has no network card, but the bridge of that name on n1 has one"
+
+
+def test_a_bridge_without_its_card_is_named_and_avoided(typed: Type, scene: Scene) -> None:
+    scene.play("fault card-missing n2 lan", "daemon-kill n2", "daemon-start n2", "advance 10s")
+    assert problems(scene) == ["uplink-down"]
+    assert NO_CARD in typed("status").out
+    assert NO_CARD in typed("why", "node", "n2").out
+    assert NO_CARD in typed("vm", "migrate", "web", "--to", "n2").err
+    assert typed("drain", "n1").status == 0
+    assert "web is running on n3" in typed("why", "vm", "web").out
+    assert NO_CARD in typed("drain", "n3", "--dry-run").out
+    scene.play("fault-ends card-missing n2", "advance 1s")
+    assert problems(scene) == []
+
+
+def test_a_bridge_that_has_a_card_nowhere_is_no_fault(typed: Type, scene: Scene) -> None:
+    scene.play(*(f"fault card-missing n{node} lan" for node in (1, 2, 3)), "advance 1s")
+    assert problems(scene) == []
+    assert typed("vm", "migrate", "web", "--to", "n2").status == 0
+
+
+def test_a_vm_rather_starts_on_a_bridge_without_its_card_than_stays_down(typed: Type, scene: Scene) -> None:
+    assert typed("maintenance", "n3", "on").status == 0
+    scene.play("fault card-missing n2 lan", "advance 1s")
+    assert typed("vm", "relocate", "web").status == 1
+    scene.play("kill n1", "advance 70s")
+    assert "web is running on n2" in typed("why", "vm", "web").out
+    assert "has no network card" in typed("why", "vm", "web").out
+    assert "vms-cut-off" in problems(scene)
+
+
 RESTART = "run `systemctl restart libvirtd` there"
 
 
@@ -70,6 +102,7 @@ RESTART = "run `systemctl restart libvirtd` there"
         "vm show web",
         "vm migrate web",
         "vm forget web",
+        "vm set web --priority 3",
         "drain n1 --dry-run",
         "plan --lose n2",
         "plan --any 1",
@@ -95,7 +128,7 @@ def test_a_refusal_names_the_libvirt_of_the_target(typed: Type, scene: Scene) ->
 
 
 def test_libvirt_is_named_after_a_restart_of_the_daemon(typed: Type, scene: Scene) -> None:
-    scene.play("hypervisor n2 stop", "restart n2", "advance 10s")
+    scene.play("hypervisor n2 stop", "daemon-kill n2", "daemon-start n2", "advance 10s")
     assert "n2 takes no VMs: its libvirt does not answer" in typed("status").out
 
 

@@ -141,6 +141,7 @@ def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield from why_past.explain_last_placement(args.config, args.at, found)
         return
     yield vm_text.status_line(found, names)
+    yield from _lost_uplink_lines(facts, found["node"], found["name"])
     if found["state"] == "held":
         yield hold_text.held_node_advice(commands.node_argument(found["node"], names))
     if not facts.cluster["quorate"]:
@@ -202,6 +203,7 @@ def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     yield f"{name} {why_text.describe_vm_eligibility(node)}"
     yield from unprotected
     yield from _storage_failure_lines(facts, asked)
+    yield from _lost_uplink_lines(facts, asked)
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
@@ -217,6 +219,13 @@ def _storage_failure_lines(facts: Facts, node: int) -> Iterator[str]:
         f"the storage {health_text.describe_failed_storage(each, names)}" for each in health["storages"] if each["node"] == node
     )
     yield from (f"the {health_text.describe_failed_device(each, names)}" for each in health["devices"] if each["node"] == node)
+
+
+def _lost_uplink_lines(facts: Facts, node: int, vm: str = "") -> Iterator[str]:
+    """Yield the node's devices that do not reach the network; with `vm`, only those that cut this VM off."""
+    for each in facts.cluster["health"]["uplinks"]:
+        if each["node"] == node and (not vm or vm in each["vms"]):
+            yield health_text.describe_lost_uplink(each, vm_text.node_names(facts.nodes))
 
 
 def _absent_node_lines(facts: Facts, node: NodeFacts) -> Iterator[str]:

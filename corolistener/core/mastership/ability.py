@@ -50,6 +50,8 @@ def on_uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) 
     for device in sorted(old.keys() - new.keys()):
         s.out.log(NoteCode.UPLINK_BACK, device=device)
     s.ability.uplinks = event.lost
+    s.ability.wired = event.wired
+    s.ability.cardless = event.cardless
     device = s.config.cloud.device if s.config.cloud is not None else ""
     s.ability.uplink.record_observation(f"device {device}: {new[device]}"[:WHY_MOST] if device in new else "", now)
 
@@ -135,6 +137,8 @@ def health_report(s: MastershipScope) -> Health:
     return Health(
         gave_up=gave_up,
         uplinks=ability.uplinks,
+        wired=ability.wired if s.config.vms.hypervisor else (),
+        cardless=ability.cardless if s.config.vms.hypervisor else (),
         links=s.connectivity.ring_links.down,
         failed=tuple(failed),
         storages=s.storages.failed,

@@ -86,6 +86,7 @@ class Ability:
     """Whether this node can be master.
 
     - `uplink`: the problem of the cloud IP's device. `uplinks`: all devices that do not reach the network, with the reasons.
+    - `wired`, `cardless`: the bridges that lead to a card, and the others.
     - `gave_up`: why this node gave up its duty `duty`; cleared at `barred_until`.
     - `fencing`: why this node is about to be fenced (core/vms/self_fencing), or ''.
     - `settings`: why this node's settings are outdated (core/configuration/shared_settings), or ''.
@@ -95,6 +96,8 @@ class Ability:
     machine: Problem = field(default_factory=Problem)
     uplink: Problem = field(default_factory=Problem)
     uplinks: tuple[tuple[str, str], ...] = ()
+    wired: tuple[str, ...] = ()
+    cardless: tuple[str, ...] = ()
     gave_up: str = ""
     duty: str = ""
     barred_until: Instant = Instant(0)

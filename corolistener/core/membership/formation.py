@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
-from corolistener.core.model.health import Health
+from corolistener.core.model.health import Health, needs_behind_devices
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
@@ -61,7 +61,7 @@ class Peer:
     @property
     def cut_off(self) -> dict[str, str]:
         """The needs of VMs that do not reach the network on this member, each with the failed device."""
-        return self.health.cut_off_needs(self.networks)
+        return needs_behind_devices(dict(self.health.uplinks), self.networks)
 
 
 NOWHERE = Epoch()

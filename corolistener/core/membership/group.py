@@ -340,6 +340,8 @@ class Group:
         before = self.peers[sender]
         self.news += before.health.storages != message.health.storages
         self.news += before.health.state_disk != message.health.state_disk
+        self.news += before.health.uplinks != message.health.uplinks
+        self.news += (before.health.wired, before.health.cardless) != (message.health.wired, message.health.cardless)
         self.peers[sender] = replace(before, unable=message.why, unfenced=message.unfenced, health=message.health)
         return before.unable != message.why
 

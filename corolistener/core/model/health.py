@@ -1,6 +1,6 @@
 """The health reports that members send to each other: the master's duties, and each member's devices and ring links."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from corolistener.core.model import need_texts
@@ -76,6 +76,7 @@ class Health:
     - `findings`: the result of the member's self-check; None before the first.
     - `tried`: the definitions that the member's capacity answers for; '' if the member makes no trial starts.
     - `lacks_watchdog`: True if the member offers no capacity because its required watchdog is missing.
+    - `wired`, `cardless`: a hypervisor's bridges that lead to a card, and its other bridges. Both are empty from 0.7.0.
     """
 
     gave_up: bool = False
@@ -93,14 +94,16 @@ class Health:
     findings: Findings | None = None
     tried: NeedsId = NeedsId("")
     lacks_watchdog: bool = False
+    wired: tuple[str, ...] = ()
+    cardless: tuple[str, ...] = ()
 
-    def cut_off_needs(self, networks: Iterable[Network]) -> dict[str, str]:
-        """Return the needs of VMs (core/model/needs) that lead to a device in `uplinks`, each with that device.
 
-        One card of a network is enough, because libvirt chooses a card without regard to its carrier.
-        """
-        if not self.uplinks:
-            return {}
-        lost = dict(self.uplinks)
-        named = {need: device for device in lost for need in need_texts.resources_for_device(device)}
-        return named | {each.need: device for each in networks for device in each.devices if device in lost}
+def needs_behind_devices(devices: Collection[str], networks: Iterable[Network]) -> dict[str, str]:
+    """Return the needs of VMs (core/model/needs) that lead to one of these devices, each with that device.
+
+    One card of a network is enough, because libvirt chooses a card without regard to its carrier.
+    """
+    if not devices:
+        return {}
+    named = {need: device for device in devices for need in need_texts.resources_for_device(device)}
+    return named | {each.need: device for each in networks for device in each.devices if device in devices}

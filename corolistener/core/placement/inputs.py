@@ -2,7 +2,7 @@
 
 Relocation, drains, moves, requests of operators and `corolistener plan` all call this module, so they give the same answer."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from corolistener.core.ledger import member_reports, wishes
@@ -15,7 +15,7 @@ from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.wish import Goal
-from corolistener.core.placement import closed, paused, planner, storage
+from corolistener.core.placement import closed, networks, paused, planner, storage
 from corolistener.core.placement.obstacles import Obstacle, Refusal, format_refusal_tuples
 from corolistener.core.placement.planner import Placement, Plan, Unplaced
 from corolistener.core.protocol import commands
@@ -47,11 +47,11 @@ def nodes_taking_vms(
 
 
 def _lost_uplink_needs(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
-    """Return, for each member, the bridges and devices that have lost their uplink, as unmet requirements.
+    """Return, for each member, the bridges and devices that have lost their uplink or lack their card, as unmet requirements.
 
     A bridge that has lost its uplink on all hypervisors is omitted, because no node is better than another.
     """
-    lost = {node: frozenset(s.group.peers[node].cut_off) for node in s.group.present}
+    lost = {node: frozenset(cut_off) for node, cut_off in networks.cut_off_needs(s).items()}
     hosts = [lost[node] for node in lost if s.group.peers[node].capacity is not None]
     everywhere = frozenset.intersection(*hosts) if hosts else NONE
     return {node: each - everywhere for node, each in lost.items()}
@@ -102,7 +102,8 @@ def choose_nodes(
     With `resynced`, a copy of a mirror that is catching up counts already.
 
     A node on which a VM's trial start has failed is the last resort, because the trial may be wrong. It is not chosen if `sure`
-    is True, or if the attempt would cost the memory of an instance.
+    is True, or if the attempt would cost the memory of an instance. A node whose bridge lacks its card is the last resort for
+    a VM that is down, because that bridge may be meant so, and the VM may have other networks.
     """
     stay = {row.vm.name: why for row in rows if live and (why := why_immovable(s, row))}
     vms = {row.vm.name: vm_with_migration_needs(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
@@ -117,6 +118,8 @@ def choose_nodes(
     planned = planner.plan_placements(nodes, there, [vms[name] for name in sorted(vms)])
     if planned.owed and not sure:
         planned = _replan_despite_failed_trials(planned, nodes, there, _vms_stopped_by_move(s, rows, live))
+    if planned.owed and not sure and not live:
+        planned = _replan_despite_missing_cards(s, planned, nodes, there, vms_with_instance(s, rows))
     return Plan(planned.placements, (*_with_node_faults(s, planned.owed, without), *bound))
 
 
@@ -124,12 +127,44 @@ def _with_node_faults(s: MirrorsScope, owed: tuple[Unplaced, ...], without: Coll
     """Add the faults of members to the reasons why VMs fit nowhere. The planner never sees a node that takes no VMs."""
     if not owed:
         return ()
+    others = [node for node in s.group.present if node not in without]
     faults = []
-    for node in s.group.present:
+    for node in others:
         why = closed.why_closed(s, node)
-        if node not in without and why is not None and why in REMEDIES:
+        if why is not None and why in REMEDIES:
             faults.append(Refusal(Obstacle.FAULT, 0, closed.describe_closed_node(s, node, why)))
-    return tuple(replace(each, refusals=(*each.refusals, *faults[:FAULTS_MOST])) for each in owed)
+    cut_off = {node: each for node, each in networks.cut_off_needs(s).items() if each and node in others}
+    found = []
+    for each in owed:
+        own = [*faults, *_uplink_faults(s, each.refusals, cut_off)]
+        found.append(replace(each, refusals=(*each.refusals, *own[:FAULTS_MOST])))
+    return tuple(found)
+
+
+def _uplink_faults(s: MirrorsScope, refusals: Iterable[Refusal], cut_off: dict[NodeId, dict[str, str]]) -> Iterator[Refusal]:
+    """Yield the faults behind the needs that count as missing although their devices exist."""
+    missing = [each.subject for each in refusals if each.obstacle is Obstacle.NEED]
+    for node, devices in cut_off.items():
+        for device in sorted({devices[need] for need in missing if need in devices}):
+            why = networks.why_device_is_cut_off(s, node, device)
+            yield Refusal(Obstacle.FAULT, 0, f"{device} on {presence.node_name(s, node)} does not reach the network: {why}")
+
+
+def _replan_despite_missing_cards(
+    s: MirrorsScope, planned: Plan, nodes: list[Capacity], there: list[Placement], running: Collection[VmName]
+) -> Plan:
+    """Return the plan after the VMs that it leaves down have been planned again, also on bridges that lack their card."""
+    if not any(networks.bridges_without_card(s).values()) or any(each.vm.name in running for each in planned.owed):
+        return planned
+    cut_off = networks.cut_off_needs(s)
+    willing = []
+    for each in nodes:
+        peer = s.group.peers[each.node]
+        assert peer.capacity is not None
+        inferred = cut_off[each.node].keys() - peer.cut_off.keys() - peer.capacity.lacks
+        willing.append(replace(_ignoring_failed_trials(each, ()), lacks=each.lacks - inferred))
+    last = planner.plan_placements(willing, [*there, *planned.placements], [each.vm for each in planned.owed])
+    return Plan((*planned.placements, *last.placements), last.owed)
 
 
 def _replan_despite_failed_trials(
@@ -210,7 +245,10 @@ def why_vms_do_not_fit(
         return closed.describe_closed_node(s, node, reason)
     able = [_ignoring_failed_trials(each, stopped) for each in nodes_taking_vms(s, maintained=there) if each.node == node]
     owed = planner.plan_placements(able, existing_placements(s, {vm.name for vm in vms}), vms).owed
-    return format_refusals(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
+    if not owed:
+        return ""
+    refusals = [replace(why, nodes=0) for why in owed[0].refusals]
+    return format_refusals([*refusals, *_uplink_faults(s, refusals, {node: networks.cut_off_needs(s)[node]})])
 
 
 def together_vms_on_same_node(s: MirrorsScope, row: Placed) -> list[Placed]:

@@ -1,10 +1,12 @@
-"""What the libvirt networks of VMs are on each member, and which of them do not follow a VM to another node."""
+"""What the networks of VMs are on each member, which bridges lack their card, and which networks do not follow a VM."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 
 from corolistener.answers import vms as answers
 from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.membership import presence
+from corolistener.core.model.health import needs_behind_devices
 from corolistener.core.model.needs import resources_of
 from corolistener.core.model.vm import Network, Vm
 from corolistener.core.placement import planner
@@ -13,6 +15,33 @@ from corolistener.ids import NodeId
 NAMES_MOST = 20
 Meanings = Mapping[str, list[answers.Network]]
 """For each need, one entry for each thing that it is on some members."""
+
+
+def bridges_without_card(s: LedgerScope) -> dict[NodeId, frozenset[str]]:
+    """Return, for each member, its bridges that have no card although another member's bridge of that name has one.
+
+    Unlike a lost uplink, this also finds a bridge that has had no card since the host booted.
+    """
+    reports = {node: s.group.peers[node].health for node in s.group.present}
+    wired = frozenset(name for report in reports.values() for name in report.wired)
+    return {node: wired.intersection(report.cardless) for node, report in reports.items()}
+
+
+def cut_off_needs(s: LedgerScope) -> dict[NodeId, dict[str, str]]:
+    """Return, for each member, the needs of VMs that do not reach the network there, each with the failed device."""
+    found = {}
+    for node, bridges in bridges_without_card(s).items():
+        peer = s.group.peers[node]
+        found[node] = needs_behind_devices(sorted(bridges), peer.networks) | peer.cut_off
+    return found
+
+
+def why_device_is_cut_off(s: LedgerScope, node: NodeId, device: str) -> str:
+    """Return why a device that `cut_off_needs` names does not reach the network."""
+    if why := dict(s.group.peers[node].health.uplinks).get(device):
+        return why
+    wired = [other for other in s.group.present if device in s.group.peers[other].health.wired]
+    return f"it has no network card, but the bridge of that name on {presence.node_name(s, wired[0])} has one"
 
 
 def networks_by_need(s: LedgerScope) -> Meanings:

@@ -266,9 +266,14 @@ class DataReplaced:
 
 @dataclass(frozen=True, slots=True)
 class UplinksChanged:
-    """The network devices that do not reach the network, each with the reason. Sent at startup and after each change."""
+    """The network devices that do not reach the network, each with the reason. Sent at startup and after each change.
+
+    `wired` names the bridges that lead to a card or a tunnel, and `cardless` the other bridges.
+    """
 
     lost: tuple[tuple[str, str], ...] = ()
+    wired: tuple[str, ...] = ()
+    cardless: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

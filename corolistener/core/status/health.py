@@ -5,6 +5,7 @@ from corolistener.core.ledger import state_disk
 from corolistener.core.mastership import health
 from corolistener.core.model import needs
 from corolistener.core.model.health import DutyHealth
+from corolistener.core.placement import networks
 from corolistener.core.status import findings
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.storages import failed_devices, failed_storages
@@ -24,13 +25,14 @@ def master_duty_health(s: StatusScope) -> tuple[DutyHealth, ...]:
 def cluster_health(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
     """Return the health. Each failure names at most `most` VMs."""
     members = {node: s.group.peers[node].health for node in s.group.present}
+    cut_off = networks.cut_off_needs(s)
     return {
         "duties": [
             {"duty": each.duty, "state": each.condition.value, "why": each.why or None, "failures": each.failures}
             for each in master_duty_health(s)
         ],
         "paused_by": health.paused_by(s) or None,
-        "uplinks": [lost for node in members for lost in _lost_uplinks(s, node, most)],
+        "uplinks": [lost for node in members for lost in _lost_uplinks(s, node, cut_off[node], most)],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in _failed_links(s)],
         "storages": failed_storages(s, most),
         "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable_members(s).items()],
@@ -52,14 +54,19 @@ def _failed_links(s: StatusScope) -> list[tuple[NodeId, NodeId, int]]:
     return sorted(links)
 
 
-def _lost_uplinks(s: StatusScope, node: NodeId, most: int | None) -> list[LostUplink]:
-    report, users = s.group.peers[node].health, dict[str, list[str]]()
-    cut_off = s.group.peers[node].cut_off
+def _lost_uplinks(s: StatusScope, node: NodeId, cut_off: dict[str, str], most: int | None) -> list[LostUplink]:
+    """Return the failed devices of a member that any VM needs, each with the VMs that use it there."""
+    users = dict[str, list[str]]()
     for name, row in s.replica.ledger.placements.items() if cut_off else ():
         for device in {cut_off[need] for need in needs.resources_of(row.vm) & cut_off.keys()}:
             users.setdefault(device, []).extend([name] * (row.on and row.node == node))
     return [
-        {"node": node, "device": device, "why": why, "count": len(users[device]), "vms": sorted(users[device])[:most]}
-        for device, why in report.uplinks
-        if device in users
+        {
+            "node": node,
+            "device": device,
+            "why": networks.why_device_is_cut_off(s, node, device),
+            "count": len(vms),
+            "vms": sorted(vms)[:most],
+        }
+        for device, vms in sorted(users.items())
     ]

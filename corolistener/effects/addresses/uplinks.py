@@ -17,6 +17,8 @@ JOINING = ("bridge", "bond", "team")
 STACKED = ("vlan", "macvlan", "ipvlan")
 DEVICES_MOST = 64
 """Maximum number of reported devices."""
+BRIDGES_MOST = 256
+"""Maximum number of reported bridges with a card, and of those without."""
 DEPTH_MOST = 8
 ECHO_S, ECHO_MISSES = 0.5, 5
 """The interval of the echo requests to `[cloud] probe`, and how many in a row must stay unanswered."""
@@ -55,6 +57,24 @@ class Topology:
             return f"{link.name} has lost its uplink"
         return "" if link.running else f"{link.name} has no carrier"
 
+    def leads_to_card(self, link: Link, depth: int = 0) -> bool:
+        """Return whether the device is a card or a tunnel, or has one below it. The card may lack its carrier."""
+        if depth >= DEPTH_MOST:
+            return True
+        if link.kind in JOINING:
+            return any(self.leads_to_card(each, depth + 1) for each in self._uplinks.get(link.index, []))
+        if link.kind in STACKED and link.parent in self._links:
+            return self.leads_to_card(self._links[link.parent], depth + 1)
+        return True
+
+    def bridge_names(self, wired: bool) -> tuple[str, ...]:
+        """Return the bridges that lead to a card, or those that do not.
+
+        One host cannot tell whether a bridge without a card only connects guests. core/placement/networks compares the hosts.
+        """
+        bridges = (link for link in self._links.values() if link.kind == "bridge")
+        return tuple(sorted(link.name for link in bridges if self.leads_to_card(link) == wired)[:BRIDGES_MOST])
+
     def faults_of_used_devices(self) -> dict[str, str]:
         """Return the faults of the devices that VMs may use. Omits unused devices, and bridges that only connect guests."""
         tops = [link for link in self._links.values() if not link.master and _may_lead_to_other_machines(link)]
@@ -89,7 +109,12 @@ class Uplinks:
         if self._device and (link := self._links.find_by_name(self._device)):
             silent = f"{self._probe} does not answer" if self._misses >= ECHO_MISSES else ""
             faults |= {self._device: why} if (why := topology.device_fault(link) or silent) else {}
-        if (event := UplinksChanged(tuple(sorted(faults.items())))) != self._told:
+        event = UplinksChanged(
+            lost=tuple(sorted(faults.items())),
+            wired=topology.bridge_names(wired=True),
+            cardless=topology.bridge_names(wired=False),
+        )
+        if event != self._told:
             self._told = event
             self._observe(event)
 

@@ -63,6 +63,25 @@ def _set_cable_plugged(world: World, node: NodeId, device: str, plugged: bool) -
     world.post_event(node, ailments.uplinks_event())
 
 
+def _take_card_from_bridge(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Leave the bridge in `words` without its card, as after a boot that has renamed the card. The other nodes have theirs."""
+    bridge = words[0] if words else "vmbr1"
+    _set_card_present(world, node, bridge, False)
+    for other in world.machines:
+        world.machines[other].ailments.wired |= {bridge}
+        world.post_event(other, world.machines[other].ailments.uplinks_event())
+    return partial(_set_card_present, world, node, bridge, True)
+
+
+def _set_card_present(world: World, node: NodeId, bridge: str, present: bool) -> None:
+    ailments = world.machines[node].ailments
+    if present:
+        ailments.cardless -= {bridge}
+    else:
+        ailments.cardless |= {bridge}
+    world.post_event(node, ailments.uplinks_event())
+
+
 def _cut_first_ring_link(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Cut the first of two ring links of this node. The ring goes on."""
     others = [each for each in world.machines if each != node]
@@ -91,7 +110,7 @@ def clear_faults(world: World, node: NodeId) -> None:
     machine, daemon = world.machines[node], world.daemons.get(node)
     ailments, machine.ailments = machine.ailments, Ailments(died=machine.ailments.died)
     ailments.dying.clear()
-    if ailments.unplugged:
+    if ailments.unplugged or ailments.cardless:
         world.post_event(node, machine.ailments.uplinks_event())
     if daemon is not None and (daemon.pump.core.state.ability.gave_up or daemon.config.serving.hook):
         world.reconfigure_daemon(node)  # `daemon.config` may have a corosync.conf that has been replaced since
@@ -112,6 +131,7 @@ DUTY_FAULTS: dict[str, Fault] = {
     "service-status-hangs": Fault(partial(_set_ailment, "status_hangs"), 1, LONG),
     "custom-hook": Fault(_install_custom_hook, 2, (), lambda dice, nodes: (dice.choice(("mute", "0ms", "8000ms", "25000ms")),)),
     "uplink-lost": Fault(_unplug_uplink, 3, (500, 1500, *LONG)),
+    "card-missing": Fault(_take_card_from_bridge, 0, LONG),
     "ring-link-down": Fault(_cut_first_ring_link, 1, LONG),
     "watching-paused": Fault(_pause_service_watching, 0, LONG),
     "failures-cleared": Fault(lambda world, node, words: _send_service_request(world, node, None), 0),

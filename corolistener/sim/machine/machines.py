@@ -48,6 +48,7 @@ class Ailments:
     """The faults of a machine's duties (sim/faults/duties).
 
     - `died`: when the service or the database died or began to hang, until it is started or stopped.
+    - `wired`, `cardless`: the bridges that a story has given a card, and those that it has left without one.
     - `dying`: the duties that a fault kills again and again.
     - `start_ms`: how long after a start the hook still reports that the service does not run. `started`: when it started.
     """
@@ -55,6 +56,8 @@ class Ailments:
     died: dict[str, int] = field(default_factory=dict)
     dying: set[str] = field(default_factory=set)
     unplugged: frozenset[str] = frozenset()
+    wired: frozenset[str] = frozenset()
+    cardless: frozenset[str] = frozenset()
     start_fails: bool = False
     status_hangs: bool = False
     status_mute: bool = False
@@ -67,7 +70,8 @@ class Ailments:
         return bool(self.dying) or self.start_fails
 
     def uplinks_event(self) -> UplinksChanged:
-        return UplinksChanged(tuple((device, "no carrier") for device in sorted(self.unplugged)))
+        lost = tuple((device, "no carrier") for device in sorted(self.unplugged))
+        return UplinksChanged(lost, tuple(sorted(self.wired - self.cardless)), tuple(sorted(self.cardless)))
 
 
 @dataclass(slots=True)

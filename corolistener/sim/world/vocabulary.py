@@ -95,7 +95,7 @@ FAULTS = {
         ("daemon-stopped-twice operator-confirms-early kills-fail votes-told late-leave", "NUMBER"),
         ("operator garbage other-settings cold-start store-goes-back", "ANY"),
         ("lease-changed service-stops-slowly service-not-killable service-keeps-dying database-keeps-dying", "_"),
-        ("custom-hook uplink-lost agent", "_"),
+        ("custom-hook uplink-lost card-missing agent", "_"),
         ("user-starts user-starts-again user-stops user-suspends vm-crashes operator-stops operator-cancels", "_"),
         ("user-migrates", "_"),
         ("user-emigrates", "_ NUMBER fails hands-over ends"),

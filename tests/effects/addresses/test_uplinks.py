@@ -35,6 +35,26 @@ def test_only_the_way_out_counts(dead: str, faults: dict[str, str]) -> None:
     assert Topology(replace(each, running=each.name not in dead.split()) for each in HOST).faults_of_used_devices() == faults
 
 
+@pytest.mark.parametrize(
+    ("missing", "cardless"),
+    [
+        ("", ("virbr0",)),
+        ("eno1", ("virbr0",)),
+        ("eno1 eno2", ("virbr0", "vmbr7")),
+        ("bond0.7", ("virbr0", "vmbr7")),
+        ("eno3 ct0", ("virbr0", "vmbr0")),
+    ],
+)
+def test_bridges_that_boot_without_a_card(missing: str, cardless: tuple[str, ...]) -> None:
+    topology = Topology(each for each in HOST if each.name not in missing.split())
+    assert topology.bridge_names(wired=False) == cardless
+    assert set(topology.bridge_names(wired=True)) == {"virbr0", "vmbr0", "vmbr7"}.difference(cardless)
+
+
+def test_a_container_is_no_card() -> None:
+    assert Topology([link(1, "br0", "bridge"), link(2, "veth1a2b", "veth", master=1)]).bridge_names(wired=True) == ()
+
+
 def test_an_uplink_that_was_removed_is_missed() -> None:
     without = [each for each in HOST if each.name not in ("eno3", "ct0")]
     assert Topology(without).faults_of_used_devices() == {}

@@ -43,6 +43,7 @@ def test_all_faults_and_conditions_are_drawn() -> None:
     drawn = [each for seed in range(80) for each in _drawn(seed).entries]
     drawn += [each for name in aimed.AIMS for seed in range(400) for each in aimed.draw(name, seed).entries]
     for_stories = {
+        "card-missing",
         "data-lost",
         "disk-blank",
         "disk-foreign",
