@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from corolistener.answers.diagnosis import Diagnosed
+from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.diagnosis.causes import Folded, group_by_cause
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING
 from corolistener.diagnosis.vms import unknown_vm_lines
@@ -44,6 +44,8 @@ def _fault_clauses(status: Diagnosed, faults: list[Folded]) -> Iterator[str]:
     if not status["quorate"]:
         yield "the state of the other nodes and their VMs is unknown here"
         return
+    if _is_storage_lost_everywhere(status, first.cause):
+        yield "no node reaches it"
     for problem in first.distinct_consequences():
         if problem["code"] in VMS_NOT_RUNNING:
             yield _headline(problem["text"])
@@ -51,6 +53,12 @@ def _fault_clauses(status: Diagnosed, faults: list[Folded]) -> Iterator[str]:
         yield "1 more problem"
     elif others:
         yield f"{len(others)} more problems"
+
+
+def _is_storage_lost_everywhere(status: Diagnosed, cause: Problem) -> bool:
+    """Such a problem names one node for all, but the repair is at the server."""
+    failures = [each for each in status["health"]["storages"] if each["storage"] == cause["subject"]]
+    return cause["code"] == "storage-failed" and len(failures) > 1 and not any(each["reached_by"] for each in failures)
 
 
 def _reservations(status: Diagnosed, notes: list[Folded]) -> Iterator[str]:

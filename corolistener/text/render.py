@@ -183,7 +183,7 @@ NOT_SURVIVED = {
 THIRD_NODE = "corolistener join ADDRESS --vms none"
 GAP_REMEDIES = {
     "disarmed": "run `corolistener arm`",
-    "no-quorum": "start or add more nodes, or give an even number of nodes a quorum device "
+    "no-quorum": "start or add more nodes; an even number of nodes without a tie-breaker needs a quorum device "
     "(`corolistener config qdevice HOST`)",
     "no-device": "start corosync-qdevice there, and check that it reaches corosync-qnetd",
     "no-arbiter": "`corolistener status` says why",

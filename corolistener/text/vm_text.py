@@ -77,8 +77,10 @@ def display_state(vm: Vm) -> str:
     return "asleep" if vm["asleep"] else state_word(vm)
 
 
-def describe_refusals(found: Iterable[Refusal]) -> str:
-    """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
+def describe_refusals(found: Sequence[Refusal]) -> str:
+    """Return why no other node can take a VM. `found` lists the obstacles, the most frequent first."""
+    if not found:
+        return "no other node takes VMs now"
     return format_refusal_tuples((each["obstacle"], each["subject"], each["nodes"]) for each in found)
 
 
@@ -402,11 +404,11 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
 
 def _forecast_verdict(answer: Forecast, gaps: list[Gap], without: str) -> str:
     """Return the last line of a forecast: how many VMs would move. The placements assume that the gaps are mended, except for a
-    stale copy."""
+    stale copy. The refusals do not: the repair of a gap, such as the return of a node, may end them too."""
     stale = any(each["why"] == "mirror-behind" for each in gaps)
-    if gaps and not stale:
-        without = "once that is mended"
     placed = len(answer["placements"])
+    if gaps and not stale and (placed or not answer["owed"]):
+        without = "once that is mended"
     unprotected = sum(each["count"] for each in answer["unprotected_by_node"])
     if every := placed + len(answer["owed"]) + len(answer["frozen"]) + unprotected:
         return f"{without}, {placed} of {format_count(every)} would go to other nodes"

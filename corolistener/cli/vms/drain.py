@@ -32,9 +32,12 @@ def run(args: argparse.Namespace) -> int:
             session.warn_of_resets(daemon, [node])
             planned = dry_runs.plan_drain(args.config, daemon, node)
             print_lines(vm_text.forecast_lines(planned, names, f"if {name} were drained"))
+            placed = {each["vm"] for each in planned["placements"]}
             for vm in session.fetch_vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:
                     print(f"{vm['name']} is already moving: {'; '.join(vm_text.describe_problems(vm, names))}")
+                elif vm["name"] in placed and vm["storage_problem"]:
+                    print(f"{vm['name']} may be switched off and booted instead of migrated: {vm['storage_problem']}")
             return 1 if planned["owed"] or planned["frozen"] or "danger" in planned else 0
         total = sum(vm["on"] for vm in session.fetch_vms(daemon, node=node)["vms"])
     wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit, "stay": args.stay}

@@ -44,7 +44,7 @@ WORDS = {
     "together-and-apart": "its groups contradict each other",
     "node-not-allowed": "it may not run there",
     "name-taken": "another VM there has its name",
-    "storage-not-reached": "the storage is not reached",
+    "storage-not-reached": "the storage is not reached:",
     "mirror-behind": "no current copy of the mirror",
     "need-missing": "missing there:",
     "trial-failed": "a trial start failed there:",
