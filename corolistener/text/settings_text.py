@@ -17,10 +17,18 @@ def node_remarks(state: SharedSettings, path: str, keys: Collection[str] | None 
     `path` is that of a node's own file. If `keys` are given, other overrides are left out.
     """
     found: dict[tuple[Topic, str], list[str]] = {}
+    restart = _restart_advice(state)
     for node in state["nodes"]:
-        for remark in (*_key_remarks(node, path, keys), *_version_remarks(node, state["version"])):
+        for remark in (*_key_remarks(node, path, keys, restart), *_version_remarks(node, state["version"])):
             found.setdefault(remark, []).append(node["name"] or f"node {node['id']}")
     return [(topic, f"{', '.join(names)}: {text}") for (topic, text), names in found.items()]
+
+
+def _restart_advice(state: SharedSettings) -> str:
+    """Return how to restart the daemons now. `settings restart` is refused while a node is away."""
+    if all(node["member"] for node in state["nodes"]):
+        return "run `corolistener settings restart`, which restarts one daemon after the other"
+    return "run `systemctl restart corolistener` there, on one node after the other"
 
 
 def keys_applied_by_restart(waiting: Iterable[str]) -> list[str]:
@@ -28,14 +36,14 @@ def keys_applied_by_restart(waiting: Iterable[str]) -> list[str]:
     return [key for key in waiting if not key.startswith(WATCHDOG)]
 
 
-def _key_remarks(node: SettingsUser, path: str, keys: Collection[str] | None) -> Iterator[tuple[Topic, str]]:
+def _key_remarks(node: SettingsUser, path: str, keys: Collection[str] | None, restart: str) -> Iterator[tuple[Topic, str]]:
     overrides = [key for key in node["overrides"] if keys is None or key in keys]
     if AGENTS in overrides:
         yield "overrides", f"{path} has fence agents too, which are tried first"
     if named := ", ".join(key for key in overrides if key != AGENTS):
         yield "overrides", f"{path} overrides {named}: to use the shared value, remove that line and reload corolistener"
     if named := ", ".join(keys_applied_by_restart(node["restart"])):
-        yield "restart", f"to apply {named}, run `corolistener settings restart`, which restarts one daemon after the other"
+        yield "restart", f"to apply {named}, {restart}"
     if named := ", ".join(key for key in node["restart"] if key.startswith(WATCHDOG)):
         yield "restart", f"to apply {named}, stop and start corolistener on one node after the other; a stop moves the VMs"
 

@@ -37,8 +37,11 @@ def offer_restart(args: argparse.Namespace) -> int:
     """After a change, restart with --restart, or if the user at the terminal agrees. Returns the exit status."""
     if not (args.restart or session.is_interactive()):
         return 0
-    if not (due := _nodes_needing_restart(session.request(args.config, "settings-status", {}))):
+    state: SharedSettings = session.request(args.config, "settings-status", {})
+    if not (due := _nodes_needing_restart(state)):
         return 0
+    if not args.restart and not all(node["member"] for node in state["nodes"]):
+        return 0  # the restart would be refused
     question = f"Restart the daemon on {_join_names(due)} now, one after the other? VMs and service keep running."
     if args.restart or countdown.ask_yes_no(question):
         return run(args)

@@ -19,7 +19,7 @@ def cluster(root, daemon, monkeypatch):
     listed = "".join(f"node {{\nring0_addr: 192.0.2.{node}\nnodeid: {node}\n}}\n" for node in NODES)
     (root / "corosync.conf").write_text(f"totem {{\nversion: 2\ncluster_name: a\n}}\nnodelist {{\n{listed}}}\n")
     daemon.reply = copy.deepcopy(daemon.reply)
-    made = SimpleNamespace(restarted=[], failing={}, then=lambda node: None, moving=[])
+    made = SimpleNamespace(restarted=[], failing={}, then=lambda node: None, moving=[], away=[])
 
     async def answer(verb, args, progress, peer):
         if verb == "vms" and "most" not in args:
@@ -28,7 +28,8 @@ def cluster(root, daemon, monkeypatch):
             raise RequestRefused("not-now", verb)
         same = {"member": True, "current": True, "overrides": [], "why": ""}
         nodes = [{"id": n, "name": f"n{n}", "restart": [] if n in made.restarted else ["vms.uri"], **same} for n in NODES]
-        return {"version": 1, "nodes": nodes}
+        absent = [{"id": n, "name": f"n{n}", "restart": [], **same, "member": False} for n in made.away]
+        return {"version": 1, "nodes": nodes + absent}
 
     def compare(wanted):
         node = int(wanted.source.rpartition(".")[2])
@@ -54,6 +55,16 @@ def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monk
     keyboard("y\n" if typing is None else typing)
     assert typed("settings", "set", "vms.uri=qemu:///system", *flags).status == 0
     assert cluster.restarted == restarted
+
+
+def test_while_a_node_is_away_the_refused_command_is_neither_advised_nor_offered(typed, cluster, monkeypatch, keyboard):
+    monkeypatch.setattr("corolistener.cli.common.session.is_interactive", lambda: True)
+    cluster.away.append(15)
+    keyboard("y\n")
+    got = typed("settings", "set", "vms.uri=qemu:///system")
+    assert (got.status, cluster.restarted) == (0, [])
+    assert "n7, n9, n13: to apply vms.uri, run `systemctl restart corolistener` there" in got.err
+    assert "settings restart" not in got.err
 
 
 def test_with_an_earlier_release_nothing_is_restarted(typed, cluster):
