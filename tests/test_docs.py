@@ -101,7 +101,7 @@ def test_commands_are_understood(page: Path) -> None:
     typed = "\n".join(step.command for step in manual.steps_in(page.read_text(encoding="utf-8")))
     whole = re.findall(r"(?m)^corolistener ([a-z][^>|\n]*)", typed)
     for line in whole + re.findall(r"`corolistener\s+([a-z][^`]*)`", text):
-        verb, *words = shlex.split(line.replace("$(date +%s)", "1798761600"), comments=True)
+        verb, *words = shlex.split(line, comments=True)
         assert verb in verbs.VERBS, line
         verb, words = verbs.resolve_fence_agent_verb(verb, words)
         parser = Parser(verb)

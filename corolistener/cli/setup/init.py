@@ -2,7 +2,7 @@
 
 On a terminal, the user is asked for missing options. If this machine is already in a cluster, the join command for the other
 nodes is shown again. No file is changed then, unless the options add VMs or softdog to a cluster of one node,
-or mirrors to this node.
+or mirrors to this node. A set-up that was interrupted is finished.
 """
 
 import argparse
@@ -36,7 +36,7 @@ from corolistener.cli.setup import (
 )
 from corolistener.cli.setup.init_options import CAVEAT, SOFTDOG, TIMERS, Wanted
 from corolistener.client import ClientError
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.apply import config_id, parse_cluster
 from corolistener.coroconf.facts import QNETD_PORT, Facts, qnetd_of, read_facts
 from corolistener.coroconf.first import first_file
 from corolistener.coroconf.rewrite import DEVICE_SYNC_MS, with_device
@@ -53,7 +53,7 @@ from corolistener.host.nfs.mounts import is_isolatable, require_isolatable_share
 from corolistener.host.nfs.trial import Unsafe, require_safe_server
 from corolistener.host.storage_routes import shares_link_with_ring
 from corolistener.settings import editing
-from corolistener.settings.schema import Settings, Vms, shipped_file_path
+from corolistener.settings.schema import Settings, Vms, load_with_diagnostics, shipped_file_path
 from corolistener.settings.words import NONE
 
 WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
@@ -75,6 +75,8 @@ def run(args: argparse.Namespace) -> int:
     present = steps.read_local_cluster(conf)
     if present is not None:
         return _run_in_existing_cluster(args, found, present)
+    if steps.was_interrupted(found):  # the shared settings of that attempt would pass for the user's choices
+        found = load_with_diagnostics(str(steps.settings_file(args)), b"", optional=True).settings or found
     steps.require_corosync_version()
     wanted = _choose_watchdog_timeouts(init_options.read_or_prompt(args, found), found)
     former_cluster.refuse_if_listed(_shared_places(args, wanted, found), wanted.addresses[0])
@@ -185,11 +187,18 @@ def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[st
 
 def _run_in_existing_cluster(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     """Handle a machine that is already in a cluster: start the stopped units, and print the join command."""
-    if find_own_node_id(present.nodes) is None or args.name not in (None, present.cluster_name):
+    if find_own_node_id(present.nodes) is None:
         raise steps.other_cluster_error(Path(found.cluster.corosync_conf), present)
+    if args.name not in (None, present.cluster_name):
+        why = f"this machine is in cluster {present.cluster_name} already, and a cluster cannot be renamed"
+        raise RequestRefused("other-cluster", f"{why}: repeat the command without --name; nothing was changed")
     if not steps.is_set_up(args, found):
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
+    if steps.was_interrupted(found):
+        repeated.warn_of_ignored_options(args, found, present, {})
+        steps.finish_interrupted_setup(args, present, lambda: None)
+        return 0 if args.dry_run else _await_and_print_next_steps(args, present, new=True)
     added = init_options.new_vm_settings(args, found)
     alone = len(present.nodes) == 1
     if found.vms.mirror_group is not None and args.mirror not in (None, found.vms.mirror_group):
@@ -339,6 +348,9 @@ def _plan_lines(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Set
 def _write_files(
     args: argparse.Namespace, conf: Path, text: bytes, new_settings: bytes | None, formatting: Formatting | None
 ) -> None:
+    cluster = parse_cluster(text, str(conf))
+    if formatting is not None and formatting.new:  # first, so that an interruption leaves no cluster without it
+        formatting.write_layout(cluster)
     steps.write_settings(args, new_settings)
     _write_mirror_group(args)
     if not keys.AUTHKEY.exists():
@@ -347,8 +359,9 @@ def _write_files(
     me = read_facts(parse(text)).nodes[0].nodeid
     kept = dict(Versions(conf).install(config_id(text), text, me, force=True)).get("kept")
     print(f"wrote {conf}" + (f"; the earlier file is {kept}" if kept else ""))
-    if formatting is not None:  # last, because this cannot be rolled back
-        formatting.write_layout(Versions(conf).load()[0])
+    if formatting is not None:
+        if not formatting.new:  # last, because this cannot be rolled back
+            formatting.write_layout(cluster)
         print(f"formatted {formatting.path}")
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from corolistener.cli.checks.patience import remote_timeout_s
 from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
-from corolistener.cli.setup import config, import_, mirroring, steps, terms
+from corolistener.cli.setup import config, import_, mirroring, repeated, steps, terms
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.imported import startable
@@ -68,7 +68,11 @@ def run(args: argparse.Namespace) -> int:
     terms.refuse_unusable_options(args)
     if present is not None:
         _require_same_cluster(args, conf, present)
-        return _start_without_changes(args, present) if steps.is_set_up(args, found) else _join_imported_cluster(args, found)
+        if not steps.is_set_up(args, found):
+            return _join_imported_cluster(args, found)
+        if steps.was_interrupted(found):
+            return _finish_interrupted_join(args, present)
+        return _start_without_changes(args, present)
     newcomer = Newcomer(_parse_ring_addresses(args.address), socket.gethostname(), steps.require_corosync_version())
     plan = [
         f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
@@ -102,7 +106,11 @@ def _meet_terms_and_fetch(args: argparse.Namespace, wanted: Pull, fetched: list[
     except TermsFirst as first:
         group = terms.check_and_choose_group(args, first.terms) or group
         fetched.append(_fetch_cluster_files(wanted))
-    # The own file is a copy of the member's, and these keys describe one machine.
+    _set_machine_keys(args, group)
+
+
+def _set_machine_keys(args: argparse.Namespace, group: str | None) -> None:
+    """Set the keys that describe this machine, because its own file is a copy of the member's."""
     steps.set_own_settings(args, {mirroring.GROUP: group, "vms.enabled": False if args.vms == NONE else None})
     if group is not None:
         print(f"this node keeps its copies of mirrors in the volume group {group}")
@@ -175,7 +183,20 @@ def _require_same_cluster(args: argparse.Namespace, conf: Path, present: Facts) 
         raise steps.other_cluster_error(conf, present)
     source_ips = resolve_ring_addresses([args.source])[args.source]
     if not any(source_ips & ips for ips in resolve_ring_addresses(members).values()):
-        raise steps.other_cluster_error(conf, present)
+        why = f"this machine is in cluster {present.cluster_name} already, and {args.source} is no ring address of its nodes"
+        mend = "`corolistener node list` shows them; docs/guide/operations.md says how a node leaves its cluster"
+        raise RequestRefused("other-cluster", f"{why}, so nothing was changed: {mend}")
+
+
+def _finish_interrupted_join(args: argparse.Namespace, present: Facts) -> int:
+    """Handle a machine that has fetched the cluster's files, but has not set up libvirt and the units."""
+
+    def apply_options() -> None:
+        if args.vms == NONE or args.mirror is not None:
+            _set_machine_keys(args, args.mirror if mirroring.is_requested(args) else None)
+
+    steps.finish_interrupted_setup(args, present, apply_options)
+    return 0 if args.dry_run else _await_membership(args, present)
 
 
 def _start_without_changes(args: argparse.Namespace, present: Facts) -> int:
@@ -186,6 +207,8 @@ def _start_without_changes(args: argparse.Namespace, present: Facts) -> int:
         complain("--mirror is not applied, because this node has joined: `corolistener init --mirror GROUP` adds a group")
     if args.vms == NONE and vms.uri is not None:
         complain(f"--vms is not applied, because this node has joined: set [vms] enabled in {steps.settings_file(args)}")
+    if args.address:
+        repeated.warn_of_other_address(args.address, present)
     if args.dry_run:
         return 0
     if systemd.is_running():

@@ -24,6 +24,11 @@ def backup_paths(conf: Path) -> tuple[Path, Path]:
     return conf.with_name(f"{conf.name}.before-init"), conf.with_name("autostart.before-init")
 
 
+def unfinished_mark(conf: Path) -> Path:
+    """Return the file that exists while a set-up runs. A killed command cannot roll back, and leaves this file behind."""
+    return conf.with_name("setup.unfinished")
+
+
 def save_backups(conf: Path) -> None:
     """Write both files. The saved versions of corosync.conf do not serve, because old ones are deleted. Raises EffectError."""
     copy, listed = backup_paths(conf)
@@ -53,6 +58,7 @@ def restore(found: Settings, last: bool) -> None:
         if last and listed.exists():
             _restore_autostart(os.fsdecode(listed.read_bytes()).split("\n"))
         listed.unlink(missing_ok=True)
+        unfinished_mark(conf).unlink(missing_ok=True)
     except OSError as error:
         raise EffectError("restore", files.describe_error(error, conf)) from None
     qdevice_client.remove_autostart()

@@ -22,7 +22,7 @@ def warn_of_ignored_options(
 ) -> None:
     """Warn about each option that has no effect. `added` are the settings that the caller handles. Raises RequestRefused."""
     if args.address:
-        _check_address_option(args.address, facts)
+        warn_of_other_address(args.address, facts)
     for option, key, present in _differing_options(args, found):
         if key not in added:
             mend = f"`corolistener settings set {'.'.join(key)}=VALUE` changes that"
@@ -41,7 +41,7 @@ def warn_of_ignored_options(
         complain("--force is not used, because there is no --disk")
 
 
-def _check_address_option(text: str, facts: Facts) -> None:
+def warn_of_other_address(text: str, facts: Facts) -> None:
     """Warn if --address differs from this node's ring addresses. A first node is refused another address, because the printed
     `join` would use the wrong network."""
     me = find_own_node_id(facts.nodes)
@@ -52,7 +52,8 @@ def _check_address_option(text: str, facts: Facts) -> None:
         return
     why = f"--address is not applied, because this node is in the ring with {', '.join(present)}"
     if len(facts.nodes) == 1:
-        raise RequestRefused("exists", f"{why}: run `corolistener leave --forget`, and then `init` again")
+        move = "to change the address, run `corolistener leave --forget`, which lets the VMs run on, and then `init` again"
+        raise RequestRefused("exists", f"{why}: repeat the command without --address to keep that; {move}")
     complain(f"{why}: `corolistener node edit NODE --address ADDRESS` changes that")
 
 

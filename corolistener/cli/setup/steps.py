@@ -4,6 +4,7 @@ The steps detect an existing cluster, start the systemd units, roll back a faile
 """
 
 import argparse
+import contextlib
 import subprocess
 import time
 import tomllib
@@ -14,7 +15,7 @@ from typing import Any
 from corolistener.answers.changes import JoinToken
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.status import Status
-from corolistener.cli.checks import check, ports
+from corolistener.cli.checks import check, ports, ring
 from corolistener.cli.checks.findings import ERROR, WARNING
 from corolistener.cli.common import modules, session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
@@ -25,6 +26,7 @@ from corolistener.client import ClientError
 from corolistener.coroconf.facts import Facts, qnetd_of, read_facts
 from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
+from corolistener.corosync.errors import CsError, LibraryUnavailable, NotExist
 from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.effects.config import corosync_check
 from corolistener.effects.fencing import watchdog_device
@@ -167,7 +169,7 @@ def read_local_cluster(conf: Path) -> Facts | None:
 
 
 def other_cluster_error(conf: Path, facts: Facts) -> RequestRefused:
-    """Return the error to raise if this machine already belongs to another cluster."""
+    """Return the error to raise if this machine has the corosync.conf of a cluster that does not list it."""
     why = f"{conf} belongs to cluster {facts.cluster_name!r} with {len(facts.nodes)} nodes"
     mend = "`corolistener leave --remove --forget` takes this machine out of it"
     return RequestRefused("other-cluster", f"{why}: {mend}; if corolistener does not run, stop corosync and move {conf} away")
@@ -258,13 +260,16 @@ def set_up_or_roll_back(
     which = systemd.UNITS if corosync else systemd.DAEMON
     shipped_files = unpackaged_files() if systemd.is_running() else {}
     conf = Path(load_settings(args).cluster.corosync_conf)
-    replaced = [*originals.backup_paths(conf), *replaced]
+    replaced = [originals.unfinished_mark(conf), *originals.backup_paths(conf), *replaced]
     restorers, before, opened = (
         [save_for_restore(path) for path in (*replaced, *_other_setup_files(shipped_files))],
         None,
         False,
     )
     try:
+        if corosync:
+            with contextlib.suppress(OSError):  # the writing of corosync.conf reports what is wrong with its directory
+                originals.unfinished_mark(conf).touch()
         originals.save_backups(conf)
         steps()
         found = load_settings(args)
@@ -287,6 +292,38 @@ def set_up_or_roll_back(
         systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
         print("restarted libvirt, so that it finds its hook; VMs keep running")
     link_for_vmmanager()
+    originals.unfinished_mark(conf).unlink(missing_ok=True)
+
+
+def was_interrupted(found: Settings) -> bool:
+    """Return whether a set-up of this machine has begun, and was neither finished nor rolled back."""
+    return originals.unfinished_mark(Path(found.cluster.corosync_conf)).exists()
+
+
+def finish_interrupted_setup(args: argparse.Namespace, facts: Facts, before_first_start: Callable[[], None]) -> None:
+    """Repeat the steps that follow the writing of corosync.conf. With --dry-run, only print them.
+
+    If corosync runs this cluster already, as after a reboot, the node may have VMs. So corosync is not restarted then, and
+    `before_first_start` is not called. Raises RequestRefused, ConfigError, EffectError.
+    """
+    print(f"the set-up of this machine for cluster {facts.cluster_name} was interrupted")
+    is_started = _may_corosync_run_cluster(facts.cluster_name)
+    show_plan(args, start_plan_lines(load_settings(args).vms.uri, corosync=not is_started))
+    if args.dry_run:
+        return
+    if is_started:
+        set_up_or_roll_back(args, lambda: None, [], corosync=False)
+    else:
+        set_up_or_roll_back(args, before_first_start, [settings_file(args)])
+
+
+def _may_corosync_run_cluster(name: str) -> bool:
+    try:
+        return start_thread(ring.query_corosync).result(COROSYNC_S).values.get("totem.cluster_name") == name
+    except (LibraryUnavailable, NotExist):  # corosync does not run
+        return False
+    except (CsError, TimeoutError):
+        return True
 
 
 def link_for_vmmanager() -> None:
@@ -443,8 +480,10 @@ def startup_progress(status: Status, cluster: str, me: int, others: bool) -> See
     members = [node["id"] for node in status["nodes"] if node["member"]]
     names = vm_text.node_names(status["nodes"])
     name = vm_text.node_name(names, me)
-    if not status["quorate"] or me not in members or (others and len(members) < 2):
+    if not status["quorate"] or me not in members:
         return Seen(f"{name} is running, but has no quorum yet", share=2 / STAGES)
+    if others and len(members) < 2:
+        return Seen(f"{name} is running, but no other node is a member yet", share=2 / STAGES)
     if status["master"] is None or (status["master"] == me and not status["acting"]):
         return Seen(f"{name} is a member, and there is no master yet", share=3 / STAGES)
     return _settings_match_progress(status, [names[node] for node in members], names)

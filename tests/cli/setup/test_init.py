@@ -60,6 +60,33 @@ def test_a_new_cluster_and_the_same_again(typed: Type, root: Path, daemon: Told)
     assert contents(root) == before
 
 
+@pytest.mark.parametrize("killed_before", ["corosync.conf", "the units"])
+def test_an_interrupted_set_up_is_finished(typed: Type, root: Path, daemon: Told, killed_before: str) -> None:
+    daemon.reply, daemon.answer = status(1, master=1, cluster="vms"), token
+    words = ("init", "--name", "vms", "--address", own_address(), "--vms", "test:///default", "--softdog")
+    assert typed(*words).status == 0
+    finished = contents(root)
+    (hook,) = (path for path in (root / "libvirt").rglob("*") if path.is_file())
+    hook.unlink()
+    if killed_before == "corosync.conf":
+        (root / "corosync.conf").write_bytes(DISTRIBUTIONS)
+    (root / "setup.unfinished").touch()
+
+    interrupted = contents(root)
+    assert (typed(*words, "--dry-run").status, contents(root)) == (0, interrupted)
+    again = typed(*words)
+    assert (again.status, "no file is changed" in again.out) == (0, False)
+    assert (hook.exists(), (root / "setup.unfinished").exists()) == (True, False)
+    assert contents(root)["corosync.conf"] == finished["corosync.conf"]
+
+
+def test_another_name_gets_harmless_advice(typed: Type, root: Path, daemon: Told) -> None:
+    daemon.reply, daemon.answer = status(1, master=1), token
+    assert typed("init", "--address", own_address()).status == 0
+    got = typed("init", "--name", "other")
+    assert (got.status, "without --name" in got.err, "--forget" in got.err) == (1, True, False)
+
+
 def test_a_port_that_another_program_has(typed: Type, root: Path) -> None:
     before = contents(root)
     with socket.create_server((own_address(), PORT)):

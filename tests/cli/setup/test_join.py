@@ -83,7 +83,9 @@ def test_a_fresh_machine_joins(typed: Type, root: Path, member: Member, daemon: 
     before = contents(root)
     again = typed("join", "10.255.255.254")
     assert (again.status, "no file is changed" in again.out) == (0, True)
-    assert "belongs to cluster 'VMmanager'" in typed("join", "10.255.255.253").err
+    elsewhere = typed("join", "10.255.255.253")
+    assert (elsewhere.status, "is in cluster VMmanager already" in elsewhere.err) == (1, True)
+    assert "--forget" not in elsewhere.err
     assert contents(root) == before
 
 
@@ -143,7 +145,7 @@ def test_the_wait_ends_only_when_everything_is_right() -> None:
     for seen, words in (
         (status(1, cluster="debian"), "an earlier corosync.conf"),
         (status(3, 2, quorate=False), "has no quorum yet"),
-        (status(3), "has no quorum yet"),
+        (status(3), "no other node is a member yet"),
         (status(3, 2, master=None), "no master yet"),
         (status(3, 2, differences=[differs]), "fencing.grace_ms is 2 on n2, and 1 here"),
     ):

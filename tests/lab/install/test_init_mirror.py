@@ -95,6 +95,9 @@ def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> N
     equip(n4, "vg0")
     assert "see the same volume group vg0" in said(n4, *join, "--mirror", "vg0", token=token, code=1)
     assert "with equal settings" in said(n4, *join, "--vms", "none", token=token)
+    for node, words in ((n1, (*INIT, "--mirror", "vg0")), (n2, (*join, "--mirror", "vg1")), (n4, (*join, "--vms", "none"))):
+        again = node.run([daemon_argv()[0], *words], input="")
+        assert ("no file is changed" in again.stdout, "not applied" in again.stderr) == (True, False)
     n2.cli("config", "pull", "--from", n4.address, "--settings")
     assert [own(node) for node in (n1, n2, n3, n4)] == [
         {"mirror_group": "vg0"},
