@@ -376,6 +376,8 @@ class Progress:
 
 def describe_config_change(answer: Changed) -> str:
     """Return the final message for a successful change of corosync.conf."""
+    if "stored" not in answer:
+        return f"nothing to change: version {answer['version']} is in force"
     members = f", stored by {answer['stored']} of {answer['of']} members" if answer.get("of") else ""
     return f"version {answer['version']} is in force{members}"
 

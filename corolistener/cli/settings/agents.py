@@ -170,4 +170,6 @@ def _run_remove(args: argparse.Namespace) -> int:
 
     changing.apply_edit(args.config, with_agent_removed, [showing.AGENTS])
     print(f"removed {showing.format_agent_line(agent)}")
+    if args.number < len(listed):
+        complain(f"another agent has the number {args.number} now: see `corolistener fence agent list` before the next removal")
     return 0

@@ -14,6 +14,7 @@ from corolistener.cli.common import outputs, session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import steps
+from corolistener.core.model.config import Cluster
 from corolistener.core.model.disk import winners_and_left_out
 from corolistener.effects.disk import survey
 from corolistener.effects.disk.formatting import HIDDEN, LOOK_S, Formatting, call_with_timeout, new_heartbeat_path
@@ -92,7 +93,15 @@ def _run_format(args: argparse.Namespace, settings: Settings) -> int:
         raise RequestRefused("bad-request", f"--slots {args.slots} is too few for {len(cluster.nodes)} nodes")
     args.device = resolve_heartbeat_path(args.device, settings.disk.device)
     with Formatting(args.device, Layout(args.slots)) as formatting:
-        formatting.require_formattable(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
+        try:
+            formatting.require_formattable(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
+        except RequestRefused as refused:
+            if refused.code == "in-use" and not args.force and _is_formatted_as_wanted(args, settings, cluster):
+                why = f"{args.device} is the heartbeat disk of this cluster already, so nothing was changed"
+                if not _is_configured(args.device, settings):
+                    why += f"; `{_settings_command(args.device)}` makes the nodes use it"
+                raise RequestRefused(refused.code, why) from None
+            raise
         if not (args.yes or formatting.new):
             if not session.is_interactive():
                 raise _unconfirmed_error(formatting)
@@ -100,13 +109,32 @@ def _run_format(args: argparse.Namespace, settings: Settings) -> int:
                 raise RequestRefused("cancelled", "cancelled; nothing was changed")
         formatting.write_layout(cluster)
     print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
-    if settings.disk.device is None or Path(settings.disk.device).resolve() != Path(args.device).resolve():
-        restart = ", then `corolistener settings restart`" if settings.disk.device is None else ""
+    if not _is_configured(args.device, settings):
+        restart = ", and restart the daemons as it says" if settings.disk.device is None else ""
         print(f"Type this on one node{restart}:")
-        print(f"  corolistener settings set {shlex.quote(f'disk.device={args.device}')}")
+        print(f"  {_settings_command(args.device)}")
     if why := disk_checks.unstable_name_warning(args.device):
         complain(why)
     return 0
+
+
+def _is_formatted_as_wanted(args: argparse.Namespace, settings: Settings, cluster: Cluster) -> bool:
+    """Return whether the device is this cluster's heartbeat disk, with the wanted number of slots."""
+    try:
+        with survey.open_for_reading(args.device, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
+            found = survey.read_slots(raw)
+    except EffectError:
+        return False
+    lists_a_node = any(node.address in found.table.addresses for node in cluster.nodes)  # clusters may have the same name
+    return lists_a_node and found.layout.slots == args.slots and not disk_checks.why_foreign(settings, found.table)
+
+
+def _is_configured(device: str, settings: Settings) -> bool:
+    return settings.disk.device is not None and Path(settings.disk.device).resolve() == Path(device).resolve()
+
+
+def _settings_command(device: str) -> str:
+    return f"corolistener settings set {shlex.quote(f'disk.device={device}')}"
 
 
 @contextlib.contextmanager

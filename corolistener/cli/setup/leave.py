@@ -13,7 +13,7 @@ from pathlib import Path
 from corolistener.answers.changes import Followed
 from corolistener.answers.members import Left, Members
 from corolistener.answers.status import Status
-from corolistener.cli.checks import ring
+from corolistener.cli.checks import first_step, ring
 from corolistener.cli.common import dry_runs, session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination
 from corolistener.cli.common.waiting import Seen
@@ -68,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
     if args.forget and _is_last_node(args):
         return _dissolve_cluster(args)
     if args.forget and not args.remove:
-        complain("--forget needs --remove")
+        complain(first_step.INIT if first_step.needs_setup(args.config) else "--forget needs --remove")
         return EX_USAGE
     found = steps.load_settings(args)
     with session.open_reader(args.config) as daemon:

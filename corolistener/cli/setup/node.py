@@ -135,7 +135,13 @@ def _run_add(args: argparse.Namespace) -> int:
     waiting = _listed_but_absent(args.config, addresses)
     if new := [each for each in addresses if each not in waiting]:
         which = {"address": new[0]} if len(new) == 1 else {"addresses": new}
-        session.change_corosync_conf(args.config, "node-add", {**which, **given})
+        try:
+            session.change_corosync_conf(args.config, "node-add", {**which, **given})
+        except RequestRefused as refused:
+            if refused.code == "refused" and (joined := _addresses_of_members(args.config, new)):
+                why = f"the node with {joined[0]} is a member already, so nothing was changed"
+                raise RequestRefused(refused.code, why) from None
+            raise
     _print_join_instructions(args, addresses)
     return 0
 
@@ -161,6 +167,12 @@ def _listed_but_absent(config: str | None, addresses: list[str]) -> list[str]:
     with session.open_reader(config) as daemon:
         absent = {node["ip"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
     return [each for each in addresses if each.partition(",")[0] in absent]
+
+
+def _addresses_of_members(config: str | None, addresses: list[str]) -> list[str]:
+    with session.open_reader(config) as daemon:
+        joined = {node["ip"] for node in daemon.status()["nodes"] if node["status"] == "joined"}
+    return [each for each in addresses if each.partition(",")[0] in joined]
 
 
 def _print_join_instructions(args: argparse.Namespace, addresses: list[str]) -> None:
@@ -194,8 +206,20 @@ def _run_edit(args: argparse.Namespace) -> int:
     if args.address:
         new_address.assign_to_node(args.config, node, args.address.split(","))
     if changes:
+        if _has_values(args.config, node, changes):
+            print("the node has these values already, so only the version of corosync.conf changes", flush=True)
         session.change_corosync_conf(args.config, "node-edit", {"id": node, **changes})
     return 0
+
+
+def _has_values(config: str | None, node: int, options: dict[str, Any]) -> bool:
+    """Return whether the node has the values of these options of `node edit`."""
+    with session.open_reader(config) as daemon:
+        entry = next((each for each in daemon.status()["nodes"] if each["id"] == node), None)
+    if entry is None:
+        return False
+    replication = {True: "on", False: "off", None: None}[entry["replication"]]
+    return options.items() <= {"name": entry["name"], "priority": entry["priority"], "replication": replication}.items()
 
 
 def _run_remove(args: argparse.Namespace) -> int:

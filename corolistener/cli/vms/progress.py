@@ -93,13 +93,16 @@ class Stopping(_OneVm):
     """`vm stop`."""
 
     def describe_start(self, node: int) -> str:
-        return f"{self.name} will be stopped"
+        return self._already_off_line() or f"{self.name} will be stopped"
 
     def exit_status(self, vm: Vm) -> int | None:
         return None if vm["on"] or vm["instances"] else 0
 
     def describe_result(self, daemon: Client, node: int) -> str:
-        return f"{self.name} is off"
+        return self._already_off_line() or f"{self.name} is off"
+
+    def _already_off_line(self) -> str:
+        return f"{self.name} was off already" if self.exit_status(self.before) == 0 else ""
 
 
 class CancellingStop(_OneVm):
@@ -157,6 +160,8 @@ class Draining:
         self.node, self.name, self.names, self.total = node, vm_text.node_name(names, node), names, total
 
     def describe_start(self, node: int) -> str:
+        if not self.total:
+            return f"{self.name} accepts no VMs, and has no managed VM to move off"
         return f"{self.name} no longer accepts VMs, and its VMs are being moved off"
 
     def poll_progress(self, daemon: Client) -> Seen:

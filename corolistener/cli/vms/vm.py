@@ -221,16 +221,30 @@ def _run_set(args: argparse.Namespace) -> int:
     if wanted.get("managed") is not True:
         for name in names:
             session.require_vm(args.config, name)
+    with session.open_reader(args.config) as daemon:
+        unchanged = {vm["name"] for vm in session.fetch_vms(daemon, names=names)["vms"] if _has_policy(vm, wanted)}
     for at, name in enumerate(names):
         try:
             session.request(args.config, "vm-set", {"vm": name, **wanted, **({"also": names} if len(names) > 1 else {})})
         except RequestRefused as refused:
             rest = f"; not changed: {vm_text.join_words(names[at:])}" * (len(names) > 1)
             raise RequestRefused(refused.code, refused.why + rest) from None
-        print(f"{name} is changed", flush=True)
+        print(f"{name} has these settings already" if name in unchanged else f"{name} is changed", flush=True)
     preferred = [node for node, _ in args.prefer or ()]
     session.print_node_names(args.config, [*(args.nodes or ()), *preferred])
     return 0
+
+
+def _has_policy(vm: Vm, wanted: dict[str, Any]) -> bool:
+    """Return whether a managed VM has all values of these arguments of `vm-set`. The order within a list does not count."""
+    present: dict[str, Any] = {**vm, "managed": True, "nodes": vm["nodes"] or []}
+    for key, value in wanted.items():
+        if isinstance(value, list):
+            if any(each not in value for each in present[key]) or any(each not in present[key] for each in value):
+                return False
+        elif value != present[key]:
+            return False
+    return True
 
 
 def _policy_arguments(args: argparse.Namespace, subject: str) -> dict[str, Any]:

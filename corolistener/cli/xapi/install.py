@@ -3,6 +3,7 @@
 import argparse
 import os
 import shutil
+import stat
 from pathlib import Path
 
 from corolistener.cli.common import session
@@ -25,8 +26,10 @@ def _run_install(args: argparse.Namespace) -> int:
     facts = settings.hook_facts()
     program = shutil.which(facts["program"]) or facts["program"]
     try:
+        wanted = programs.stack_files(settings.paths.run, program, facts["settings"])
+        outdated = {name: file for name, file in wanted.items() if not _is_installed(directory / name, *file)}
         directory.mkdir(parents=True, exist_ok=True)
-        for name, (content, mode) in programs.stack_files(settings.paths.run, program, facts["settings"]).items():
+        for name, (content, mode) in outdated.items():
             new = directory / f".{name}.{os.getpid()}"
             new.write_bytes(content)
             new.chmod(mode)
@@ -35,5 +38,10 @@ def _run_install(args: argparse.Namespace) -> int:
         files.sync_directory(directory)
     except OSError as error:
         raise EffectError("xapi install", files.describe_error(error, directory)) from None
-    print(f"wrote {directory}; xapi uses it with `cluster-stack-default = {programs.NAME}` in a file in /etc/xapi.conf.d")
+    result = f"wrote {directory}" if outdated else f"{directory} is already installed"
+    print(f"{result}; xapi uses it with `cluster-stack-default = {programs.NAME}` in a file in /etc/xapi.conf.d")
     return 0
+
+
+def _is_installed(path: Path, content: bytes, mode: int) -> bool:
+    return path.is_file() and path.read_bytes() == content and stat.S_IMODE(path.stat().st_mode) == mode

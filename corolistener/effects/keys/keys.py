@@ -55,9 +55,8 @@ def generate_key(path: Path = OWN_KEY, force: bool = False) -> None:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         _write_key_file(path, secrets.token_bytes(KEY_BYTES[key_role(path)]), MODES[key_role(path)], replace=force)
     except FileExistsError:
-        raise RequestRefused(
-            "exists", f"{path}: there is a key already; --rotate replaces it on all nodes, --force only here"
-        ) from None
+        mend = "`corolistener config keygen --rotate` gives all nodes a new one"
+        raise RequestRefused("exists", f"{path}: there is a key already, and it is kept; {mend}") from None
     except OSError as error:
         raise EffectError("keygen", files.describe_error(error, path)) from None
 

@@ -64,6 +64,7 @@ def test_set_get_unset_and_diff(typed, here):
     assert typed("settings", "get", "vms.tolerate").out == "2\n"
     assert typed("settings", "get", "cluster.on_takeover").out == "swap\n"
     assert typed("settings", "unset", "vms.tolerate").status == 0
+    assert "nothing to change" in typed("settings", "unset", "vms.tolerate").out
     assert typed("settings", "get", "vms.tolerate").out == "0\n"
     assert "vms.tolerate = 1" in typed("settings", "show", "1").out
     assert typed("settings", "diff", "1").out == "- vms.tolerate = 1\n"

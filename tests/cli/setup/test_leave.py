@@ -8,6 +8,7 @@ from daemon.serving import Told
 
 from cli.conftest import Type
 from cli.fresh import contents, prepare, status
+from cli.setup.test_config import CONF
 from corolistener.cli.setup import leave
 
 PLAN: dict[str, Any] = {"placements": [], "owed": [], "frozen": [], "quorate": True}
@@ -72,7 +73,8 @@ def test_a_leave_warns_of_the_reset_of_a_held_host(typed: Type, daemon: Told, ga
     assert ("the end of corosync on n3 would reset the held n2" in got.err) == bool(gaps)
 
 
-def test_to_forget_the_cluster_means_to_be_removed(typed: Type) -> None:
+def test_to_forget_the_cluster_means_to_be_removed(typed: Type, root: Path) -> None:
+    (root / "corosync.conf").write_text(CONF % (3, 99))
     assert typed("leave", "--forget")[::2] == (2, "corolistener: --forget needs --remove\n")
 
 
